@@ -257,6 +257,9 @@ def test_rest_users_do_what_their_role_allows_and_see_no_passwords(node, tmp_pat
     assert requests.get(f"{url}/health/live").status_code == 200
     config = {"connector.class": "FileStreamSource", "file": str(tmp_path / "in"), "topic": "open", "some.password": "hush"}
     config["some.url"] = "http://someone:hush@host.example/"
+    config["connection.url"] = "jdbc:postgresql://host.example/shop?user=someone&password=hush"
+    config["value.converter.basic.auth.user.info"] = "someone:hush"
+    config["headers"] = "Authorization: Bearer hush"
     body = {"name": "lines", "config": config}
     assert requests.post(f"{url}/connectors", json=body, headers=viewer).status_code == 403
     made = requests.post(f"{url}/connectors", json=body, auth=boss)
@@ -273,3 +276,36 @@ def test_rest_users_do_what_their_role_allows_and_see_no_passwords(node, tmp_pat
 def test_basic_credentials_are_those_of_any_client(node):
     token = base64.b64encode(f"boss:{node.passwords['boss']}".encode()).decode()
     assert requests.get(f"{node.rest_url}/", headers={"Authorization": f"Basic {token}"}).status_code == 200
+
+
+class Https(levada.Daemon):
+    """A node whose REST listener is encrypted and has the users of Connect's login extension."""
+
+    def __init__(self, directory, files):
+        (files / "users").write_text("erin: erin-secret\n")
+        module = "org.apache.kafka.connect.rest.basic.auth.extension"
+        (files / "jaas").write_text(f'KafkaConnect {{ {module}.PropertyFileLoginModule required file="{files}/users"; }};')
+        super().__init__(directory, [
+            f"worker.listeners.https.ssl.keystore.location={files}/node.all", f"worker.java.security.auth.login.config={files}/jaas",
+            f"worker.rest.extension.classes={module}.BasicAuthSecurityRestExtension"])
+        self.rest_url, self.trusted = f"https://127.0.0.1:{self.rest_port}", str(files / "ca.pem")
+
+    def command(self):
+        return [self.rest_url if word == f"127.0.0.1:{self.rest_port}" else word for word in super().command()]
+
+    def list_connectors(self, password):
+        command = [self.binary, "connectors", "list", "--url", self.rest_url, "--trust", self.trusted, "--login", "erin", "--password-file", "-"]
+        return subprocess.run(command, input=password, capture_output=True, text=True, timeout=60)
+
+    def _ready(self):
+        return self.list_connectors("erin-secret").returncode == 0
+
+
+def test_the_command_line_logs_in_over_https_as_a_user_of_connects_extension(node, tmp_path):
+    daemon = Https(tmp_path, node.files)
+    try:
+        daemon.start()
+        assert daemon.list_connectors("wrong-secret").returncode != 0
+        levada.wait_for(lambda: "a REST login failed" in daemon.log_tail(), 30, daemon.log_tail)
+    finally:
+        daemon.stop()

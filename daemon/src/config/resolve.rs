@@ -307,5 +307,6 @@ pub fn secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ["password", "secret", "sasl.jaas.config", "token", "private.key", "keystore.key"]
         .iter()
+        .chain(&["auth.user.info", "api.key.value", "headers.authorization"])
         .any(|part| name.contains(part))
 }

@@ -109,7 +109,8 @@ pub async fn findings(State(rest): State<RestState>, params: Params) -> Result<A
     let name = params.get(0);
     let info = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?;
     let config = info.config.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    Ok(Answer(rest.herder.findings(&config).await?))
+    let findings = rest.herder.findings(&config).await?;
+    Ok(Answer(login::checked(&rest, &config, findings)))
 }
 
 /// `PUT /connectors/{connector}/config`.

@@ -4,6 +4,7 @@ use crate::{
     cli::answer::{Tone, clean},
     config::secret,
     connect::validate::RawConfig,
+    rest::login::holds_password,
 };
 use std::fmt::Write;
 
@@ -20,7 +21,7 @@ pub(super) fn difference(old: &RawConfig, new: &RawConfig, painted: bool) -> Str
         }
         for (sign, value, tone) in [('-', before, Tone::Bad), ('+', after, Tone::Good)] {
             if let Some(value) = value {
-                let value = if secret(key) { "[hidden]" } else { &value };
+                let value = if secret(key) || holds_password(key, &value) { "[hidden]" } else { &value };
                 // Writing to a String can't fail.
                 let _ = writeln!(text, "{}", tone.paint(&clean(&format!("{sign} {key}={value}")), painted));
             }
@@ -42,5 +43,7 @@ mod tests {
         let new = config(&[("d", "4"), ("b", "5"), ("a", "1")]);
         assert_eq!(difference(&old, &new, false), "- b=2\n+ b=5\n- c=3\n+ d=4\n");
         assert_eq!(difference(&old, &old, true), "");
+        let secrets = config(&[("api.key.value", "hush"), ("url", "http://u:hush@h")]);
+        assert_eq!(difference(&config(&[]), &secrets, false), "+ api.key.value=[hidden]\n+ url=[hidden]\n");
     }
 }

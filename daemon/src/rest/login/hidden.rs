@@ -1,6 +1,6 @@
 //! Values of PASSWORD keys in configurations: hidden from everybody once there are logins (invariant 12). Placeholders of config
 //! providers are no secrets and stay. A hidden value that is sent back means the stored one, so that what was read can be written.
-//! An address with a password in it, `http://user:password@host`, is hidden too, whatever its key.
+//! An address or a list of HTTP headers with a password in it is hidden too.
 
 use super::super::{RestState, error::RestError};
 use crate::{
@@ -37,12 +37,30 @@ fn has_login(value: &str) -> bool {
     logins.any(|(_, password)| is_hidden(password))
 }
 
+/// Whether a parameter or an HTTP header is named like a credential and has a value other than a placeholder.
+fn is_credential((name, value): (&str, &str)) -> bool {
+    let name = name.trim().to_ascii_lowercase().replace(['-', '_'], "");
+    let is_named = secret(&name) || ["authorization", "apikey", "cookie"].iter().any(|end| name.ends_with(end));
+    is_named && is_hidden(value.trim().trim_start_matches("Bearer ").trim_start_matches("Basic "))
+}
+
+/// Whether the value of an ordinary key has a password inside: `http://user:password@host`, `jdbc:postgresql://host/db?password=x`, or
+/// `Authorization: Bearer x` in a list of headers.
+pub fn holds_password(key: &str, value: &str) -> bool {
+    let has_parameters = value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param");
+    let mut parameters = value.split(['?', '&']).filter_map(|parameter| parameter.split_once('='));
+    let mut headers = value.split(['|', ',', ';', '\n']).filter_map(|header| header.split_once(':'));
+    has_login(value)
+        || (has_parameters && parameters.any(is_credential))
+        || (key.contains("headers") && headers.any(is_credential))
+}
+
 /// The configuration as it may be shown.
 pub fn shown(rest: &RestState, mut config: Config) -> Config {
     if rest.users.is_some() {
         let secrets = secret_keys(rest, &config);
         for (key, value) in &mut config {
-            if (secrets.contains(key) && is_hidden(value)) || has_login(value) {
+            if (secrets.contains(key) && is_hidden(value)) || holds_password(key, value) {
                 HIDDEN.clone_into(value);
             }
         }
@@ -76,11 +94,13 @@ pub fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Result<Raw
     Ok(config)
 }
 
-/// What a check says of a configuration, without the addresses in it that have a password: [`reveal`] may have put them there.
+/// What a check says of a configuration, without the values in it that hold a password: [`reveal`] may have put them there.
 pub fn checked(rest: &RestState, config: &RawConfig, mut answer: Value) -> Value {
     if rest.users.is_some() {
-        for address in config.values().flatten().filter(|value| has_login(value)) {
-            hide(&mut answer, address);
+        for (key, value) in config {
+            if let Some(value) = value.as_deref().filter(|value| holds_password(key, value)) {
+                hide(&mut answer, value);
+            }
         }
     }
     answer
@@ -111,6 +131,21 @@ mod tests {
         let mut answer = serde_json::json!({"a": [{"value": "http://u:pw@h"}, 1], "b": "no http://u:pw@h here"});
         hide(&mut answer, "http://u:pw@h");
         assert_eq!(answer, serde_json::json!({"a": [{"value": HIDDEN}, 1], "b": "no [hidden] here"}));
+    }
+
+    #[test]
+    fn passwords_in_parameters_and_headers_are_hidden() {
+        for (key, value, hidden) in [
+            ("connection.url", "jdbc:postgresql://h/db?user=u&password=pw", true),
+            ("connection.url", "jdbc:postgresql://h/db?user=u&password=${env:PW}", false),
+            ("url", "https://h/orders?api_key=k", true),
+            ("url", "https://h/token?page=1", false),
+            ("headers", "Accept:text/plain|Authorization: Bearer t", true),
+            ("headers", "Accept:text/plain|Authorization: Bearer ${env:TOKEN}", false),
+            ("transforms.t.renames", "password:hash", false),
+        ] {
+            assert_eq!(holds_password(key, value), hidden, "{value}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ mod hidden;
 mod role;
 mod users;
 
-pub use hidden::{checked, reveal, shown};
+pub use hidden::{checked, holds_password, reveal, shown};
 pub use role::Role;
 pub use users::{RestUsers, Secret, UsersFile, is_name, line_of, with_line};
 
