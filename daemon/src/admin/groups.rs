@@ -201,8 +201,12 @@ impl LogAdmin {
             let read = view.offsets.iter().any(|offset| offset.topic == name && offset.partition == number);
             topic.map_or(read, |topic| topic == name) && partition.is_none_or(|partition| partition == number)
         };
-        let chosen: Vec<_> =
-            led(&metadata.topics).into_iter().filter(|(name, number, _)| chosen(name, *number)).collect();
+        // Partitions without a leader count too: the offsets move together or not at all.
+        let all = metadata.topics.iter().flat_map(|topic| {
+            let name = topic.name.as_deref().unwrap_or_default();
+            topic.partitions.iter().map(move |one| (name.to_owned(), one.partition_index, one.leader_id))
+        });
+        let chosen: Vec<_> = all.filter(|(name, number, _)| chosen(name, *number)).collect();
         if chosen.is_empty() {
             let text =
                 format!("Group {group} has committed no offset of such a partition; name a \"topic\" that there is");
@@ -212,18 +216,18 @@ impl LogAdmin {
         let ends = self.offsets(&chosen, LATEST).await?;
         let at = match to {
             MoveTo::Timestamp(timestamp) => self.offsets(&chosen, timestamp).await?,
-            _ => Offsets::new(),
+            _ => ends.clone(),
         };
-        let moved = chosen.into_iter().filter_map(|(topic, partition, _)| {
+        let moved = chosen.into_iter().map(|(topic, partition, _)| {
             let key = (topic, partition);
-            let (start, end) = (*starts.get(&key)?, *ends.get(&key)?);
+            let (start, end) = (answered(&starts, &key)?, answered(&ends, &key)?);
             let known = view.offsets.iter().find(|offset| offset.topic == key.0 && offset.partition == partition);
             let before = known.map(|offset| offset.committed);
             // Nothing that late is the end.
-            let at = at.get(&key).copied().filter(|offset| *offset >= 0).unwrap_or(end);
-            Some(MovedOffset { after: target(to, before, start, end, at), before, topic: key.0, partition })
+            let at = Some(answered(&at, &key)?).filter(|offset| *offset >= 0).unwrap_or(end);
+            Ok(MovedOffset { after: target(to, before, start, end, at), before, topic: key.0, partition })
         });
-        let moved: Vec<MovedOffset> = moved.collect();
+        let moved = moved.collect::<Result<Vec<_>>>()?;
         if !dry_run {
             let names = names(&metadata);
             let id = |topic: &str| names.iter().find(|name| *name.name == *topic).cloned();
@@ -268,6 +272,14 @@ fn member(member: DescribedGroupMember) -> GroupMember {
     }
 }
 
+/// The offset that a partition's leader answered. A guess in its place would make the group skip records.
+fn answered(offsets: &Offsets, key: &(String, i32)) -> Result<i64> {
+    offsets.get(key).copied().ok_or_else(|| {
+        let (topic, partition) = key;
+        AdminError::Log(format!("partition {topic}-{partition} can't be read at the moment; no offset was moved"))
+    })
+}
+
 /// The new offset, always one that there is, or the end.
 fn target(to: MoveTo, before: Option<i64>, start: i64, end: i64, at: i64) -> i64 {
     let wanted = match to {
@@ -283,6 +295,13 @@ fn target(to: MoveTo, before: Option<i64>, start: i64, end: i64, at: i64) -> i64
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_without_an_answer_is_an_error() {
+        let offsets = Offsets::from([(("t".to_owned(), 0), -1)]);
+        assert_eq!(answered(&offsets, &("t".to_owned(), 0)), Ok(-1));
+        assert!(answered(&offsets, &("t".to_owned(), 1)).unwrap_err().to_string().contains("t-1"));
+    }
 
     #[test]
     fn offsets_are_moved_within_what_there_is() {

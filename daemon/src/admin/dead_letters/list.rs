@@ -1,6 +1,9 @@
 //! A dead letter queue as a list: errors with how often they came, and the newest letters.
 
-use super::letter::{self, Letter};
+use super::{
+    letter::{self, Letter},
+    marks::Queue,
+};
 use crate::admin::{AdminError, Cursor, LogAdmin, Result, records::Span, topics::led};
 use levada_client::admin::{EARLIEST, LATEST};
 use levada_env::{Instant, time::Duration};
@@ -87,6 +90,7 @@ impl LogAdmin {
             Err(AdminError::NotFound(_)) => return Ok(page),
             Err(error) => return Err(error),
         };
+        let id = self.topic_id(queue).await?;
         let mut log = self.shared.resends.marks.lock().await;
         self.refresh_marks(&mut log).await?;
         let topic: Arc<str> = queue.into();
@@ -105,7 +109,7 @@ impl LogAdmin {
                 let mut newer = VecDeque::new();
                 let each = |record: Record| {
                     page.looked_at += 1;
-                    let sent = log.marks.is_sent(queue, partition, record.offset);
+                    let sent = log.marks.is_sent(Queue { name: queue, id: &id }, partition, record.offset);
                     let error = count(&mut page.errors, &record, sent);
                     if query.sent.is_none_or(|wanted| wanted == sent)
                         && query.error.as_ref().is_none_or(|wanted| *wanted == error)
@@ -139,6 +143,13 @@ impl LogAdmin {
         let (offsets, has_more): (Vec<_>, Vec<bool>) = next.into_iter().zip(&found).map(goes_on).unzip();
         page.before = has_more.contains(&true).then(|| Cursor { back: true, offsets }.to_string());
         Ok(page)
+    }
+
+    /// The id of the topic that has this name now.
+    pub(super) async fn topic_id(&self, name: &str) -> Result<String> {
+        let metadata = self.metadata(Some(name)).await?;
+        let topic = metadata.topics.first().filter(|topic| !topic.topic_id.is_nil());
+        topic.map(|topic| topic.topic_id.to_string()).ok_or_else(|| AdminError::no_topic(name))
     }
 
     /// All partitions of a topic with their first and end offsets. Whoever decides by what a topic has must see all of it.

@@ -14,6 +14,9 @@ pub(super) struct Mark {
     pub(super) sent: bool,
     /// Topic of the letters.
     pub(super) queue: String,
+    /// Id of that topic. A mark without one counts for every topic of that name.
+    #[serde(default)]
+    pub(super) queue_id: Option<String>,
     /// Partition and offset of each.
     pub(super) letters: Vec<(i32, i64)>,
     /// Where the records go: topic, partition, and where that ended before.
@@ -25,6 +28,13 @@ pub(super) struct Mark {
     pub(super) process: String,
     /// When, in milliseconds since the epoch.
     pub(super) at: i64,
+}
+
+/// The topic of a queue. A topic that is deleted and made again has the same name and offsets, but another id and other letters.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Queue<'a> {
+    pub(super) name: &'a str,
+    pub(super) id: &'a str,
 }
 
 /// Version of [`Mark`].
@@ -39,6 +49,7 @@ struct Claim {
 /// See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
+    /// By the queue's topic id, or by its name for marks without an id.
     claims: HashMap<String, BTreeMap<(i32, i64), Claim>>,
     /// Batches that are being sent.
     open: BTreeMap<String, Mark>,
@@ -48,8 +59,8 @@ impl Marks {
     /// Takes the next record of the topic.
     pub(super) fn apply(&mut self, batch: &str, mark: Option<Mark>) {
         let queue = match (&mark, self.open.remove(batch)) {
-            (Some(mark), _) => mark.queue.clone(),
-            (None, Some(open)) => open.queue,
+            (Some(mark), _) => mark.queue_id.as_ref().unwrap_or(&mark.queue).clone(),
+            (None, Some(open)) => open.queue_id.unwrap_or(open.queue),
             (None, None) => return,
         };
         let claims = self.claims.entry(queue).or_default();
@@ -69,22 +80,22 @@ impl Marks {
     }
 
     /// Whether a letter was sent, or is being sent.
-    pub(super) fn is_taken(&self, queue: &str, partition: i32, offset: i64) -> bool {
+    pub(super) fn is_taken(&self, queue: Queue<'_>, partition: i32, offset: i64) -> bool {
         self.claim(queue, partition, offset).is_some()
     }
 
     /// Whether a letter was sent.
-    pub(super) fn is_sent(&self, queue: &str, partition: i32, offset: i64) -> bool {
+    pub(super) fn is_sent(&self, queue: Queue<'_>, partition: i32, offset: i64) -> bool {
         self.claim(queue, partition, offset).is_some_and(|claim| claim.sent)
     }
 
     /// Whether a letter belongs to that batch.
-    pub(super) fn is_of(&self, queue: &str, place: (i32, i64), batch: &str) -> bool {
+    pub(super) fn is_of(&self, queue: Queue<'_>, place: (i32, i64), batch: &str) -> bool {
         self.claim(queue, place.0, place.1).is_some_and(|claim| claim.batch == batch)
     }
 
-    fn claim(&self, queue: &str, partition: i32, offset: i64) -> Option<&Claim> {
-        self.claims.get(queue)?.get(&(partition, offset))
+    fn claim(&self, queue: Queue<'_>, partition: i32, offset: i64) -> Option<&Claim> {
+        [queue.name, queue.id].into_iter().find_map(|key| self.claims.get(key)?.get(&(partition, offset)))
     }
 
     /// Batches of which nobody knows whether they were sent: `is_gone` says so of who sent them.
@@ -98,11 +109,14 @@ impl Marks {
 mod tests {
     use super::*;
 
+    const QUEUE: Queue<'static> = Queue { name: "q", id: "first" };
+
     fn mark(sent: bool, letters: &[(i32, i64)]) -> Mark {
         Mark {
             version: VERSION,
             sent,
-            queue: "q".into(),
+            queue: QUEUE.name.into(),
+            queue_id: Some(QUEUE.id.into()),
             letters: letters.to_vec(),
             targets: Vec::new(),
             node: 1,
@@ -116,14 +130,18 @@ mod tests {
         let mut marks = Marks::default();
         marks.apply("a", Some(mark(false, &[(0, 1), (0, 2)])));
         marks.apply("b", Some(mark(false, &[(0, 2), (0, 3)])));
-        assert!(marks.is_of("q", (0, 2), "a") && marks.is_of("q", (0, 3), "b"));
-        assert!(marks.is_taken("q", 0, 2) && !marks.is_sent("q", 0, 2) && !marks.is_taken("other", 0, 2));
+        assert!(marks.is_of(QUEUE, (0, 2), "a") && marks.is_of(QUEUE, (0, 3), "b"));
+        assert!(
+            marks.is_taken(QUEUE, 0, 2)
+                && !marks.is_sent(QUEUE, 0, 2)
+                && !marks.is_taken(Queue { id: "other", ..QUEUE }, 0, 2)
+        );
         marks.apply("a", Some(mark(true, &[(0, 2)])));
         // Letter 1 was not sent after all.
-        assert!(marks.is_sent("q", 0, 2) && !marks.is_taken("q", 0, 1));
+        assert!(marks.is_sent(QUEUE, 0, 2) && !marks.is_taken(QUEUE, 0, 1));
         assert_eq!(marks.in_doubt(|_| true).len(), 1);
         marks.apply("b", None);
-        assert!(!marks.is_taken("q", 0, 3) && marks.is_sent("q", 0, 2) && marks.in_doubt(|_| true).is_empty());
+        assert!(!marks.is_taken(QUEUE, 0, 3) && marks.is_sent(QUEUE, 0, 2) && marks.in_doubt(|_| true).is_empty());
     }
 
     /// Compaction leaves only the last mark of each batch.
@@ -133,6 +151,6 @@ mod tests {
         marks.apply("b", Some(mark(false, &[(0, 2)])));
         marks.apply("a", Some(mark(true, &[(0, 2)])));
         marks.apply("b", None);
-        assert!(marks.is_sent("q", 0, 2));
+        assert!(marks.is_sent(QUEUE, 0, 2));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     letter::{self, SENT_FROM},
-    marks::{Mark, VERSION},
+    marks::{Mark, Queue, VERSION},
     marks_log::MarksLog,
 };
 use crate::admin::{
@@ -199,7 +199,9 @@ impl LogAdmin {
         let _turn = self.shared.resends.turn.lock().await;
         self.settle_doubts().await?;
         let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
-        for mut span in spans(&request.choice, &self.queue(queue).await?)? {
+        let id = self.topic_id(queue).await?;
+        let queue = Queue { name: queue, id: &id };
+        for mut span in spans(&request.choice, &self.queue(queue.name).await?)? {
             while span.from < span.to && !job.stopped.load(Ordering::Relaxed) {
                 let (letters, next) = self.gather(queue, span, request, most, job).await?;
                 span.from = next;
@@ -220,7 +222,7 @@ impl LogAdmin {
     /// The next letters of a span that are to be sent, and where the span goes on.
     async fn gather(
         &self,
-        queue: &str,
+        queue: Queue<'_>,
         span: Span,
         request: &ResendRequest,
         most: usize,
@@ -242,7 +244,7 @@ impl LogAdmin {
                 return true;
             }
             // Whoever can write a letter could name any topic in it.
-            let letter = outgoing(queue, span.partition, &record, request);
+            let letter = outgoing(queue.name, span.partition, &record, request);
             match letter.filter(|letter| !self.shared.own.is_own(&letter.topic)) {
                 Some(letter) => {
                     let part = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
@@ -253,11 +255,11 @@ impl LogAdmin {
             }
             letters.len() < most && bytes < BATCH_BYTES
         };
-        let next = self.read_span(&queue.into(), span, None, each).await?;
+        let next = self.read_span(&queue.name.into(), span, None, each).await?;
         Ok((letters, next))
     }
 
-    async fn send_batch(&self, queue: &str, mut letters: Vec<Outgoing>, job: &Job) -> Result<()> {
+    async fn send_batch(&self, queue: Queue<'_>, mut letters: Vec<Outgoing>, job: &Job) -> Result<()> {
         let resends = &self.shared.resends;
         let mut targets = Vec::new();
         for topic in letters.iter().map(|letter| letter.topic.clone()).collect::<BTreeSet<_>>() {
@@ -268,7 +270,8 @@ impl LogAdmin {
         let mut mark = Mark {
             version: VERSION,
             sent: false,
-            queue: queue.to_owned(),
+            queue: queue.name.to_owned(),
+            queue_id: Some(queue.id.to_owned()),
             letters: letters.iter().map(|letter| letter.place).collect(),
             targets,
             node: resends.node,

@@ -358,7 +358,8 @@ impl<'a> Filter<'a> {
         let raw = |bytes: &Option<bytes::Bytes>| bytes.as_ref().is_some_and(|bytes| contains(bytes, wanted));
         let read = |format: &super::Format, bytes: &Option<bytes::Bytes>| {
             let part = || format.read(self.topic, bytes.as_ref(), usize::MAX);
-            format.is_converted() && part().is_some_and(|part| contains(part.text.as_bytes(), wanted))
+            bytes.as_ref().is_some_and(|bytes| format.converts(bytes))
+                && part().is_some_and(|part| contains(part.text.as_bytes(), wanted))
         };
         raw(&record.value)
             || raw(&record.key)

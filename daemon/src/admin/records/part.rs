@@ -77,8 +77,13 @@ impl Format {
         Ok(Self { name: short(class), converter: Some(converter), waits: class.ends_with(AVRO) && schemas.is_some() })
     }
 
-    /// Whether texts can only be found in what the converter has read.
-    pub(super) fn is_converted(&self) -> bool {
+    /// Whether a converter reads these bytes: a search must then look at the converter's text too.
+    pub(super) fn converts(&self, bytes: &[u8]) -> bool {
+        self.converter.is_some() && (self.is_converted() || names_schema(bytes))
+    }
+
+    /// Whether the user chose a converter.
+    fn is_converted(&self) -> bool {
         !self.name.is_empty()
     }
 
@@ -86,7 +91,7 @@ impl Format {
     pub(in crate::admin) fn read(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
         let bytes = bytes?;
         let by_looks = || by_looks(bytes, max_chars);
-        let Some(converter) = self.converter.as_ref().filter(|_| self.is_converted() || names_schema(bytes)) else {
+        let Some(converter) = self.converter.as_ref().filter(|_| self.converts(bytes)) else {
             return Some(by_looks());
         };
         let convert = || converter.to_connect(topic, Some(bytes.clone())).and_then(|read| text_of(topic, &read));
