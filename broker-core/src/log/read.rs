@@ -234,7 +234,8 @@ fn read_segment(
     if stop == found.position && limits.at_least_one && found.end() <= visible {
         stop = found.end();
     }
-    segment.verify(found.position, stop)?;
+    // The first batch is checked even when it is left out: a damaged base offset may be what puts it past `end`.
+    segment.verify(found.position, stop.max(found.end()), next_base)?;
     let len = (stop - found.position) as usize;
     let range = FileRange { file: segment.file()?, position: found.position, len, _lease: Arc::clone(lease) };
     let more = stop < visible || size < segment.size();

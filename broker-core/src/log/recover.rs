@@ -26,6 +26,8 @@ struct Walked {
     next_offset: i64,
     /// The offset from which on it has to go.
     cut_at: Option<i64>,
+    /// Where the gap in front of the last batch begins, if there is a gap: that batch's base offset may be the damage.
+    gap_at: Option<i64>,
     reason: String,
     indexes: IndexBuilder,
 }
@@ -108,7 +110,8 @@ impl Loader<'_> {
         epochs: &mut LeaderEpochs,
     ) -> io::Result<RecoveredSegment> {
         let recovered = self.walk(segment, next_base, epochs)?;
-        if recovered.cut_at.is_some_and(|offset| offset < self.synced_end) && segment.find_damage()? {
+        let damaged_from = recovered.cut_at.map(|offset| recovered.gap_at.unwrap_or(offset));
+        if damaged_from.is_some_and(|offset| offset < self.synced_end) && segment.find_damage()? {
             // Not the torn end of what was being written, but damage in what was synced: what is behind it stays.
             return self.walk(segment, next_base, epochs).and_then(|again| self.cut(segment, again));
         }
@@ -122,6 +125,7 @@ impl Loader<'_> {
             end: 0,
             next_offset: segment.base_offset,
             cut_at: None,
+            gap_at: None,
             reason: String::new(),
             indexes: IndexBuilder::new(segment.base_offset, INDEX_INTERVAL),
         };
@@ -132,6 +136,7 @@ impl Loader<'_> {
                 // Behind a hole, and never synced: it was written behind a write that did not arrive.
                 Ok(found) if found.position != walked.end && walked.next_offset >= self.synced_end => break,
                 Ok(found) => {
+                    walked.gap_at = (found.header.base_offset > walked.next_offset).then_some(walked.next_offset);
                     walked.indexes.add(&found);
                     epochs.assign(found.header.leader_epoch, found.header.base_offset);
                     (walked.end, walked.next_offset) = (found.end(), found.header.next_offset());

@@ -2,6 +2,8 @@
 //!
 //! A batch whose header or checksum is wrong, with whatever follows up to the next whole batch, is a hole. Walks through the file pass over the
 //! holes that are known; the file itself stays as it is. Holes are found when a walk or a read meets the first of them, and are reported then.
+//!
+//! The checksum does not cover a batch's base offset. A wrong base offset shows where the offsets of neighbouring batches overlap.
 
 use std::io;
 use std::sync::Arc;
@@ -68,6 +70,9 @@ impl Segment {
         let mut buffer = Vec::new();
         while position < size {
             let cause = match whole_batch(&*file, position, size, next, &mut buffer) {
+                Ok(found) if self.is_shifted(&found, next, size)? => {
+                    format!("offset {} does not fit between the neighbouring batches", found.header.base_offset)
+                }
                 Ok(found) => {
                     (position, next) = (found.end(), found.header.next_offset());
                     continue;
@@ -101,13 +106,30 @@ impl Segment {
         Ok(true)
     }
 
+    /// Whether damage has raised the batch's base offset: the batch overlaps its successor, and would fit if it began at `expected`.
+    fn is_shifted(&self, found: &Found, expected: i64, size: u64) -> io::Result<bool> {
+        let header = &found.header;
+        if header.base_offset == expected {
+            return Ok(false);
+        }
+        let successor = match HeaderScan::new(self.file()?, found.end(), size).next() {
+            Some(Ok(successor)) => Some(successor.header.base_offset),
+            Some(Err(error)) if is_damage(&error) => None,
+            Some(Err(error)) => return Err(error),
+            None => self.next_base(),
+        };
+        let expected_last = expected.saturating_add(i64::from(header.last_offset_delta));
+        Ok(successor.is_some_and(|base| expected_last < base && base <= header.last_offset()))
+    }
+
     /// Checks the batches in `from..to` of the file against their checksums, once: what was read before, or written by this process, is not
-    /// read again.
-    pub(in crate::log) fn verify(&self, from: u64, to: u64) -> io::Result<()> {
+    /// read again. Their offsets must ascend, up to `next_base`, where the next segment begins.
+    pub(in crate::log) fn verify(&self, from: u64, to: u64, next_base: Option<i64>) -> io::Result<()> {
         if self.verified.lock().iter().any(|known| known.0 <= from && to <= known.1) {
             return Ok(());
         }
         let (file, mut buffer, mut at, mut window) = (self.file()?, Vec::new(), from, VERIFY_BYTES);
+        let (mut next, mut overlaps) = (self.base_offset, false);
         while at < to {
             buffer.resize((to - at).min(window) as usize, 0);
             file.read_exact_at(&mut buffer, at)?;
@@ -116,7 +138,8 @@ impl Segment {
                 let found = HeaderScan::parse(rest, at, to)?;
                 let Some((batch, behind)) = rest.split_at_checked(found.header.size()) else { break };
                 found.header.verify_crc(batch).map_err(damaged)?;
-                (at, rest) = (found.end(), behind);
+                overlaps |= found.header.base_offset < next;
+                (at, rest, next) = (found.end(), behind, found.header.next_offset());
             }
             if at < to && rest.len() == buffer.len() && at + rest.len() as u64 == to {
                 let text = format!("{} bytes at position {at} are no batch", rest.len());
@@ -124,6 +147,13 @@ impl Segment {
             }
             // A batch that does not fit is read whole with the next window.
             window = if rest.len() == buffer.len() { window * 2 } else { VERIFY_BYTES };
+        }
+        let successor = self.scan(to, self.size())?.next().and_then(Result::ok).map(|found| found.header.base_offset);
+        if overlaps || successor.or(next_base).is_some_and(|base| base < next) {
+            self.find_damage()?;
+            if self.hole_after(from).is_some_and(|hole| hole < to) {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the offsets of two batches overlap"));
+            }
         }
         let mut verified = self.verified.lock();
         let (touching, mut others): (Vec<_>, Vec<_>) =

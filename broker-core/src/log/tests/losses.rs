@@ -136,6 +136,27 @@ async fn what_is_behind_a_flipped_bit_is_served() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flipped_bit_in_a_base_offset_costs_that_batch_alone() {
+    for (clean, place) in [true, false].into_iter().flat_map(|clean| (0..3).map(move |place| (clean, place))) {
+        for bit in [0, 1, 4, 6, 9, 20, 40, 63] {
+            let sim = machine(5, clean).await;
+            let segments = segments(&sim);
+            // Inside an old segment, at the end of an old segment, inside the newest segment.
+            let (base, path) = if place == 2 { segments.last().unwrap() } else { &segments[1] };
+            let offset = if place == 1 { segments[2].0 - 1 } else { base + 1 };
+            let position = (offset - base) as usize * batch_of(&[value(*base)], *base).len();
+            sim.disk.edit(path, |content| content[position + 7 - bit / 8] ^= 1 << (bit % 8)).unwrap();
+            let manager = open(&sim.env()).await;
+            let log = manager.get(&partition()).unwrap();
+            let expected: Vec<_> = (0..80).filter(|i| *i != offset).map(|i| (i, value(i))).collect();
+            assert_eq!(values_from(&log, 0).await, expected, "{clean} {place} {bit}");
+            assert_eq!(only(&manager), (LossKind::Damaged, offset, offset + 1, path.clone()));
+            fill(&log, 80, 81).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_file_that_may_not_be_read_holds_up_its_readers_alone_until_it_may() {
     let sim = machine(6, true).await;
     let (base, path) = segments(&sim).remove(1);
