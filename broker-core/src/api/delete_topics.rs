@@ -18,6 +18,7 @@ use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
 use crate::coordinator::group::OFFSETS_TOPIC;
+use crate::coordinator::transaction::TRANSACTIONS_TOPIC;
 use crate::quorum::topics::{TopicChangeError, find, replace};
 use crate::quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
 use crate::security::{Operation, QuotaKind, Resource};
@@ -123,6 +124,11 @@ fn check(
     if *topic.name == *OFFSETS_TOPIC && image.brokers.len() > 1 {
         let text = "__consumer_offsets can be emptied on a single node only; delete groups or their offsets instead";
         return Err((ErrorCode::InvalidRequest, Some(text.to_owned())));
+    }
+    if *topic.name == *TRANSACTIONS_TOPIC {
+        // Invariant 6: a commit whose markers are half written would never be completed.
+        let text = "__transaction_state can't be deleted: open transactions would never end. Unused ids expire after transactional.id.expiration.ms";
+        return Err((ErrorCode::PolicyViolation, Some(text.to_owned())));
     }
     if services.config.worker_topics.contains(&*topic.name) {
         let text = "the Connect worker of this node keeps its connectors and their offsets in this topic; delete connectors through its REST interface";

@@ -87,3 +87,17 @@ async fn offsets_of_a_topic_that_may_not_be_seen_are_not_told_and_not_deleted() 
     let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [0, refused]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn nobody_may_delete_the_state_of_transactions() {
+    use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+
+    let sim = SimEnv::new(1);
+    let config = BrokerConfig::from_map(Path::new("/data"), &std::collections::BTreeMap::new()).unwrap();
+    let services = crate::broker::open(sim.env(), config, Vec::new()).await.unwrap();
+    let topic_id = services.topics.ensure("__transaction_state").await.unwrap().id;
+    let topics = vec![DeleteTopicState { name: None, topic_id }];
+    let answer = ask(&services, DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }).await;
+    assert_eq!(answer.responses[0].error_code, ErrorCode::PolicyViolation.code());
+    assert!(services.quorum.image().topic_by_id(topic_id).is_some());
+}
