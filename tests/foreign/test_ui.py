@@ -217,6 +217,71 @@ def test_records_are_found_opened_and_written(view, rest, unique):
     view.check()
 
 
+def write_again(view, worker, topic):
+    """Writes the first record of a topic again on the page; returns the original and the copy as they are stored."""
+    page = view.open(f"topic/{topic}")
+    page.get_by_label("Record 0/0").click()
+    page.get_by_role("button", name="Write again").click()
+    page.get_by_role("dialog").get_by_role("button", name="Write").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    copy, *_, original = worker.get(f"/v1/topics/{topic}/records?value_format=bytearray").body["records"]
+    return [(record["key"], record["value"], record["headers"]) for record in (original, copy)]
+
+
+def test_a_record_is_written_again_byte_for_byte(view, rest, unique):
+    worker, topic = connect.Connect(rest), unique("again")
+    make_topic(worker, topic)
+    headers = {"binary": {"base64": "AAEC"}, "none": None, "trace": " a\nb: c", "long": "x" * 3000}
+    write(worker, topic, [{"key": "", "value": "one\r\ntwo", "headers": headers}])
+    original, copy = write_again(view, worker, topic)
+    assert copy == original
+
+
+def test_a_new_connector_does_not_replace_one_of_its_name(view, rest, unique, scratch):
+    worker, name = connect.Connect(rest), unique("taken")
+    for file, status in (("first", 201), ("second", 409)):
+        page = view.open("new?class=FileStreamSource")
+        page.get_by_label("Name of the connector").fill(name)
+        page.get_by_label("Configuration as JSON").fill(json.dumps(connect.file_source(scratch / file, name)))
+        with page.expect_response(f"{rest}/connectors") as response:
+            page.get_by_role("button", name="Create").click()
+        assert response.value.status == status
+    assert worker.get(f"/connectors/{name}/config").body["file"] == str(scratch / "first")
+    worker.delete(name)
+
+
+def test_offsets_of_64_bits_are_shown_and_changed_exactly(view, rest, unique, scratch):
+    worker, name, position = connect.Connect(rest), unique("exact"), 2**60 + 1
+    config = connect.file_source(scratch / "in.txt", name)
+    assert worker.call("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"}).status == 201
+    page = view.open(f"connector/{name}/offsets")
+    expect(page.locator("main")).to_contain_text("The connector is stopped")
+    page.get_by_role("button", name="Change", exact=True).click()
+    page.get_by_label("Offsets as JSON").fill(json.dumps({"offsets": [{"partition": {"filename": "a1"}, "offset": {"position": position}}]}))
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    expect(page.get_by_role("region", name="Offsets")).to_contain_text(f"position: {position}")
+    page.get_by_role("button", name="Change", exact=True).click()
+    expect(page.get_by_label("Offsets as JSON")).to_have_value(re.compile(str(position)))
+    worker.delete(name)
+
+
+def test_a_queue_that_is_made_again_has_no_sent_letters(rest, unique, scratch):
+    worker, name = connect.Connect(rest), unique("emptied")
+    queue, letters = f"{name}-dead", f"/v1/connectors/{name}/dead-letters"
+    make_topic(worker, name)
+    assert worker.call("POST", "/connectors", {"name": name, "config": letters_sink(scratch / "out.txt", name), "initial_state": "STOPPED"}).status == 201
+    for value in ("first", "second"):
+        make_topic(worker, queue)
+        write(worker, queue, [{"value": value}])
+        assert [letter["sent"] for letter in worker.get(letters).body["letters"]] == [False]
+        worker.call("POST", f"{letters}/resend", {"all": True, "topic": name})
+        levada.wait_for(lambda: worker.get(f"{letters}/resend").body["state"] == "done", 60, "the letter is sent")
+        assert worker.call("DELETE", f"/v1/topics/{queue}").status == 204
+    assert [record["value"]["text"] for record in worker.get(f"/v1/topics/{name}/records").body["records"]] == ["second", "first"]
+    worker.delete(name)
+
+
 def test_avro_records_are_read_by_their_schema(view, rest, unique):
     worker, topic = connect.Connect(rest), unique("avro")
     make_topic(worker, topic)
@@ -233,6 +298,9 @@ def test_avro_records_are_read_by_their_schema(view, rest, unique):
     expect(rows.first).to_contain_text("not readable as asked")
     rows.first.get_by_role("button").click()
     expect(page.locator("main")).to_contain_text("It can't be read as asked")
+    assert len(worker.get(f"/v1/topics/{topic}/records?search=:21").body["records"]) == 1
+    original, copy = write_again(view, worker, topic)
+    assert copy == original
     expect(view.open(f"schemas/{topic}-value").get_by_label("Schema")).to_contain_text("\"name\": \"customer\"")
     view.check()
 
@@ -245,6 +313,9 @@ def test_a_value_of_megabytes_breaks_no_view(view, rest, unique):
     page.get_by_role("region", name="Records").get_by_role("button").click()
     page.get_by_role("button", name="Show all of it").click()
     expect(page.locator("main pre")).to_have_text(re.compile("^x{900000}$"))
+    with page.expect_download() as saved:
+        page.get_by_role("button", name="CSV").click()
+    assert pathlib.Path(saved.value.path()).read_text().count("x") == 900_000
     view.check()
 
 

@@ -11,24 +11,26 @@ export function query(to, parameters) {
   return given.length ? `${to}?${new URLSearchParams(given)}` : to;
 }
 
-/** Asks and gives the answer's JSON; an error has the server's own text. */
-export async function call(method, to, body, signal) {
-  const options = { method, signal, headers: { Accept: "application/json" } };
-  if (body !== undefined) {
-    options.headers["Content-Type"] = "application/json";
-    options.body = JSON.stringify(body);
-  }
+/** Sends and returns JSON as text, which keeps numbers of 64 bits exact. An error has the server's own message. */
+export async function callText(method, to, body, signal) {
+  const options = { method, signal, body, headers: { Accept: "application/json" } };
+  if (body !== undefined) options.headers["Content-Type"] = "application/json";
   const answer = await fetch(new URL(to.slice(1), base), options);
   const text = await answer.text();
-  let value = null;
-  try { value = text ? JSON.parse(text) : null; } catch { /* told below */ }
   if (!answer.ok) {
-    const error = new Error(value?.message || `the server answered ${answer.status}`);
+    const error = new Error(parsed(text)?.message || `the server answered ${answer.status}`);
     error.status = answer.status;
     throw error;
   }
-  return value;
+  return text;
 }
+
+function parsed(text) {
+  try { return JSON.parse(text); } catch { return null; }
+}
+
+/** Sends and returns JSON as values. */
+export const call = async (method, to, body, signal) => parsed(await callText(method, to, JSON.stringify(body), signal));
 
 export const get = (to, signal) => call("GET", to, undefined, signal);
 export const post = (to, body = {}) => call("POST", to, body);

@@ -1,6 +1,6 @@
 // A configuration as a form made from its keys, as JSON beside it, and what a save would change.
 import { choice, fill, h, toast } from "./dom.js";
-import { get, path, put } from "./api.js";
+import { get, path, post, put } from "./api.js";
 
 /** The view that makes a connector. */
 export async function show({ main, life, parameters }) {
@@ -119,7 +119,9 @@ export async function form(place, { name, kind, config }) {
     if (!wanted) { fill(wrong, "The connector needs a name."); title.focus(); return; }
     save.disabled = true;
     try {
-      await put(path`/connectors/${wanted}/config`, { ...values, name: wanted });
+      const named = { ...values, name: wanted };
+      // POST refuses a name that is taken; PUT would replace that connector.
+      await (name ? put(path`/connectors/${name}/config`, named) : post("/connectors", { name: wanted, config: named }));
       toast(name ? `Saved: ${wanted}` : `Created: ${wanted}`);
       location.hash = `#/connector/${encodeURIComponent(wanted)}`;
     } catch (error) {

@@ -1,6 +1,6 @@
 // One connector: what is wrong, what to do, how it fares.
-import { ago, ask, fill, h, rate, say, short, state, table, time, toast } from "./dom.js";
-import { call, get, path, query, remove } from "./api.js";
+import { ago, ask, fill, h, pretty, rate, say, short, state, table, time, toast } from "./dom.js";
+import { callText, get, path, query, remove } from "./api.js";
 import { act, actions, badge, isIll } from "./health.js";
 import { chart } from "./chart.js";
 import { letters } from "./letters.js";
@@ -119,17 +119,18 @@ async function offsets(place, { at, life, name }) {
   const note = h("p.soft"), body = h("tbody"), edit = h("button", { type: "button" }, "Change"), reset = h("button.danger", { type: "button" }, "Reset all");
   fill(place, h("section.card", {}, h("header", {}, h("h2", {}, "Where it goes on"), h("span.grow"), edit, reset),
     table("Offsets", [["Partition"], ["Offset"]], body), h("div.pad", {}, note)));
-  let known = null;
+  let stored = "";
   const load = async () => {
-    known = await get(`${at}/offsets`, life.signal);
+    stored = await callText("GET", `${at}/offsets`, undefined, life.signal);
+    const known = JSON.parse(quoteNumbers(stored));
     fill(body, known.offsets.length ? known.offsets.map(({ partition, offset }) => h("tr", {}, h("td.mono", {}, words(partition)), h("td.mono", {}, words(offset))))
       : h("tr", {}, h("td.empty", { colspan: "2" }, "Nothing is committed yet.")));
   };
   edit.addEventListener("click", () => {
-    const text = h("textarea", { rows: "12", "aria-label": "Offsets as JSON", value: JSON.stringify(known, null, 2), spellcheck: "false" });
-    text.value = JSON.stringify(known, null, 2);
+    const text = h("textarea", { rows: "12", "aria-label": "Offsets as JSON", spellcheck: "false" });
+    text.value = pretty(stored);
     ask(`Offsets of ${name}`, [h("p.soft", {}, "An offset of null resets its partition."), text], "Save", async () => {
-      toast((await call("PATCH", `${at}/offsets`, JSON.parse(text.value))).message);
+      toast(JSON.parse(await callText("PATCH", `${at}/offsets`, text.value)).message);
       await load();
     });
   });
@@ -142,6 +143,9 @@ async function offsets(place, { at, life, name }) {
     say(note, stopped ? "The connector is stopped: its offsets can be changed." : "Stop the connector to change its offsets; resume it afterwards.");
   };
 }
+
+/** JSON with its numbers as strings: JavaScript rounds numbers above 2^53. */
+const quoteNumbers = json => json.replace(/"(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)/g, (token, number) => number ? `"${number}"` : token);
 
 const words = map => map === null ? "none" : Object.entries(map).map(([key, value]) => `${key}: ${typeof value === "object" ? JSON.stringify(value) : value}`).join(", ");
 

@@ -79,12 +79,14 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const full = letter.value?.cut ? "Its value is too long to be changed here; it is sent as it came." : "";
     const text = h("textarea", { rows: "10", "aria-label": "Value", spellcheck: "false" });
     text.value = letter.value?.text ?? "";
-    const changes = letter.value && !letter.value.cut && letter.value.format !== "bytes";
+    const changes = letter.value && !letter.value.cut && ["json", "string"].includes(letter.value.format);
+    // A text area changes line ends, so an edit is measured against what the area showed.
+    const unedited = text.value;
     const where = letter.origin ? `It goes to topic ${letter.origin.topic}; everybody who reads that topic gets it again.` : "The queue does not say where it came from: name a topic.";
     const topic = h("input", { type: "text", value: letter.origin?.topic || "" });
     const done = await ask("Send one letter again", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text)], "Send", async () => {
       const chosen = { partition: letter.partition, offset: letter.offset };
-      if (changes && text.value !== letter.value.text) chosen.value = text.value;
+      if (changes && text.value !== unedited) chosen.value = text.value;
       const told = await post(`${base}/resend`, { letters: [chosen], topic: topic.value === letter.origin?.topic ? undefined : topic.value });
       if (told.state === "failed") throw new Error(told.error);
       toast(told.sent ? `Sent again to ${Object.keys(told.topics)[0]}` : told.already_sent ? "It was sent before, and is not sent twice" : "It is being sent");

@@ -5,6 +5,10 @@ import { back, headers, line, opening, whole } from "./records.js";
 
 const TABS = { "": "Records", partitions: "Partitions", config: "Configuration" };
 const FORMATS = ["auto", "string", "json", "avro", "bytearray", "long", "integer", "short", "double", "float", "boolean"];
+/** Formats that give keys and values as they are stored. */
+const STORED = { key_format: "bytearray", value_format: "bytearray" };
+
+const isCut = record => [record.key, record.value, ...record.headers.map(header => header.value)].some(part => part?.cut);
 
 export async function show({ main, life, parts: [name, tab = ""], parameters }) {
   const at = `/v1${path`/topics/${name}`}`, own = `#/topic/${encodeURIComponent(name)}`;
@@ -34,13 +38,22 @@ async function produce(at, name, from = {}) {
   const binary = part => part?.format === "bytes";
   key.value = from.key ? from.key.text : "";
   value.value = from.value ? from.value.text : "";
-  more.value = (from.headers || []).map(header => `${header.name}: ${header.value?.text ?? ""}`).join("\n");
+  const headerLine = header => `${header.name}: ${header.value?.text ?? ""}`.replace(/[\r\n]/g, " ");
+  const oldHeaders = new Map((from.headers || []).map(header => [headerLine(header), [header.name, back(header.value)]]));
+  more.value = (from.headers || []).map(headerLine).join("\n");
   none.checked = Boolean(from.offset !== undefined && !from.value);
-  const part = (control, old) => old && control.value === old.text ? back(old) : control.value;
+  // Fields change line ends, so an edit is measured against what the field showed.
+  const unedited = new Map([key, value].map(control => [control, control.value]));
+  const part = (control, old, empty) => {
+    if (old && control.value === unedited.get(control)) return back(old);
+    return control.value === "" ? empty : back({ format: old?.format, text: control.value });
+  };
   return ask(`Write to ${name}`, [field(binary(from.key) ? "Key (base64)" : "Key (empty: none)", key), field(binary(from.value) ? "Value (base64)" : "Value", value),
     h("label", {}, none, " No value (a tombstone)"), h("div.row", {}, field("Partition", partition)), field("Headers", more)], "Write", async () => {
-    const pairs = more.value.split("\n").filter(text => text.includes(":")).map(text => [text.slice(0, text.indexOf(":")).trim(), text.slice(text.indexOf(":") + 1).trim()]);
-    const record = { key: key.value === "" ? null : part(key, from.key), value: none.checked ? null : part(value, from.value), headers: Object.fromEntries(pairs),
+    const pairs = more.value.split("\n").filter(text => text.includes(":"))
+      .map(text => oldHeaders.get(text) ?? [text.slice(0, text.indexOf(":")).trim(), text.slice(text.indexOf(":") + 1).trim()]);
+    if (new Map(pairs).size < pairs.length) throw new Error("Two headers have the same name. Remove one, or write the record with levada produce.");
+    const record = { key: part(key, from.key, null), value: none.checked ? null : part(value, from.value, ""), headers: Object.fromEntries(pairs),
       partition: partition.value === "" ? null : Number(partition.value) };
     const { records: [written] } = await post(`${at}/records`, { records: [record] });
     toast(`Written to partition ${written.partition}, offset ${count(written.offset)}`);
@@ -58,7 +71,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
   const live = h("input", { type: "checkbox" }), body = h("tbody"), note = h("p.soft.small", { role: "status" }), more = h("button", { type: "button" }, "More"), stop = h("button", { type: "button", hidden: true }, "Stop");
   const moments = field("Time", moment), offsets = field("Offset", offset);
   const go = h("button.main", { type: "submit" }, "Look");
-  const exportAs = kind => h("button.quiet", { type: "button", onclick: () => file(kind) }, kind.toUpperCase());
+  const exportAs = kind => h("button.quiet", { type: "button", onclick: () => file(kind).catch(fail) }, kind.toUpperCase());
   const bar = h("form.row.ends", { role: "search", "aria-label": "Which records" }, field("Search", search), field("Begin", from), moments, offsets, field("Partition", partition), field("Key", key),
     field("Keys as", formats[0]), field("Values as", formats[1]), go);
   fill(place, h("section.card", {}, h("div.pad", {}, bar), h("header.small", {}, note, h("span.grow"), h("label", {}, live, " Live"), h("span.soft.small", {}, "Save as"), exportAs("json"), exportAs("csv")),
@@ -84,13 +97,25 @@ async function browse(place, { at, own, topic, life, parameters }) {
     const box = h("div.detail");
     const draw = now => fill(box, whole("Key", now.key), whole("Value", now.value), headers(now.headers), h("div.row", {},
       (now.value?.cut || now.key?.cut) && h("button", { type: "button", onclick: async () => draw(await all(record)) }, "Show all of it"),
-      h("button", { type: "button", onclick: async () => produce(at, topic.name, now.value?.cut || now.key?.cut ? await all(record) : now) }, "Write again…"),
+      h("button", { type: "button", onclick: () => uncut(record, STORED).then(stored => produce(at, topic.name, stored), fail) }, "Write again…"),
       h("button", { type: "button", onclick: async () => { await navigator.clipboard.writeText((now.value?.cut ? await all(record) : now).value?.text ?? ""); toast("Copied"); } }, "Copy the value")));
     draw(record);
     return box;
   }
 
-  const all = async ({ partition, offset }) => (await get(query(`${at}/records`, { partition, offset, limit: 1, max_chars: 12000000 }))).records[0];
+  /** A record with as much of its key and value as the page can hold. */
+  async function all({ partition, offset }, { key_format, value_format } = filters()) {
+    const { records: [record] } = await get(query(`${at}/records`, { partition, offset, key_format, value_format, limit: 1, max_chars: 16000000 }));
+    if (record?.offset !== offset) throw new Error(`Record ${partition}/${offset} is no longer in the topic.`);
+    return record;
+  }
+
+  /** A whole record, or an error: the beginning of a value must not pass for its copy. */
+  async function uncut(record, readAs) {
+    const found = await all(record, readAs);
+    if (isCut(found)) throw new Error(`Record ${record.partition}/${record.offset} is too large for the page; levada consume reads it.`);
+    return found;
+  }
 
   async function load(goOn) {
     const own = ++turn;
@@ -120,11 +145,13 @@ async function browse(place, { at, own, topic, life, parameters }) {
     if (!shown.length) fill(body, h("tr", {}, h("td.empty", { colspan: "5" }, "No such records.")));
   }
 
-  function file(kind) {
+  async function file(kind) {
+    const records = [];
+    for (const record of shown) records.push(isCut(record) ? await uncut(record) : record);
     const name = `${topic.name}.${kind}`;
-    if (kind === "json") return save(name, "application/json", JSON.stringify(shown, null, 2));
+    if (kind === "json") return save(name, "application/json", JSON.stringify(records, null, 2));
     const quoted = value => `"${String(value ?? "").replaceAll("\"", "\"\"")}"`;
-    const rows = shown.map(record => [record.partition, record.offset, new Date(record.timestamp).toISOString(), record.key?.text, record.value?.text].map(quoted).join(","));
+    const rows = records.map(record => [record.partition, record.offset, new Date(record.timestamp).toISOString(), record.key?.text, record.value?.text].map(quoted).join(","));
     return save(name, "text/csv", ["partition,offset,timestamp,key,value", ...rows].join("\r\n"));
   }
 
