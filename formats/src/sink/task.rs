@@ -122,6 +122,8 @@ impl SinkTask for FilesTask {
         running.shared.failure()?;
         running.tick(now());
         let answer = running.positions(consumed);
+        // The files of a boundary from before a crash need no new commit, so `committed` may not follow.
+        running.hand_over();
         // A task that stops is asked once more: what is on its way is worth a wait.
         if running.context.cancelled() && running.shared.is_busy() {
             running.release();
@@ -232,6 +234,13 @@ impl Running {
 
     /// Hands files whose boundary is committed to the threads, and asks for a commit where one is due.
     fn release(&mut self) {
+        self.hand_over();
+        if self.partitions.values().any(Partition::wants_commit) {
+            self.context.request_commit();
+        }
+    }
+
+    fn hand_over(&mut self) {
         for partition in self.partitions.values_mut() {
             for released in partition.take_released() {
                 for file in released.files {
@@ -239,9 +248,6 @@ impl Running {
                     self.writers.finish(file, Arc::clone(&released.left));
                 }
             }
-        }
-        if self.partitions.values().any(Partition::wants_commit) {
-            self.context.request_commit();
         }
     }
 

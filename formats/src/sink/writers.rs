@@ -10,7 +10,7 @@ use super::{
 use crate::{FileEncoder, FormatError, read::Datum};
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
         Arc, Mutex, PoisonError,
@@ -124,7 +124,13 @@ impl Writers {
         let mut threads = Vec::new();
         for number in 0..shared.settings.threads {
             let (sender, jobs) = mpsc::channel();
-            let worker = Worker { shared: Arc::clone(&shared), number, files: HashMap::new(), rows: Rows::default() };
+            let worker = Worker {
+                shared: Arc::clone(&shared),
+                number,
+                files: HashMap::new(),
+                broken: HashSet::new(),
+                rows: Rows::default(),
+            };
             let thread = thread::Builder::new().name(format!("sink-file-{number}")).spawn(move || worker.run(&jobs));
             let thread =
                 thread.map_err(|cause| ConnectorError::retriable(format!("no thread can be started: {cause}")))?;
@@ -202,6 +208,8 @@ struct Worker {
     number: usize,
     /// Files that are not complete.
     files: HashMap<u64, Vec<Written>>,
+    /// Files that lack records because a write failed. They are never completed (invariant 7).
+    broken: HashSet<u64>,
     rows: Rows,
 }
 
@@ -238,7 +246,7 @@ impl Worker {
                 continue;
             }
             let done = match message {
-                Message::Write(job) => self.write(*job),
+                Message::Write(job) => self.write_unless_broken(*job),
                 Message::Drop(id) => self.abandon(id),
                 Message::Clear(names) => {
                     self.shared.target.clear(&names);
@@ -258,6 +266,20 @@ impl Worker {
                 tracing::warn!(%error, "parts of a file that was not completed are left behind");
             }
         }
+    }
+
+    /// The rest of a broken file can still arrive: it was queued already, or the failed task's last commit releases it.
+    fn write_unless_broken(&mut self, job: Job) -> Result<()> {
+        let id = job.id;
+        if self.broken.contains(&id) {
+            self.shared.pool.give(job.batch.bytes());
+            return Ok(());
+        }
+        let written = self.write(job);
+        if written.is_err() {
+            self.broken.insert(id);
+        }
+        written
     }
 
     fn write(&mut self, job: Job) -> Result<()> {
@@ -286,7 +308,8 @@ impl Worker {
             self.files.insert(job.id, files);
             return Ok(());
         };
-        files.into_iter().try_for_each(|file| file.finish(range, &patience))?;
+        // The values come last: a source that finds them must also find their keys, headers and timestamps.
+        files.into_iter().rev().try_for_each(|file| file.finish(range, &patience))?;
         if left.fetch_sub(1, Ordering::AcqRel) == 1 {
             shared.context.request_commit();
         }

@@ -229,3 +229,84 @@ fn a_directory_that_cant_be_used_is_named() {
     assert!(missing.contains("path") && missing.contains("create it"), "{missing}");
     assert!(file.contains("no directory"), "{file}");
 }
+
+#[test]
+fn a_file_that_lacks_records_after_a_failure_is_never_completed() {
+    let world = World::new();
+    let keys = [
+        ("flush.size", "8"),
+        ("buffer.memory.bytes", "16777216"),
+        ("store.kafka.keys", "true"),
+        ("keys.format.class", "JsonFormat"),
+    ];
+    // The records are large, so writing begins before the boundary is committed. The third record lacks its key.
+    let large = |offset: i64| SinkRecord {
+        key: if offset == 2 { Value::Null } else { Value::Int64(offset) },
+        ..record("t", 0, offset, Value::string("x".repeat(900_000)))
+    };
+    let mut group = GroupOffsets::new();
+    let mut run = start(&world, &group, &keys);
+    run.put(&(0..8).map(large).collect::<Vec<_>>()).unwrap();
+    // A stopping task waits for its writers at each commit.
+    run.context.cancel();
+    let end = Instant::now() + Duration::from_secs(120);
+    while run.commit(&mut group).is_ok() {
+        assert!(Instant::now() < end, "the bad record did not fail the task");
+    }
+    // The runtime commits after a failure too.
+    run.commit(&mut group).unwrap();
+    run.commit(&mut group).unwrap();
+    run.stop();
+    assert_eq!(group[&partition()].0, 0);
+    assert_eq!(names(&world), Vec::<String>::new());
+}
+
+#[test]
+fn the_last_file_before_a_crash_is_written_although_no_more_records_come() {
+    let world = World::new();
+    let mut run = start(&world, &GroupOffsets::new(), &[]);
+    run.put(&numbered(0..3)).unwrap();
+    let (place, offset, boundary) = run.pre_commit().unwrap().remove(0);
+    run.stop();
+    let mut run = start(&world, &GroupOffsets::from([(place, (offset, boundary))]), &[]);
+    run.put(&numbered(0..3)).unwrap();
+    // The runtime does not call `committed` after an empty answer.
+    let end = Instant::now() + Duration::from_secs(120);
+    while run.pre_commit().unwrap().is_empty() {
+        assert!(Instant::now() < end, "the file was not written");
+        thread::sleep(Duration::from_millis(5));
+    }
+    run.stop();
+    assert_eq!(files(&world.path("out"))[0].1, b"0\n1\n2\n");
+}
+
+#[test]
+fn values_do_not_appear_without_their_keys() {
+    let world = World::new();
+    let taken = "topics/t/partition=0/t+0+0000000000.keys.json";
+    world.write(&format!("out/{taken}"), "somebody else's\n");
+    let mut group = GroupOffsets::new();
+    let mut run = start(&world, &group, &[("store.kafka.keys", "true"), ("keys.format.class", "JsonFormat")]);
+    let keyed = |plain: SinkRecord| SinkRecord { key: Value::Int64(1), ..plain };
+    run.put(&numbered(0..3).into_iter().map(keyed).collect::<Vec<_>>()).unwrap();
+    let end = Instant::now() + Duration::from_secs(120);
+    while run.commit(&mut group).is_ok() {
+        assert!(Instant::now() < end, "the file of keys was written over");
+        thread::sleep(Duration::from_millis(5));
+    }
+    run.stop();
+    assert_eq!(names(&world), [taken]);
+}
+
+#[test]
+fn csv_files_have_a_header() {
+    let world = World::new();
+    let mut group = GroupOffsets::new();
+    let mut run = start(&world, &group, &[("format.class", "CsvFormat"), ("flush.size", "1")]);
+    let fields = vec![(Value::string("id"), Value::Int64(7)), (Value::string("name"), Value::string("a, b"))];
+    run.put(&[record("t", 0, 0, Value::Map(fields))]).unwrap();
+    commit_until(&mut run, &mut group, 1);
+    run.stop();
+    let file = ("topics/t/partition=0/t+0+0000000000.csv".to_owned(), b"id,name\n7,\"a, b\"\n".to_vec());
+    assert_eq!(files(&world.path("out")), [file]);
+}

@@ -11,9 +11,9 @@ use levada_connector_api::ConnectorConfig;
 /// What is in the files.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub struct ContentKeys {
-    /// `JsonFormat`, `AvroFormat`, `ParquetFormat` or `ByteArrayFormat`, also with the package of Confluent's class, such as
-    /// `io.confluent.connect.s3.format.json.JsonFormat`.
-    #[config(key = "format.class", required, check = rules::format_class, importance = "high", group = "Format")]
+    /// `JsonFormat`, `AvroFormat`, `ParquetFormat`, `CsvFormat` or `ByteArrayFormat`, also with the package of Confluent's
+    /// class, such as `io.confluent.connect.s3.format.json.JsonFormat`.
+    #[config(key = "format.class", required, check = rules::value_format_class, importance = "high", group = "Format")]
     pub format: String,
     /// Compression inside of Avro files.
     #[config(key = "avro.codec", default = "null", importance = "low", group = "Format")]

@@ -2,7 +2,7 @@
 
 use super::{ContentKeys, LayoutKeys, OwnKeys, rules::simple};
 use crate::{
-    Compression, Format, JsonOptions, ParquetOptions,
+    Compression, CsvOptions, Format, JsonOptions, ParquetOptions,
     avro::AvroOptions,
     partition::{DatePattern, FieldPath, Partitioner, TimeRule, TimestampExtractor, Zone},
     sink::{Compatibility, Content, FileKind, Layout, Nulls, Rotation, Settings, TypingRule},
@@ -190,6 +190,7 @@ fn kinds(content: &ContentKeys, packing: Packing) -> Vec<FileKind> {
         let format = match simple(class) {
             "AvroFormat" => Format::Avro(AvroOptions { codec: content.avro_codec }),
             "ParquetFormat" => Format::Parquet(parquet),
+            "CsvFormat" => Format::Csv(CsvOptions::default()),
             "ByteArrayFormat" => Format::Bytes { separator: Bytes::from(separator) },
             _ => Format::Json(json),
         };

@@ -15,7 +15,12 @@ pub fn one_of(class: &str, known: &[&str]) -> Result<(), String> {
     Err(format!("Java classes are not run; use one of {}", known.join(", ")))
 }
 
-/// Checks `format.class` and its like.
+/// Checks `format.class`.
+pub fn value_format_class(class: &str) -> Result<(), String> {
+    one_of(class, &["JsonFormat", "AvroFormat", "ParquetFormat", "ByteArrayFormat", "CsvFormat"])
+}
+
+/// Checks `keys.format.class` and `headers.format.class`.
 pub fn format_class(class: &str) -> Result<(), String> {
     one_of(class, &["JsonFormat", "AvroFormat", "ParquetFormat", "ByteArrayFormat"])
 }
