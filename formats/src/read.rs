@@ -1,6 +1,10 @@
 //! From the bytes of a file to values.
 
-use crate::{Compression, FormatError, Result, avro::AvroReader, compression::SNAPPY_MAGIC, parquet::ParquetReader};
+use crate::{
+    Compression, FormatError, Result, avro::AvroReader, compression::SNAPPY_MAGIC, csv_read::CsvRecords,
+    parquet::ParquetReader,
+};
+use encoding_rs::Encoding;
 use levada_connector_api::{Bytes, Schema, Str, Value};
 use std::{
     io::{self, BufRead, BufReader, Chain, Cursor, Read},
@@ -38,6 +42,13 @@ pub enum ReadFormat {
     Avro,
     /// Apache Parquet.
     Parquet,
+    /// CSV with a header.
+    Csv {
+        /// The byte between fields; `None` finds it in the file.
+        separator: Option<u8>,
+        /// Encoding of a file without a byte order mark; `None` is UTF-8.
+        encoding: Option<&'static Encoding>,
+    },
 }
 
 /// Longest value of a file without a structure of its own (invariant 9).
@@ -57,6 +68,7 @@ impl ReadFormat {
             Self::Bytes(separator) => Box::new(SeparatedReader::new(input, separator.clone(), false)),
             Self::Avro => Box::new(AvroReader::new(input)?),
             Self::Parquet => Box::new(ParquetReader::new(input)?),
+            Self::Csv { separator, encoding } => Box::new(CsvRecords::new(input, *separator, *encoding)?),
         })
     }
 }

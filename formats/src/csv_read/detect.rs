@@ -46,9 +46,18 @@ fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
 
 /// The separator that makes rows of equal length; an error where several do.
 pub fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
+    // Rows are no title where another separator splits them and the row below: `a;b` above `1,5;2`.
+    let is_title = |count: usize, separator: u8| {
+        SEPARATORS.into_iter().filter(|other| *other != separator).all(|other| {
+            let rows = rows(sample, whole, Dialect { separator: other, ..dialect });
+            rows.get(..=count).is_none_or(|top| top.iter().any(|(_, row)| row.len() == 1))
+        })
+    };
     let fits = |separator: &u8| {
         let rows = rows(sample, whole, Dialect { separator: *separator, ..dialect });
-        above(&rows).map(|above| (above, *separator, rows.first().map_or(1, |(line, _)| *line)))
+        above(&rows)
+            .filter(|above| *above == 0 || is_title(*above, *separator))
+            .map(|above| (above, *separator, rows.first().map_or(1, |(line, _)| *line)))
     };
     let fitting: Vec<(usize, u8, u64)> = SEPARATORS.iter().filter_map(fits).collect();
     // One that fits from the first row on says more than one that leaves rows out.
@@ -59,12 +68,30 @@ pub fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
         .map(|(_, separator, line)| (*separator, *line))
         .collect();
     match fitting.as_slice() {
-        [] => Ok(b','),
+        [] => separator_of_uneven_rows(sample, whole, dialect),
         [(separator, _)] => Ok(*separator),
         [(one, line), (other, _), ..] => Err(FormatError::record(format!(
             "from line {line} on the fields may be separated by {} or by {}: set `csv.separator.char` to {one} or {other}",
             name(*one),
             name(*other)
+        ))),
+    }
+}
+
+/// The separator of a file that has one column, or rows of different lengths. A wrong comma would turn each line of a
+/// damaged file into one field, without an error.
+fn separator_of_uneven_rows(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
+    let splits = SEPARATORS.map(|separator| (separator, rows(sample, whole, Dialect { separator, ..dialect })));
+    if let Some((separator, _)) = splits.iter().find(|(_, rows)| rows.first().is_some_and(|(_, row)| row.len() > 1)) {
+        return Ok(*separator);
+    }
+    let frequent =
+        splits.iter().find(|(_, rows)| 2 * rows.iter().filter(|(_, row)| row.len() > 1).count() > rows.len());
+    match frequent {
+        None | Some((b',', _)) => Ok(b','),
+        Some((separator, _)) => Err(FormatError::record(format!(
+            "the file has one column, or rows of different lengths separated by {}: set `csv.separator.char` to 44 or {separator}",
+            name(*separator)
         ))),
     }
 }
@@ -80,7 +107,9 @@ pub fn header_line(sample: &str, whole: bool, dialect: Dialect) -> u64 {
     let first = rows.first().map_or(1, |(line, _)| *line);
     let Some(most) = rows.iter().map(|(_, row)| row.len()).max().filter(|most| *most > 1) else { return first };
     let titles = rows.iter().take_while(|(_, row)| filled(row) == 1).count();
-    match rows.get(titles) {
+    // `price` above `1,5` is a header above a decimal comma, not a title above the columns `1` and `5`.
+    let has_name = |row: &[CsvField]| row.iter().any(|field| field.text.trim().parse::<f64>().is_err());
+    match rows.get(titles).filter(|(_, row)| has_name(row)) {
         // A header has a name for more than one column; else what is above may be one itself.
         Some((line, row)) if (1..=ABOVE).contains(&titles) && row.len() == most && filled(row) > 1 => *line,
         _ => first,

@@ -6,8 +6,10 @@
 
 mod detect;
 mod parser;
+mod records;
 
 pub use parser::{CsvField, Dialect};
+pub(crate) use records::CsvRecords;
 
 use crate::{FormatError, Result, text::TextReader};
 use encoding_rs::Encoding;
@@ -70,8 +72,12 @@ impl CsvReader {
     pub fn new(input: Box<dyn Read + Send>, options: &CsvReadOptions) -> Result<Self> {
         let mut text = TextReader::new(input, options.encoding).map_err(|cause| failed(&cause, 1))?;
         let mut sample = Vec::new();
-        // What can't be read is told where the rows reach it.
-        let complete = text.by_ref().take(SAMPLE as u64).read_to_end(&mut sample).is_ok() && sample.len() < SAMPLE;
+        let complete = match text.by_ref().take(SAMPLE as u64).read_to_end(&mut sample) {
+            Ok(length) => length < SAMPLE,
+            // This error comes again when the rows reach the bytes; then their line is known.
+            Err(cause) if matches!(cause.get_ref(), Some(inner) if inner.is::<crate::text::NotText>()) => false,
+            Err(cause) => return Err(failed(&cause, 1)),
+        };
         let shown = String::from_utf8_lossy(&sample);
         let mut dialect = options.dialect;
         let skipped = options.skip_lines.unwrap_or(0);
@@ -284,6 +290,11 @@ mod tests {
         for (text, part) in [
             ("a,b\n1,2\n3\n", "line 3 has 1 fields"),
             ("a,b\n1,2\n3,4,5\n", "line 3 has 3 fields"),
+            ("a;b\n1;2\n3\n4;5\n", "line 3 has 1 fields"),
+            ("a\tb\n1\t2\t3\n4\t5\n", "line 2 has 3 fields"),
+            ("Sales\na;b\n1;2;3\n4;5\n", "`csv.separator.char` to 44 or 59"),
+            ("price\n1,5\n2,5\n", "line 2 has 2 fields"),
+            ("a;b\n1,5;2\n3,5\n", "line 3 has 1 fields"),
             ("a,a\n1,2\n", "both named \"a\""),
             ("a,,c\n1,2,3\n", "column 2 has no name"),
             ("a;b,c\n1;2,3\n", "`csv.separator.char` to 44 or 59"),

@@ -31,7 +31,7 @@ impl Parsing {
         match schema.name.as_deref() {
             Some(logical::TIMESTAMP) => return self.dates.millis(trimmed).map(Value::Int64),
             Some(logical::DATE) => {
-                let days = self.dates.millis(trimmed)?.div_euclid(DAY);
+                let days = self.dates.local_millis(trimmed)?.div_euclid(DAY);
                 return i32::try_from(days).map(Value::Int32).map_err(|_| "the date is out of range".to_owned());
             }
             Some(logical::TIME) => {
@@ -77,7 +77,7 @@ impl Parsing {
         // `1,234` may mean a little more than one, unless the comma is declared; `1,234.5` and `1,234,567` can't.
         let clear = self.decimal_comma || !part.is_empty() || whole.matches(thousands).count() > 1;
         let mut groups = whole.trim_start_matches(['-', '+']).split(thousands);
-        let first = groups.next().is_some_and(|first| (1..=3).contains(&first.len()));
+        let first = groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'));
         if clear && first && groups.all(|group| group.len() == 3) {
             let whole = whole.replace(thousands, "");
             return Ok(if part.is_empty() { whole } else { format!("{whole}.{part}") });
@@ -161,6 +161,10 @@ fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
 
 /// The unscaled number of a decimal, as Connect has it.
 fn decimal(text: &str, scale: i32) -> Result<Value, String> {
+    // The zeros that fill up the scale would turn a lone `-` into 0.
+    if !text.bytes().any(|byte| byte.is_ascii_digit()) {
+        return Err(no_number());
+    }
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let scale = usize::try_from(scale).map_err(|_| "a scale below 0 is not supported".to_owned())?;
     let fraction = if fraction.len() > scale { fraction.trim_end_matches('0') } else { fraction };
@@ -204,7 +208,9 @@ mod tests {
         assert_eq!(point.value(&float, "\u{2212}1,234,567"), Ok(Value::Float64(-1_234_567.0)));
         assert_eq!(point.value(&typed(SchemaType::Int64, ""), "7.0"), Ok(Value::Int64(7)));
         assert!(point.value(&typed(SchemaType::Int64, ""), "7.5").is_err());
-        for (parsing, text) in [(&point, "1,5"), (&point, "1,234"), (&comma, "1.5"), (&comma, "1,2,3")] {
+        for (parsing, text) in
+            [(&point, "1,5"), (&point, "1,234"), (&comma, "1.5"), (&comma, "0.125"), (&comma, "1,2,3")]
+        {
             assert!(parsing.value(&float, text).unwrap_err().contains("parser.decimal.separator"), "{text}");
         }
         assert!(point.value(&float, "abc").is_err() && point.value(&typed(SchemaType::Int8, ""), "300").is_err());
@@ -220,9 +226,19 @@ mod tests {
         assert_eq!(bytes("-1.28").unwrap(), format!("{:?}", Value::Bytes(vec![0x80].into())));
         assert_eq!(bytes("0").unwrap(), format!("{:?}", Value::Bytes(vec![0].into())));
         assert!(bytes("1.234").unwrap_err().contains("scale"));
+        assert_eq!((bytes("-"), bytes(".")), (Err(no_number()), Err(no_number())));
         assert_eq!(parsing.value(&typed(SchemaType::Int32, logical::DATE), "1970-01-03"), Ok(Value::Int32(2)));
         assert_eq!(parsing.value(&typed(SchemaType::Int32, logical::TIME), "01:00"), Ok(Value::Int32(3_600_000)));
         assert_eq!(parsing.value(&typed(SchemaType::Int32, "").optional(), ""), Ok(Value::Null));
         assert!(parsing.value(&typed(SchemaType::Int32, ""), "").unwrap_err().contains("not optional"));
+    }
+
+    #[test]
+    fn a_date_is_the_same_day_in_every_zone() {
+        for zone in ["Europe/Berlin", "America/New_York"] {
+            let dates = Arc::new(DateFormats::new("yyyy-MM-dd", Zone::named(zone).unwrap()).unwrap());
+            let parsing = Parsing { dates, decimal_comma: false };
+            assert_eq!(parsing.value(&typed(SchemaType::Int32, logical::DATE), "1970-01-03"), Ok(Value::Int32(2)));
+        }
     }
 }

@@ -57,6 +57,18 @@ impl DateFormats {
 
     /// Milliseconds since the epoch of a text; the error says what was expected.
     pub fn millis(&self, text: &str) -> Result<i64, String> {
+        let (local, offset) = self.local(text)?;
+        // Without an offset in the text, the offset counts that holds at that time of the zone's clocks.
+        Ok(local - offset.unwrap_or_else(|| self.zone.offset_ms(local - self.zone.offset_ms(local))))
+    }
+
+    /// The date and time as they are written, in milliseconds since 1970-01-01T00:00: no zone shifts them.
+    pub fn local_millis(&self, text: &str) -> Result<i64, String> {
+        self.local(text).map(|(local, _)| local)
+    }
+
+    /// The written time, and the offset from UTC if the text has one.
+    fn local(&self, text: &str) -> Result<(i64, Option<i64>), String> {
         let text = text.trim();
         let fits = self.formats.iter().find_map(|format| read(format, text));
         let found =
@@ -67,11 +79,7 @@ impl DateFormats {
         };
         let days = days_from_civil(found.year, found.month, found.day);
         let local = (((days * 24 + hour) * 60 + found.minute) * 60 + found.second) * 1000 + found.millis;
-        Ok(match found.offset_ms {
-            Some(offset) => local - offset,
-            // The offset that holds at that time of the zone's clocks.
-            None => local - self.zone.offset_ms(local - self.zone.offset_ms(local)),
-        })
+        Ok((local, found.offset_ms))
     }
 }
 

@@ -6,7 +6,7 @@ pub use levada_formats::sink::keys::rules::simple;
 
 /// Checks `format.class` of the source.
 pub fn source_format(class: &str) -> Result<(), String> {
-    one_of(class, &["JsonFormat", "AvroFormat", "ParquetFormat", "ByteArrayFormat", "StringFormat"])
+    one_of(class, &["JsonFormat", "AvroFormat", "ParquetFormat", "ByteArrayFormat", "StringFormat", "CsvFormat"])
 }
 
 /// Checks `storage.class`.

@@ -12,7 +12,7 @@ use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule},
 };
-use levada_formats::{Compression, ReadFormat};
+use levada_formats::{Compression, ReadFormat, text::encoding_named};
 use std::{sync::Arc, time::Duration};
 
 /// Task configurations say by this key which task they are of.
@@ -36,7 +36,8 @@ pub struct ConfluentSourceConfig {
     )]
     pub mode: String,
     /// `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`, `.parquet.ParquetFormat`,
-    /// `.bytearray.ByteArrayFormat` or `.string.StringFormat`.
+    /// `.bytearray.ByteArrayFormat` or `.string.StringFormat`. With `mode=GENERIC` also `CsvFormat`: the header names the
+    /// fields, and all values are texts.
     #[config(key = "format.class", required, check = rules::source_format, importance = "high", group = "Source")]
     pub format: String,
     /// First directory. In `GENERIC` mode objects of all directories are read where this key is not given.
@@ -71,6 +72,12 @@ pub struct ConfluentSourceConfig {
     /// What stands behind each value of a byte file; without it, the end of a line.
     #[config(key = "format.bytearray.separator", importance = "low", group = "Source")]
     pub separator: Option<String>,
+    /// `CsvFormat`: code of the character between fields, such as 59 for `;`. Without this key it is found in each object.
+    #[config(key = "csv.separator.char", importance = "low", group = "Source")]
+    pub csv_separator: Option<i32>,
+    /// `CsvFormat`: encoding of objects without a byte order mark; UTF-8 without this key.
+    #[config(key = "csv.file.charset", importance = "low", group = "Source")]
+    pub csv_charset: Option<String>,
     /// `GENERIC`: objects that were written before this time, in milliseconds since 1970, are left out.
     #[config(key = "file.discovery.starting.timestamp", default = "0", min = 0, importance = "low", group = "Source")]
     pub since: i64,
@@ -213,6 +220,20 @@ fn whole(key: &str, expression: &str) -> Result<Regex, ConfigErrors> {
     Regex::new(&format!("^(?:{expression})$")).map_err(|cause| wrong(key, expression, &cause.to_string()))
 }
 
+fn csv(config: &ConfluentSourceConfig) -> Result<ReadFormat, ConfigErrors> {
+    if config.mode == "RESTORE_BACKUP" {
+        return Err(wrong("mode", &config.mode, "CSV keeps no types, so it can't restore a topic; use GENERIC"));
+    }
+    let separator = config.csv_separator.map(|code| {
+        let byte = u8::try_from(code).ok().filter(|byte| byte.is_ascii() && !matches!(byte, b'"' | b'\n' | b'\r'));
+        byte.ok_or_else(|| wrong("csv.separator.char", &code.to_string(), "use an ASCII code such as 44, 59 or 9"))
+    });
+    let encoding = config.csv_charset.as_deref().map(|name| {
+        encoding_named(name).ok_or_else(|| wrong("csv.file.charset", name, "use an encoding such as windows-1252"))
+    });
+    Ok(ReadFormat::Csv { separator: separator.transpose()?, encoding: encoding.transpose()? })
+}
+
 /// `in_directory` says whether `topics.dir` is given.
 fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<SourceSettings, ConfigErrors> {
     let separator = Bytes::from(config.separator.clone().unwrap_or_else(|| "\n".to_owned()));
@@ -221,6 +242,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         "ParquetFormat" => (ReadFormat::Parquet, "."),
         "ByteArrayFormat" => (ReadFormat::Bytes(separator.clone()), config.bytes_extension.as_str()),
         "StringFormat" => (ReadFormat::Text(Bytes::from_static(b"\n")), "."),
+        "CsvFormat" => (csv(config)?, ".csv"),
         _ => (ReadFormat::Json, ".json"),
     };
     let restore = config.mode == "RESTORE_BACKUP";

@@ -1,6 +1,6 @@
 //! One object being read: its values, and the keys, headers and timestamps beside it.
 
-use super::{discovery::Candidate, lane::Current};
+use super::{discovery::Candidate, lane::Current, selection::BESIDE_VALUES};
 use crate::{
     config::SourceSettings,
     store::{Client, Error, Listed},
@@ -143,7 +143,7 @@ impl Reading {
             let listed = client.list(&format!("{stem}."), "", None, 20);
             for other in listed.map_err(|error| crate::doctor::explained(&settings.store, error))?.objects {
                 let behind = other.key.strip_prefix(stem.as_str()).unwrap_or_default().to_owned();
-                let place = [".keys.", ".headers.", ".timestamps."].iter().position(|name| behind.starts_with(name));
+                let place = BESIDE_VALUES.iter().position(|name| behind.starts_with(name));
                 if let Some(place) = place.and_then(|place| beside.get_mut(place)) {
                     let (mut reader, _) = begin(&format_of(&behind, settings), &other, 0)?;
                     skip(&mut *reader, current.records).map_err(wrong)?;

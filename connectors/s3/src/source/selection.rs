@@ -9,6 +9,8 @@ use std::{
 
 /// Lanes of objects that are of no topic partition.
 const LANES: u64 = 8;
+/// What follows the offset in the names of objects with keys, headers and timestamps.
+pub const BESIDE_VALUES: [&str; 3] = [".keys.", ".headers.", ".timestamps."];
 
 /// Which objects are read.
 #[derive(Clone, Debug)]
@@ -65,7 +67,9 @@ impl Selection {
                 let digits = behind.find(|c: char| !c.is_ascii_digit()).unwrap_or(behind.len());
                 let (offset, behind) = behind.split_at(digits);
                 let tombstones = directory == tombstones && behind.starts_with(".keys.");
-                if !tombstones && !behind.starts_with(extension) {
+                let values =
+                    behind.starts_with(extension) && !BESIDE_VALUES.iter().any(|name| behind.starts_with(name));
+                if !tombstones && !values {
                     return None;
                 }
                 let partition: i32 = partition.parse().ok()?;

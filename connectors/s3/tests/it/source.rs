@@ -143,3 +143,40 @@ fn a_damaged_object_is_refused_or_left_out() {
     let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
     assert_eq!(read(&mut run, 2).len(), 2);
 }
+
+#[test]
+fn objects_of_keys_are_not_restored_as_values() {
+    let bucket = Bucket::new();
+    let put = |key: &str, body: &[u8]| assert_eq!(bucket.request("PUT", &format!("/{key}"), body).0, 200);
+    put("topics/t/p/t_0_0.keys.json", b"\"key\"\n");
+    put("topics/t/p/t_0_0.txt", b"value\n");
+    let keys = [("format.class", "StringFormat"), ("file.delim", "_")];
+    let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
+    let found: Vec<_> = read(&mut run, 1).into_iter().map(|record| (record.key, record.value)).collect();
+    assert_eq!(found, [(Value::string("key"), Value::string("value"))]);
+    run.expect_nothing();
+}
+
+#[test]
+fn csv_is_read_by_its_header_across_a_restart() {
+    let bucket = Bucket::new();
+    assert_eq!(bucket.request("PUT", "/a.csv", b"id;name\r\n1;\"a\nb\"\r\n2;M\xfcller\r\n").0, 200);
+    let keys = [
+        ("mode", "GENERIC"),
+        ("topic.regex.list", "t:.*"),
+        ("format.class", "CsvFormat"),
+        ("csv.file.charset", "windows-1252"),
+        ("record.batch.max.size", "1"),
+    ];
+    let offsets = Offsets::default();
+    for expected in ["Struct{id=1,name=a\nb}", "Struct{id=2,name=Müller}"] {
+        let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &offsets).unwrap();
+        assert_eq!(read(&mut run, 1)[0].value.to_text(None), expected);
+        run.stop();
+    }
+    for (key, value) in [("mode", "RESTORE_BACKUP"), ("csv.separator.char", "300"), ("csv.file.charset", "none")] {
+        let wrong = config(&bucket, &[keys[0], keys[1], keys[2], (key, value)]);
+        let error = source().info().config_def.check(&wrong).unwrap_err().to_string();
+        assert!(error.contains(key), "{error}");
+    }
+}

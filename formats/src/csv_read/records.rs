@@ -1,0 +1,45 @@
+//! The rows of a CSV file with a header, as structs of texts.
+
+use super::{CsvField, CsvReadOptions, CsvReader};
+use crate::{
+    Result,
+    read::{Datum, RecordReader},
+};
+use encoding_rs::Encoding;
+use levada_connector_api::{Schema, SchemaType, Value};
+use std::{io::Read, sync::Arc};
+
+/// Gives a struct for each row. An empty field without quotes is null, as the CSV writer has it.
+pub struct CsvRecords {
+    rows: CsvReader,
+    schema: Arc<Schema>,
+}
+
+impl CsvRecords {
+    /// Reads the header. A separator that is not given is found in the file.
+    pub fn new(
+        input: Box<dyn Read + Send>,
+        separator: Option<u8>,
+        encoding: Option<&'static Encoding>,
+    ) -> Result<Self> {
+        let mut options = CsvReadOptions { header: true, encoding, ..CsvReadOptions::default() };
+        if let Some(separator) = separator {
+            (options.dialect.separator, options.separator_given) = (separator, true);
+        }
+        let rows = CsvReader::new(input, &options)?;
+        let text = Arc::new(Schema::new(SchemaType::String).optional());
+        let schema = Schema::structure(rows.columns().iter().map(|name| (name.as_str(), Arc::clone(&text))));
+        Ok(Self { rows, schema: Arc::new(schema) })
+    }
+}
+
+impl RecordReader for CsvRecords {
+    fn next(&mut self) -> Result<Option<Datum>> {
+        let Some(row) = self.rows.next_row()? else { return Ok(None) };
+        let value = |field: CsvField| {
+            if field.text.is_empty() && !field.quoted { Value::Null } else { Value::string(field.text) }
+        };
+        let values = row.fields.into_iter().map(value).collect();
+        Ok(Some((Some(Arc::clone(&self.schema)), Value::structure(Arc::clone(&self.schema), values))))
+    }
+}
