@@ -70,10 +70,19 @@ impl Template {
         }
     }
 
+    /// Whether the part at `index` is a whole segment of a URL's path. `before` is the URL up to that part.
+    fn is_path_segment(&self, index: usize, before: &str) -> bool {
+        let ends = self
+            .0
+            .get(index + 1)
+            .is_none_or(|next| matches!(next, Part::Text(text) if text.starts_with(['/', '?', '#'])));
+        ends && before.ends_with('/') && !before.contains(['?', '#'])
+    }
+
     /// The text for a record. In a URL what comes from the record is percent-encoded.
     pub fn render(&self, record: &SinkRecord, in_url: bool) -> Result<String, ConnectorError> {
         let mut text = String::new();
-        for part in &self.0 {
+        for (index, part) in self.0.iter().enumerate() {
             let found = match part {
                 Part::Text(fixed) => {
                     text.push_str(fixed);
@@ -86,6 +95,12 @@ impl Template {
                 Part::Key => record.key.to_text(record.key_schema.as_deref()),
                 Part::Field(name) => field(record, name)?,
             };
+            // `/users/${key}` would become `/users/` or `/`, and a DELETE would go to the whole collection.
+            if in_url && matches!(found.as_str(), "" | "." | "..") && self.is_path_segment(index, &text) {
+                return Err(ConnectorError::data(format!(
+                    "the record puts {found:?} into the URL's path, which then names another resource; filter such records out"
+                )));
+            }
             if in_url { text.extend(utf8_percent_encode(&found, ENCODED)) } else { text.push_str(&found) }
         }
         Ok(text)
@@ -167,6 +182,16 @@ mod tests {
         }
         for bad in ["h/x", "ftp://h/", "http://${key}/", "http://u:${secret}@h/", "http://h/${key", "http://h/${}"] {
             assert!(Template::check_url(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_key_cannot_name_the_collection_or_its_parent() {
+        for key in ["", ".", ".."] {
+            let record = record(Value::string(key), Value::Null);
+            let renders = |url: &str| Template::parse(url).unwrap().render(&record, true).is_ok();
+            assert!(!renders("http://h/users/${key}") && !renders("http://h/users/${key}/mail"), "{key}");
+            assert!(renders("http://h/users?id=${key}") && renders("http://h/${key}.json"), "{key}");
         }
     }
 }

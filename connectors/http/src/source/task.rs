@@ -293,6 +293,10 @@ impl Reader {
         let page =
             Page { url: &asked.url, headers: &answer.headers, root: found.root, count, last, now: asked.now, secret };
         let mut step = settings.paging.advance(&self.position, &page, settings.restart)?;
+        if step.position.at.is_none() {
+            // A walk that begins again begins at the configured start.
+            step.position.at.clone_from(&settings.start.at);
+        }
         let mut seen = std::mem::take(&mut self.position.seen);
         let mut records = Vec::with_capacity(rows.len());
         for row in rows.into_iter().skip(usize::try_from(self.position.taken).unwrap_or(usize::MAX)) {

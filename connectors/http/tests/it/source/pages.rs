@@ -153,3 +153,14 @@ fn a_list_that_comes_whole_is_read_anew_or_by_its_ids() {
     assert_eq!(new.take_texts(3), [r#"{"id":0}"#, r#"{"id":1}"#, r#"{"id":2}"#]);
     new.expect_nothing();
 }
+
+#[test]
+fn a_first_page_that_was_empty_is_asked_for_again() {
+    let server = Server::start(|asked, before| {
+        let filled = before > 0 && number(asked, "page") == Some(5);
+        Reply::new(200, list(0, usize::from(filled)))
+    });
+    let more = [("pagination.mode", "page"), ("pagination.start", "5")];
+    let mut run = run(OWN, &server.url, &more, &Offsets::default()).unwrap();
+    assert_eq!(run.take_texts(1), [r#"{"id":0}"#]);
+}
