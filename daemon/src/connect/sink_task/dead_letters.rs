@@ -11,6 +11,7 @@ use crate::connect::{
     },
     task::{BUS_RETRY, Shared, Stage, TaskFailure, TaskId, TaskMetrics, exception_class},
 };
+use crate::telemetry::secrets;
 use bytes::Bytes;
 use levada_connector_api::{ConnectorError, TopicPartition};
 use levada_env::{Instant, time};
@@ -274,8 +275,9 @@ fn context(id: &TaskId, partition: &TopicPartition, offset: i64, failed: &Failed
         header("stage", failed.stage.name().to_owned()),
         header("class.name", failed.class.to_owned()),
         header("exception.class.name", exception.to_owned()),
-        header("exception.message", failed.error.message.clone()),
-        header("exception.stacktrace", trace),
+        // Every reader of the topic sees these texts (invariant 12).
+        header("exception.message", secrets::masked(&failed.error.message).into_owned()),
+        header("exception.stacktrace", secrets::masked(&trace).into_owned()),
     ]
 }
 
@@ -344,5 +346,16 @@ mod tests {
         ];
         let expected = expected.map(|(name, value)| (format!("__connect.errors.{name}"), value.to_owned()));
         assert_eq!(headers.iter().map(text).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn headers_hide_secrets() {
+        secrets::add("dead-letter-hook-token", true);
+        let error = ConnectorError::data("http://h/dead-letter-hook-token answers 400");
+        let failed = Failed { stage: Stage::TaskPut, class: "x.Sink", error: &error };
+        let id = TaskId { connector: "sink".into(), task: 0 };
+        let headers = context(&id, &TopicPartition { topic: "t".into(), partition: 0 }, 0, &failed);
+        let values = headers.iter().filter_map(|header| header.value.as_deref());
+        assert_eq!(values.filter(|value| value.ends_with(b"http://h/[hidden] answers 400")).count(), 2);
     }
 }
