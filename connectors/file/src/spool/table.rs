@@ -84,7 +84,11 @@ impl Table {
         let same = |one: &str, other: &str| {
             one == other || (!settings.case_sensitive && one.to_lowercase() == other.to_lowercase())
         };
-        let place = |name: &str| value.fields.iter().position(|field| same(&field.name, name));
+        // The exact spelling wins: a file may have both `ID` and `id`.
+        let place = |name: &str| {
+            let exact = value.fields.iter().position(|field| *field.name == *name);
+            exact.or_else(|| value.fields.iter().position(|field| same(&field.name, name)))
+        };
         let key_places = key.fields.iter().map(|field| {
             place(&field.name).ok_or_else(|| format!("the key's field {:?} is no field of the value", field.name))
         });
@@ -104,7 +108,8 @@ impl Table {
             }
         };
         let of_field = |field: &levada_connector_api::Field| {
-            let column = columns.iter().position(|column| same(column, &field.name));
+            let exact = columns.iter().position(|column| **column == *field.name);
+            let column = exact.or_else(|| columns.iter().position(|column| same(column, &field.name)));
             if column.is_none() && !field.schema.optional && field.schema.default.is_none() && !columns.is_empty() {
                 let header = columns.join(", ");
                 return Err(format!(

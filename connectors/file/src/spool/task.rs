@@ -188,7 +188,8 @@ impl Running {
                 continue;
             }
             let mut partition = SourcePartition::new();
-            partition.insert("fileName".into(), json!(file.name));
+            // The path below `input.path`: files of one name in two directories need an offset each.
+            partition.insert("fileName".into(), json!(file.relative.to_string_lossy()));
             let stored = self.context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
             let (from, done) = stored.map_or((0, false), |offset| file.progress(&offset));
             if done {
@@ -273,7 +274,7 @@ impl Running {
     fn in_log(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
         for (partition, offset) in offsets {
             let of_offset = |file: &&InputFile| {
-                partition.get("fileName").and_then(serde_json::Value::as_str) == Some(&file.name)
+                partition.get("fileName").and_then(serde_json::Value::as_str) == Some(&*file.relative.to_string_lossy())
                     && file.progress(offset).1
                     && offset.contains_key("length")
             };

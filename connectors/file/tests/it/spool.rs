@@ -94,6 +94,32 @@ fn rows_become_typed_records_and_the_file_moves_once_they_are_in_the_log() {
 }
 
 #[test]
+fn columns_whose_names_differ_only_in_case_keep_their_own_values() {
+    let spool = Spool::new();
+    spool.0.write("in/a.csv", "ID,id,name,pay\n9,1,Ana,2.5\n");
+    assert_eq!(fields(&spool.users(&[]).take(1).unwrap()[0].value), user(1, "Ana", 2.5));
+}
+
+#[test]
+fn files_of_one_name_in_two_directories_are_not_read_again_after_a_restart() {
+    let spool = Spool::new();
+    let add = |directory: &str, id: i64| {
+        fs::create_dir(spool.0.path(directory)).unwrap();
+        spool.0.write(&format!("{directory}/a.csv"), format!("id,name,pay\n{id},Ana,1\n"));
+    };
+    add("in/x", 1);
+    add("in/y", 2);
+    let keys = [("input.path.walk.recursively", "true"), ("cleanup.policy", "NONE")];
+    let mut run = spool.users(&keys);
+    run.take(2).unwrap();
+    run.commit().unwrap();
+    drop(run);
+    add("in/z", 3);
+    let mut run = spool.users(&keys);
+    assert_eq!(fields(&run.take(1).unwrap()[0].value), user(3, "Ana", 1.0));
+}
+
+#[test]
 fn a_file_that_was_replaced_before_it_moved_is_read_too() {
     let spool = Spool::new();
     spool.0.write("in/a.csv", "id,name,pay\n1,Ana,2.5\n");

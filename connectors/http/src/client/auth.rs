@@ -184,7 +184,7 @@ impl Credentials {
             secrets.push(text.clone());
         }
         let header = sensitive(&format!("Bearer {text}"))?;
-        let until = life.map(|life| Instant::now() + life.saturating_sub(SKEW.min(life / 10)));
+        let until = life.and_then(|life| Instant::now().checked_add(life.saturating_sub(SKEW.min(life / 10))));
         *token = Some(Token { header: header.clone(), until });
         Ok(header)
     }

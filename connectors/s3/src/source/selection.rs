@@ -2,10 +2,8 @@
 
 use crate::store::Listed;
 use fancy_regex::Regex;
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use ring::digest::{SHA256, digest};
+use std::sync::Arc;
 
 /// Lanes of objects that are of no topic partition.
 const LANES: u64 = 8;
@@ -112,16 +110,19 @@ fn spread(topic: Arc<str>, partition: Option<i32>, object: &Listed) -> Selected 
     Selected { topic, partition, lane, order: object.modified, stem: None, tombstones: false }
 }
 
-/// A number that is the same in every process.
+/// The first eight bytes of the SHA-256 of `text`. Stored offsets depend on this number, so no release may change it.
 pub fn hash(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
-    hasher.finish()
+    digest(&SHA256, text.as_bytes()).as_ref().iter().take(8).fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_hash_behind_stored_lanes_is_fixed() {
+        assert_eq!(hash("abc"), 0xba78_16bf_8f01_cfea);
+    }
 
     #[test]
     fn objects_of_a_sink_are_known_by_their_names() {
