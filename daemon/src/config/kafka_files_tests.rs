@@ -114,6 +114,7 @@ fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken
         ("log.cleaner.enable=false", "log.cleaner.enable", "true"),
         ("remote.log.storage.system.enable=true", "remote.log.storage.system.enable", "false"),
         ("controller.quorum.voters=1@a:9093,2@b:9093", "controller.quorum.voters", "1@a:9093"),
+        ("principal.builder.class=com.example.Own", "principal.builder.class", ""),
         ("process.roles=controller", "process.roles", "broker"),
         ("key.converter=X\nrest.extension.classes=Login", "rest.extension.classes", ""),
         ("key.converter=X\nbootstrap.servers=kafka.example:9092", "bootstrap.servers", ""),
@@ -131,7 +132,10 @@ fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken
 fn a_file_of_a_larger_cluster_starts_with_a_word_on_its_replicas() {
     let settings = resolve(&["default.replication.factor=3\nmin.insync.replicas=2"], &[]).unwrap();
     let [factor, least] = settings.warnings() else { panic!("{:#?}", settings.warnings()) };
-    assert!(factor.contains("default.replication.factor = `3` (from 0.properties): there is one node"), "{factor}");
+    assert!(
+        factor.contains("default.replication.factor = `3` (from 0.properties): with fewer than 3 nodes"),
+        "{factor}"
+    );
     assert!(least.contains("acks=all"), "{least}");
 }
 

@@ -22,13 +22,13 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
         Table::Broker,
         "controller.quorum.bootstrap.servers",
         Harmless::OneElement,
-        "can't be kept: a Levada node is a cluster of its own, so several nodes would not share their data. Name one server or none",
+        "can't be kept: Levada's nodes form a cluster by --join, not by this list. Name one server or none",
     ),
     (
         Table::Broker,
         "controller.quorum.voters",
         Harmless::OneElement,
-        "can't be kept: a Levada node is a cluster of its own, so several nodes would not share their data. Name one voter or none",
+        "can't be kept: Levada's nodes form a cluster by --join, not by this list. Name one voter or none",
     ),
     (
         Table::Broker,
@@ -47,6 +47,12 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
         "log.message.timestamp.difference.max.ms",
         Harmless::Values(&["9223372036854775807"]),
         "has other names now: set log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms",
+    ),
+    (
+        Table::Broker,
+        "principal.builder.class",
+        Harmless::Values(&["", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]),
+        "can't be kept: Levada runs no such class, so ACLs would see other user names. Use ssl.principal.mapping.rules, and leave the key empty",
     ),
     (
         Table::Broker,
@@ -75,6 +81,11 @@ const INSTEAD: &[(Table, &str, &str)] = &[
     (Table::Broker, "log.dir", "the data is where node.data.dir says"),
     (Table::Broker, "log.dirs", "the data is where node.data.dir says"),
     (Table::Broker, "metadata.log.dir", "the data is where node.data.dir says"),
+    (
+        Table::Broker,
+        "security.inter.broker.protocol",
+        "nodes use the first listener, encrypted or not, unless inter.broker.listener.name names another",
+    ),
     (
         Table::Worker,
         "offset.storage.file.filename",

@@ -226,8 +226,9 @@ impl<'a> Resolver<'a> {
             let value = self.settings.integer(Table::Broker, name);
             if value > 1 {
                 let source = self.settings.source(Table::Broker, name);
-                let text =
-                    format!("broker.{name} = `{value}` (from {source}): there is one node, so {refused}. Set it to 1");
+                let text = format!(
+                    "broker.{name} = `{value}` (from {source}): with fewer than {value} nodes, {refused}. Set it to 1 on a single node"
+                );
                 self.settings.warn(text);
             }
         }
