@@ -66,3 +66,10 @@ def test_nodes_connectors_and_commands_use_the_encrypted_listener(nodes):
     levada.wait_for(lambda: out.exists() and len(out.read_text().split()) == 100, 60,
                     lambda: f"all records are in the file: {worker.get('/connectors?expand=status')}\n{first.log_tail()}")
     assert sorted(map(int, out.read_text().split())) == list(range(100))
+
+
+def test_with_acls_a_caller_on_the_same_machine_needs_the_join_secret(daemons, tmp_path):
+    node = daemons(["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"])
+    assert len(json.loads(command(node, "-o", "json"))["nodes"]) == 1
+    stranger = subprocess.run([node.binary, "cluster", "--node", node.bootstrap], capture_output=True, text=True, timeout=60, cwd=tmp_path)
+    assert stranger.returncode != 0 and "secret" in stranger.stderr, stranger

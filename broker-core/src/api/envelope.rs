@@ -5,13 +5,15 @@ use levada_wire::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
 
 use super::context::RequestContext;
 use super::services::Services;
+use crate::security::{Operation, Resource};
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
-    // A node that wants to join a cluster on its own machine has no secret yet.
+    // A node that wants to join a cluster on its own machine has no secret yet. Where ACLs decide, they decide here too.
     let is_local = || {
         ctx.principal.is_anonymous()
             && ctx.client_address.is_some_and(|address| address.ip().to_canonical().is_loopback())
             && services.cluster.trusts_this_machine()
+            && services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER)
     };
     if !ctx.is_node() && !is_local() {
         services.cluster.hear_stranger(&request.request_data);
