@@ -3,6 +3,7 @@
 //! - [`State`] is a replay of the records that Confluent's registry keeps in the topic `_schemas`.
 //! - Decisions are pure: [`State`] and a request in; an answer and the records that make it true out, as a [`Change`]. Whoever
 //!   owns the topic appends them and replays them with [`State::apply`].
+//! - A [`Proposal`] orders the changes of several nodes.
 //! - [`Parsed`] is a schema that was read; it knows its canonical text and whether it reads the data of another one.
 //!
 //! The daemon owns the topic, answers the REST interface and gives its converters the same state.
@@ -12,7 +13,10 @@ mod compatible;
 mod content;
 mod error;
 mod hash;
+mod json;
 mod parsed;
+mod proposal;
+mod protobuf;
 mod record;
 mod register;
 mod remove;
@@ -25,7 +29,10 @@ mod tests;
 pub use compatible::{Level, Problem};
 pub use content::{Content, Reference, SchemaType};
 pub use error::RegistryError;
+pub use json::{JsonNode, JsonSchema};
 pub use parsed::Parsed;
+pub use proposal::Proposal;
+pub use protobuf::{ProtobufSchema, declared_fields, declared_oneof};
 pub use record::Record;
 pub use register::{Checked, Registration};
 pub use settings::{Mode, Settings};

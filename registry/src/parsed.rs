@@ -1,10 +1,19 @@
 //! A schema that was read, whatever its language.
 
-use crate::{Content, Problem, Reference, SchemaType, avro, avro::AvroSchema};
+use crate::{
+    Content, JsonSchema, Problem, ProtobufSchema, Reference, SchemaType, avro, avro::AvroSchema, json, protobuf,
+};
 
 /// See the module's documentation.
 #[derive(Clone, Debug)]
-pub struct Parsed(Box<AvroSchema>);
+pub struct Parsed(Language);
+
+#[derive(Clone, Debug)]
+enum Language {
+    Avro(AvroSchema),
+    Json(JsonSchema),
+    Protobuf(ProtobufSchema),
+}
 
 impl Parsed {
     /// Reads a schema; `references` has the schemas that it uses, those first that others use. The error says what is wrong.
@@ -12,32 +21,61 @@ impl Parsed {
         if let Some((other, _)) = references.iter().find(|(_, other)| other.schema_type != content.schema_type) {
             return Err(format!("the reference {} is a schema of another type", other.name));
         }
-        match content.schema_type {
+        let named: Vec<_> =
+            references.iter().map(|(reference, other)| (reference.name.as_str(), other.schema.as_str())).collect();
+        let language = match content.schema_type {
             SchemaType::Avro => {
-                let others: Vec<&str> = references.iter().map(|(_, content)| content.schema.as_str()).collect();
-                AvroSchema::parse(&content.schema, &others).map(|schema| Self(Box::new(schema)))
+                let texts: Vec<&str> = named.iter().map(|(_, text)| *text).collect();
+                Language::Avro(AvroSchema::parse(&content.schema, &texts)?)
             }
-            other => Err(format!("schemas of type {} are not supported yet", other.name())),
-        }
+            SchemaType::Json => Language::Json(JsonSchema::parse(&content.schema, &named)?),
+            SchemaType::Protobuf => Language::Protobuf(ProtobufSchema::parse(&content.schema, &named)?),
+        };
+        Ok(Self(language))
     }
 
     /// The text that is kept: two texts that say the same in other words, such as with other blanks, have one.
     pub fn canonical(&self) -> &str {
-        &self.0.text
+        match &self.0 {
+            Language::Avro(schema) => &schema.text,
+            Language::Json(schema) => &schema.text,
+            Language::Protobuf(schema) => schema.text(),
+        }
     }
 
     /// The same without regard to any order that has no meaning.
     pub fn normalized(&self) -> &str {
-        &self.0.normalized
+        match &self.0 {
+            Language::Avro(schema) => &schema.normalized,
+            Language::Json(schema) => &schema.normalized,
+            Language::Protobuf(schema) => &schema.normalized,
+        }
     }
 
     /// The name of the type that values have: what subject name strategies use.
     pub fn name(&self) -> Option<&str> {
-        self.0.name()
+        match &self.0 {
+            Language::Avro(schema) => schema.name(),
+            Language::Json(schema) => schema.root().text("title"),
+            Language::Protobuf(schema) => schema.name.as_deref(),
+        }
     }
 
     /// Why data of `old` can't be read with this schema.
     pub(crate) fn problems_with(&self, old: &Self) -> Vec<Problem> {
-        avro::problems(&self.0, &old.0)
+        match (&self.0, &old.0) {
+            (Language::Avro(new), Language::Avro(old)) => avro::problems(new, old),
+            (Language::Json(new), Language::Json(old)) => json::problems(new, old),
+            (Language::Protobuf(new), Language::Protobuf(old)) => protobuf::problems(new, old),
+            _ => vec![Problem::new("SCHEMA_TYPE", "/", "the schemas are of different types")],
+        }
+    }
+
+    /// The text for `format=serialized`. Only Protobuf has a form of its own: a `FileDescriptorProto` in base64.
+    pub fn serialized(&self) -> Result<String, String> {
+        match &self.0 {
+            Language::Protobuf(schema) => schema.serialized(),
+            _ => Ok(self.canonical().to_owned()),
+        }
     }
 }

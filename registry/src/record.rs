@@ -15,7 +15,7 @@ pub struct Record {
 }
 
 impl Record {
-    fn new(key: Json, value: Option<Json>) -> Self {
+    pub(crate) fn new(key: Json, value: Option<Json>) -> Self {
         Self { key: key.to_string().into_bytes(), value: value.map(|value| value.to_string().into_bytes()) }
     }
 

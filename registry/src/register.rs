@@ -1,8 +1,8 @@
 //! Registering a schema, looking one up, and the check before it.
 
 use crate::{
-    Change, Content, Level, Mode, Parsed, Record, Reference, RegistryError, Result, SchemaVersion, State, Subject,
-    Which, state::Entry,
+    Change, Content, Level, Mode, Parsed, Record, Reference, RegistryError, Result, SchemaType, SchemaVersion, State,
+    Subject, Which, state::Entry,
 };
 use std::sync::Arc;
 
@@ -207,18 +207,20 @@ impl State {
 
     /// The newest version with the same schema.
     fn find(&self, subject: &Subject, content: &Content, normalize: bool, with_deleted: bool) -> Option<SchemaVersion> {
-        let same = |old: &Entry| {
-            let (old, new) = (&*old.content, content);
-            if old == new {
-                return true;
-            }
-            normalize
-                && (old.schema_type, &old.references, &old.metadata, &old.rule_set)
-                    == (new.schema_type, &new.references, &new.metadata, &new.rule_set)
-                && self.parse(old).is_ok_and(|old| old.normalized() == new.schema)
+        // A schema that another registry stored has that registry's canonical text, which differs for Protobuf.
+        let reprint = normalize || content.schema_type == SchemaType::Protobuf;
+        let same_when_printed = |old: &Content| {
+            let new = content;
+            (old.schema_type, &old.references, &old.metadata, &old.rule_set)
+                == (new.schema_type, &new.references, &new.metadata, &new.rule_set)
+                && self
+                    .parse(old)
+                    .is_ok_and(|old| new.schema == if normalize { old.normalized() } else { old.canonical() })
         };
-        let mut shown = self.entries(subject.as_str()).rev().filter(|(_, entry)| with_deleted || !entry.deleted);
-        let (version, entry) = shown.find(|(_, entry)| same(entry))?;
+        let shown = || self.entries(subject.as_str()).rev().filter(|(_, entry)| with_deleted || !entry.deleted);
+        let exact = shown().find(|(_, entry)| *entry.content == *content);
+        let (version, entry) =
+            exact.or_else(|| shown().find(|(_, entry)| reprint && same_when_printed(&entry.content)))?;
         Some(entry.version(subject.as_str(), version))
     }
 

@@ -195,3 +195,14 @@ fn order_without_meaning_is_ignored_where_that_is_wanted() {
     assert_eq!(look_up(None).unwrap_err().code(), 40403);
     assert_eq!(look_up(Some(true)).unwrap().version, 1);
 }
+
+#[test]
+fn a_protobuf_schema_that_another_registry_printed_keeps_its_id() {
+    let text = "syntax = \"proto3\";\n\nmessage M {\n  M next = 1;\n}\n";
+    let content = Content::new(SchemaType::Protobuf, text);
+    let copied = Record::schema("t-value", 1, 17, &content, false);
+    let mut state = State::default();
+    state.apply(&copied.key, copied.value.as_deref());
+    let change = state.register(&subject("t-value"), Registration { content, ..Registration::default() }).unwrap();
+    assert_eq!((change.answer.id, change.records.len()), (17, 0));
+}

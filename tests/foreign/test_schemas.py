@@ -1,16 +1,19 @@
 """The schema registry and its converters, by confluent-kafka's own registry client, serializers and deserializers: what either side writes the
-other reads, for the types of Avro. And a table that goes through an Avro topic into another database."""
+other reads, for the types of Avro. And a table that goes through a topic into another database and into S3."""
+import concurrent.futures
 import datetime
 import decimal
 import io
 import json
 import shutil
+import subprocess
 import tempfile
 
 import avro.compatibility
 import avro.schema
 import confluent_kafka
 import fastavro
+import pyarrow.parquet
 import pytest
 import requests
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, SchemaRegistryError
@@ -21,8 +24,13 @@ import admin
 import connect
 import levada
 import postgres
+import test_s3
+from test_cluster import cluster  # noqa: F401
+from test_s3 import bucket, store  # noqa: F401
 
 AVRO = "io.confluent.connect.avro.AvroConverter"
+JSON_SCHEMA = "io.confluent.connect.json.JsonSchemaConverter"
+PROTOBUF = "io.confluent.connect.protobuf.ProtobufConverter"
 VENDOR = "application/vnd.schemaregistry.v1+json"
 
 
@@ -159,13 +167,18 @@ def flat(row):
     return {**row, "either": either}
 
 
-def sunk(broker, rest, topic, rows, write, scratch, converter, **more):
-    """What a sink with the converter writes of rows that `write` serializes, as an Avro file's rows and schema."""
+def produce(broker, topic, rows, write):
+    """A new topic with the rows as `write` serializes them."""
     admin.create_topic(broker.bootstrap, topic, 1)
     producer = confluent_kafka.Producer({"bootstrap.servers": broker.bootstrap})
     for row in rows:
         producer.produce(topic, write(row, SerializationContext(topic, MessageField.VALUE)))
     assert producer.flush(60) == 0
+
+
+def sunk(broker, rest, topic, rows, write, scratch, converter, **more):
+    """What a sink with the converter writes of rows that `write` serializes, as an Avro file's rows and schema."""
+    produce(broker, topic, rows, write)
     worker = connect.Connect(rest)
     config = {"connector.class": "DirectorySink", "topics": topic, "path": str(scratch), "topics.dir": "", "format.class": "AvroFormat",
               "flush.size": str(len(rows)), "key.converter": connect.STRING, "value.converter": converter, **more}
@@ -248,20 +261,27 @@ def server():
     shutil.rmtree(home)
 
 
-def test_a_table_goes_through_an_avro_topic_and_may_get_a_column(daemons, server):
+def table_source(server, **more):
+    """Makes a table of 501 rows, and returns the configuration of a source for it."""
+    server.sql("CREATE TABLE items (id bigint PRIMARY KEY, name text, price numeric(20, 4), born date, seen timestamp(3), ok boolean, raw bytea)", "shop")
+    row = "{0}, 'item ' || {0}, {0} / 7.0, date '2024-02-28' + {0}, timestamp '2024-02-29 12:00:00.123', {0} % 2 = 0, '\\x00ff'"
+    server.sql(f"INSERT INTO items SELECT {row.format('n')} FROM generate_series(1, 500) n; INSERT INTO items (id) VALUES (0)", "shop")
+    return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "plugin.name": "pgoutput",
+            "table.include.list": "public.items", "database.hostname": "127.0.0.1", "database.port": str(server.port),
+            "database.user": "postgres", "database.dbname": "shop", "time.precision.mode": "connect", **more}
+
+
+@pytest.mark.parametrize("converter", [{"": AVRO}, {"": JSON_SCHEMA, ".object.additional.properties": "false"}, {"": PROTOBUF, ".optional.for.nullables": "true"}],
+                         ids=["avro", "json", "protobuf"])
+def test_a_table_goes_through_a_topic_and_may_get_a_column(daemons, server, converter):
     daemon = daemons()
     worker, registry = connect.Connect(daemon.rest_url), client(f"{daemon.rest_url}/registry")
-    server.sql("CREATE TABLE items (id bigint PRIMARY KEY, name text, price numeric(20, 4), born date, seen timestamp(3), ok boolean, raw bytea)", "shop")
-    row = "{0}, 'item {0}', {0} / 7.0, date '2024-02-28' + {0}, timestamp '2024-02-29 12:00:00.123', {0} % 2 = 0, '\\x00ff'"
-    server.sql(f"INSERT INTO items SELECT {row.format('n')} FROM generate_series(1, 500) n; INSERT INTO items (id) VALUES (0)", "shop")
-    avro = {"key.converter": AVRO, "value.converter": AVRO}
-    source = {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "plugin.name": "pgoutput",
-              "table.include.list": "public.items", "database.hostname": "127.0.0.1", "database.port": str(server.port),
-              "database.user": "postgres", "database.dbname": "shop", "time.precision.mode": "connect", **avro}
+    keys = {f"{side}.converter{key}": value for side in ("key", "value") for key, value in converter.items()}
+    source = table_source(server, **keys)
     sink = {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": "shop.public.items",
             "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/copy", "connection.username": "postgres",
             "collection.name.format": "${source.table}", "insert.mode": "upsert", "primary.key.mode": "record_key",
-            "delete.enabled": "true", "schema.evolution": "basic", **avro}
+            "delete.enabled": "true", "schema.evolution": "basic", **keys}
     assert worker.create("shop", source).status == 201
     assert worker.create("copy", sink).status == 201
 
@@ -276,6 +296,31 @@ def test_a_table_goes_through_an_avro_topic_and_may_get_a_column(daemons, server
     server.sql("INSERT INTO items (id, colour) VALUES (1000, 'blue'); UPDATE items SET colour = 'red' WHERE id < 10; DELETE FROM items WHERE id = 20", "shop")
     levada.wait_for(same(f"{columns}, colour"), 60, lambda: f"the copy is equal: {worker.get('/v1/connectors')}")
     assert registry.get_versions("shop.public.items-value") == [1, 2]
+    assert daemon.stop() == 0
+
+
+def test_a_table_goes_through_an_avro_topic_into_avro_and_parquet_objects(daemons, server, store, bucket):  # noqa: F811
+    daemon, avro = daemons(), {"key.converter": AVRO, "value.converter": AVRO}
+    worker, topic = connect.Connect(daemon.rest_url), "shop.public.items"
+    admin.create_topic(daemon.bootstrap, topic, 1)
+    assert worker.create("shop", table_source(server, **avro)).status == 201
+    for name, kind in (("avro", "avro.AvroFormat"), ("parquet", "parquet.ParquetFormat")):
+        assert worker.create(name, test_s3.sink(store, bucket, topic, kind, flush_size="501", topics_dir=name, **avro)).status == 201
+
+    def rows_of_objects(count):
+        """The rows of each object once there are so many: first Avro, then Parquet."""
+        found = levada.wait_for(lambda: len(found := test_s3.objects(store, bucket)) == count and found, 90, lambda: worker.get("/v1/connectors"))
+        events = [fastavro.reader(io.BytesIO(data)) if key.endswith(".avro") else pyarrow.parquet.ParquetFile(io.BytesIO(data)).read().to_pylist()
+                  for key, data in found.items()]
+        return [sorted((event["after"] for event in part), key=lambda row: row["id"]) for part in events]
+
+    seen = datetime.datetime(2024, 2, 29, 12, 0, 0, 123_000, datetime.timezone.utc)
+    rows = [{"id": n, "name": f"item {n}", "price": round(decimal.Decimal(n) / 7, 4), "born": datetime.date(2024, 2, 28) + datetime.timedelta(n),
+             "seen": seen, "ok": n % 2 == 0, "raw": b"\x00\xff"} for n in range(1, 501)]
+    rows.insert(0, {**dict.fromkeys(rows[0]), "id": 0})
+    assert rows_of_objects(2) == [rows, rows]
+    server.sql("ALTER TABLE items ADD COLUMN colour text; UPDATE items SET colour = 'red'", "shop")
+    assert rows_of_objects(4) == [rows, [{**row, "colour": "red"} for row in rows]] * 2
     assert daemon.stop() == 0
 
 
@@ -296,3 +341,58 @@ def test_a_registry_that_is_away_is_waited_for_and_no_record_is_skipped(daemons,
     assert client(f"{other.rest_url}/registry").get_subjects() == [f"{topic}-value"]
     assert worker.create("bad", connect.file_sink(scratch / "bad", topic, **{"value.converter": AVRO})).status == 201
     assert "Schema 1 not found" in worker.wait_for_failure("bad"), "its own registry has no such schema"
+
+
+class WithUsers(levada.Daemon):
+    """A node whose REST interface asks for a login."""
+
+    def _ready(self):
+        try:
+            return requests.get(f"{self.rest_url}/health/ready", timeout=5).status_code == 200
+        except OSError:
+            return False
+
+
+def test_a_converter_logs_in_at_a_registry_that_has_users(request, daemons, scratch):
+    users, port = f"worker.rest.users.file={scratch}/users", levada.free_port()
+
+    def add_user(*arguments):
+        command = [str(levada.BINARY), "users", "add", *arguments, "--set", users, "--data-dir", str(scratch / "data")]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True, cwd=scratch).stdout.strip()
+
+    password, token = add_user("writer", "--rest", "operate"), add_user("reader", "--rest", "read", "--token")
+    request.addfinalizer(WithUsers(scratch / "registry", [users, f"schema.registry.listen=127.0.0.1:{port}"]).start().kill9)
+    url, daemon = f"http://127.0.0.1:{port}", daemons(["schema.registry.enable=false"])
+    assert "schema.registry.enable=true" in requests.get(f"{daemon.rest_url}/registry/subjects", timeout=30).json()["message"]
+    assert requests.get(f"{url}/subjects", timeout=30).status_code == 401
+    assert requests.post(f"{url}/subjects/s/versions", json={"schema": '"int"'}, headers={"Authorization": f"Bearer {token}"}, timeout=30).status_code == 403
+    worker, elsewhere = connect.Connect(daemon.rest_url), {"value.converter": PROTOBUF, "value.converter.schema.registry.url": url}
+    basic = {"value.converter.basic.auth.credentials.source": "USER_INFO", "value.converter.basic.auth.user.info": f"writer:{password}"}
+    bearer = {"value.converter.bearer.auth.credentials.source": "STATIC_TOKEN", "value.converter.bearer.auth.token": token}
+    admin.create_topic(daemon.bootstrap, "lines", 1)
+    (scratch / "in").write_text("one\ntwo\n")
+    assert worker.create("in", connect.file_source(scratch / "in", "lines", **elsewhere, **basic)).status == 201
+    assert worker.create("out", connect.file_sink(scratch / "out", "lines", **elsewhere, **bearer)).status == 201
+    levada.wait_for(lambda: (scratch / "out").exists() and (scratch / "out").read_text() == "one\ntwo\n", 60, lambda: worker.get("/v1/connectors"))
+
+
+@pytest.mark.timeout(600)
+def test_nodes_that_register_at_once_give_out_each_id_and_version_once(cluster):  # noqa: F811
+    cluster.wait_until_whole()
+    urls = [f"{node.rest_url}/registry" for node in cluster.nodes.values()]
+
+    def ask(method, url, body=None):
+        """Tries again after an error of the server, as clients do."""
+        def answered():
+            answer = requests.request(method, url, json=body, timeout=100)
+            return answer.status_code < 500 and answer.json()
+        return levada.wait_for(answered, 120, cluster.logs)
+
+    def register(number):
+        return ask("POST", f"{urls[number % 3]}/subjects/shared/versions", {"schema": record("Row", **{f"f{number}": ("int", 0)})})
+
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        answers = sorted(pool.map(register, range(30)), key=lambda answer: answer["id"])
+    assert [(answer["id"], answer["version"]) for answer in answers] == [(number, number) for number in range(1, 31)]
+    for url in urls:
+        assert ask("GET", f"{url}/schemas") == answers

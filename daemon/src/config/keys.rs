@@ -91,6 +91,12 @@ const WORKER: &[Row] = &[
         "Address of a listener of the schema registry alone, as HOST:PORT; without it the registry answers below /registry of the REST API.",
     ),
     (
+        "schema.registry.enable",
+        Kind::Boolean,
+        "",
+        "Whether the built-in schema registry runs. Unset: only with the broker of this process.",
+    ),
+    (
         "rest.request.timeout.ms",
         Kind::Integer(1, i64::MAX),
         "90000",

@@ -96,7 +96,9 @@ impl Node {
         let duty = Duty::as_told(broker.worker_duty(&options.config_topic.name));
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
         let herder = herder.on_duty(duty);
-        let schemas = Arc::new(SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor));
+        let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
+        let enable = settings.get(Table::Worker, "schema.registry.enable");
+        let schemas = Arc::new(schemas.enabled(enable.is_none_or(|value| value.eq_ignore_ascii_case("true"))));
         let admin = LogAdmin::new(LogAdminOptions {
             ways,
             dial,

@@ -112,7 +112,13 @@ impl<'a> Check<'a> {
             let by = |name: &str| writer.iter().find(|old| old.name == name);
             let old = by(&field.name).or_else(|| field.aliases.iter().find_map(|alias| by(alias)));
             match old {
-                Some(old) => self.types(&field.kind, &old.kind, &join(&place, "type"), found),
+                Some(old) => {
+                    let before = found.len();
+                    self.types(&field.kind, &old.kind, &join(&place, "type"), found);
+                    for problem in found.iter_mut().skip(before) {
+                        problem.text = format!("in field {}, {}", field.name, problem.text);
+                    }
+                }
                 None if field.has_default || self.has_enum_default(&field.kind) => {}
                 None => {
                     let text = format!(

@@ -30,8 +30,8 @@ pub struct Part {
 pub struct Format {
     /// As it was asked for; empty for their looks.
     name: String,
-    /// The converter; for their looks, that of records that name their schema.
-    converter: Option<Arc<dyn Converter>>,
+    /// The converter; for their looks, those of records that name their schema.
+    converters: Vec<Arc<dyn Converter>>,
     /// Whether the converter may wait for a schema.
     waits: bool,
 }
@@ -42,8 +42,8 @@ impl std::fmt::Debug for Format {
     }
 }
 
-/// The converter of records that name their schema.
-const AVRO: &str = "AvroConverter";
+/// The converters of records that name their schema.
+const WITH_REGISTRY: [&str; 3] = ["AvroConverter", "JsonSchemaConverter", "ProtobufConverter"];
 
 fn short(class: &str) -> String {
     class.rsplit('.').next().unwrap_or(class).trim_end_matches("Converter").to_lowercase()
@@ -58,8 +58,9 @@ impl Format {
     ) -> Result<Self, AdminError> {
         let make = |class| converter::create_with(class, is_key, &without_schemas(), schemas);
         if name.is_empty() || name.eq_ignore_ascii_case("auto") {
-            let converter = schemas.and_then(|_| make(AVRO).ok());
-            return Ok(Self { name: String::new(), converter, waits: true });
+            let converters =
+                WITH_REGISTRY.into_iter().filter_map(|class| schemas.and_then(|_| make(class).ok())).collect();
+            return Ok(Self { name: String::new(), converters, waits: true });
         }
         let known: Vec<_> = converter::converters().into_iter().filter(|info| info.converter).collect();
         let is_named = |class: &str| {
@@ -74,12 +75,12 @@ impl Format {
             )));
         };
         let converter = make(class).map_err(|error| AdminError::invalid(format!("format {name}: {error}")))?;
-        Ok(Self { name: short(class), converter: Some(converter), waits: class.ends_with(AVRO) && schemas.is_some() })
+        Ok(Self { name: short(class), waits: converter.may_wait() && schemas.is_some(), converters: vec![converter] })
     }
 
     /// Whether a converter reads these bytes: a search must then look at the converter's text too.
     pub(super) fn converts(&self, bytes: &[u8]) -> bool {
-        self.converter.is_some() && (self.is_converted() || names_schema(bytes))
+        !self.converters.is_empty() && (self.is_converted() || names_schema(bytes))
     }
 
     /// Whether the user chose a converter.
@@ -91,21 +92,22 @@ impl Format {
     pub(in crate::admin) fn read(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
         let bytes = bytes?;
         let by_looks = || by_looks(bytes, max_chars);
-        let Some(converter) = self.converter.as_ref().filter(|_| self.converts(bytes)) else {
-            return Some(by_looks());
-        };
-        let convert = || converter.to_connect(topic, Some(bytes.clone())).and_then(|read| text_of(topic, &read));
-        // Schemas are read by a call that blocks.
-        let read = if self.waits { tokio::task::block_in_place(convert) } else { convert() };
-        Some(match read {
-            Ok(Some(text)) => {
-                let (text, cut) = shortened(&text, max_chars);
-                let format = if self.is_converted() { self.name.clone() } else { short(AVRO) };
-                Part { text, format, bytes: bytes.len(), cut, error: None }
+        for converter in self.converters.iter().filter(|_| self.converts(bytes)) {
+            let convert = || converter.to_connect(topic, Some(bytes.clone())).and_then(|read| text_of(topic, &read));
+            // Schemas are read by a call that blocks.
+            let read = if self.waits { tokio::task::block_in_place(convert) } else { convert() };
+            match read {
+                Ok(Some(text)) => {
+                    let (text, cut) = shortened(&text, max_chars);
+                    return Some(Part { text, format: short(converter.class()), bytes: bytes.len(), cut, error: None });
+                }
+                Err(error) if self.is_converted() => {
+                    return Some(Part { error: Some(error.to_string()), ..by_looks() });
+                }
+                Ok(None) | Err(_) => {}
             }
-            Err(error) if self.is_converted() => Part { error: Some(error.to_string()), ..by_looks() },
-            Ok(None) | Err(_) => by_looks(),
-        })
+        }
+        Some(by_looks())
     }
 }
 

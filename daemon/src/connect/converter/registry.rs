@@ -3,7 +3,7 @@
 use super::{
     BuiltinRegistry, ByteArrayConverter, ConvertError, Converter, HeaderConverter, JsonConverter, PrimitiveConverter,
     PrimitiveKind, SimpleHeaderConverter, StringConverter,
-    schema::{AvroFormat, Format, SchemaConverter},
+    schema::{AvroFormat, Format, JsonSchemaFormat, ProtobufFormat, SchemaConverter},
 };
 use levada_connector_api::Config;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub fn converters() -> Vec<ConverterInfo> {
     let mut all = vec![both(ByteArrayConverter::CLASS), both(JsonConverter::CLASS), both(StringConverter::CLASS)];
     all.extend(PrimitiveKind::ALL.map(|kind| both(kind.class())));
     all.push(ConverterInfo { class: SimpleHeaderConverter::CLASS, converter: false, header_converter: true });
-    all.extend([AvroFormat::CLASS].map(|class| ConverterInfo { class, converter: true, header_converter: false }));
+    let with_registry = [AvroFormat::CLASS, JsonSchemaFormat::CLASS, ProtobufFormat::CLASS];
+    all.extend(with_registry.map(|class| ConverterInfo { class, converter: true, header_converter: false }));
     all.sort_by_key(|info| info.class);
     all
 }
@@ -56,6 +57,12 @@ pub fn create_with(
 ) -> Result<Arc<dyn Converter>, ConvertError> {
     if names(class, AvroFormat::CLASS) {
         return SchemaConverter::<AvroFormat>::create(is_key, config, schemas);
+    }
+    if names(class, JsonSchemaFormat::CLASS) {
+        return SchemaConverter::<JsonSchemaFormat>::create(is_key, config, schemas);
+    }
+    if names(class, ProtobufFormat::CLASS) {
+        return SchemaConverter::<ProtobufFormat>::create(is_key, config, schemas);
     }
     if names(class, StringConverter::CLASS) {
         return Ok(Arc::new(StringConverter::from_config(config)?));

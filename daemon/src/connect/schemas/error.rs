@@ -12,6 +12,11 @@ pub enum SchemasError {
     /// The topic can't be read or written.
     #[error("the topic _schemas could not be used: {0}")]
     Log(#[from] BusError),
+    /// `schema.registry.enable` is off.
+    #[error(
+        "the built-in schema registry is off; use another registry (schema.registry.url in a converter), or set worker.schema.registry.enable=true if no other registry writes the topic _schemas"
+    )]
+    Disabled,
 }
 
 impl SchemasError {
@@ -21,6 +26,7 @@ impl SchemasError {
             Self::Refused(error) => error.code(),
             Self::Log(BusError::Timeout { .. }) => 50002,
             Self::Log(_) => 50001,
+            Self::Disabled => 404,
         }
     }
 }

@@ -11,16 +11,26 @@ use super::{
     bus::{self, Bus, TopicReader, WriteRecord},
     store::{InternalTopic, TopicSpec},
 };
-use levada_registry::{Change, State};
+use levada_env::{
+    Instant,
+    time::{self, Duration},
+};
+use levada_registry::{Change, Proposal, Record, State};
 use std::sync::Arc;
 
 /// The topic's name in Confluent's registry.
 pub const TOPIC: &str = "_schemas";
+/// Proposals for one change before the caller is asked to try again.
+const MAX_ATTEMPTS: u64 = 100;
+/// How long a node has to complete its accepted proposal before another node does.
+const COMPLETION_WAIT: Duration = Duration::from_secs(3);
+const COMPLETION_POLL: Duration = Duration::from_millis(5);
 
 /// See the module's documentation.
 pub struct SchemaRegistry {
     topic: InternalTopic,
     replay: tokio::sync::Mutex<Replay>,
+    enabled: bool,
 }
 
 /// How far the topic is read, and what it said up to there.
@@ -28,6 +38,15 @@ pub struct SchemaRegistry {
 struct Replay {
     reader: Option<Box<dyn TopicReader>>,
     state: State,
+    /// The accepted proposal whose records have not all followed yet.
+    open: Option<Proposal>,
+}
+
+impl Replay {
+    /// The offset of the next record; zero while there is no topic.
+    fn end_offset(&self) -> i64 {
+        self.reader.as_ref().and_then(|reader| reader.positions().pop()).map_or(0, |(_, offset)| offset)
+    }
 }
 
 impl SchemaRegistry {
@@ -35,53 +54,103 @@ impl SchemaRegistry {
     pub fn new(bus: Arc<dyn Bus>, replication_factor: i16) -> Self {
         let name = TOPIC.to_owned();
         let spec = TopicSpec { name, partitions: 1, replication_factor, exact_partitions: true };
-        Self { topic: InternalTopic::new(bus, spec), replay: tokio::sync::Mutex::default() }
+        Self { topic: InternalTopic::new(bus, spec), replay: tokio::sync::Mutex::default(), enabled: true }
+    }
+
+    /// `schema.registry.enable`: a registry that is off refuses every request and never touches the topic.
+    pub fn enabled(self, enabled: bool) -> Self {
+        Self { enabled, ..self }
     }
 
     /// Answers from all that the topic says now.
     pub async fn read<T>(&self, answer: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, SchemasError> {
         let mut replay = self.replay.lock().await;
-        self.refresh(&mut replay).await?;
+        self.refresh(&mut replay, None).await?;
         Ok(answer(&replay.state)?)
     }
 
-    /// Decides on what the topic says now, and makes the decision true before it is answered. One at a time.
+    /// Decides on what the topic says now, and makes the decision true before it is answered. Calls `decide` again when
+    /// another node's change came first: see [`Proposal`].
     pub async fn change<T>(
         &self,
-        decide: impl FnOnce(&State) -> levada_registry::Result<Change<T>>,
+        decide: impl Fn(&State) -> levada_registry::Result<Change<T>>,
     ) -> Result<T, SchemasError> {
         let mut replay = self.replay.lock().await;
-        self.refresh(&mut replay).await?;
-        let Change { records, answer } = decide(&replay.state)?;
-        if records.is_empty() {
-            return Ok(answer);
+        for attempt in 0..MAX_ATTEMPTS {
+            self.settle(&mut replay).await?;
+            let Change { records, answer } = decide(&replay.state)?;
+            if records.is_empty() {
+                return Ok(answer);
+            }
+            let proposal = Proposal { offset: replay.end_offset(), records };
+            self.write(vec![proposal.record()]).await?;
+            if self.refresh(&mut replay, Some(&proposal)).await? {
+                if replay.open.as_ref() == Some(&proposal) {
+                    self.write(proposal.completion()).await?;
+                }
+                return Ok(answer);
+            }
+            time::sleep(Duration::from_millis(attempt)).await;
         }
+        let (action, cause) = ("the change".to_owned(), "other changes kept coming first; try again".to_owned());
+        Err(bus::BusError::Retriable { action, cause }.into())
+    }
+
+    /// Reads until no proposal is open. Completes a proposal whose node does not.
+    async fn settle(&self, replay: &mut Replay) -> Result<(), SchemasError> {
+        self.refresh(replay, None).await?;
+        while let Some(open) = replay.open.clone() {
+            let since = Instant::now();
+            while replay.open.as_ref() == Some(&open) {
+                if since.elapsed() >= COMPLETION_WAIT {
+                    self.write(open.completion()).await?;
+                }
+                time::sleep(COMPLETION_POLL).await;
+                self.refresh(replay, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&self, records: Vec<Record>) -> bus::Result<()> {
         let records = records.into_iter().map(|record| WriteRecord {
             partition: Some(0),
             key: record.key.into(),
             value: record.value.map(Into::into),
         });
-        self.topic.write(records.collect()).await?;
-        self.refresh(&mut replay).await?;
-        Ok(answer)
+        self.topic.write(records.collect()).await
     }
 
-    async fn refresh(&self, replay: &mut Replay) -> bus::Result<()> {
-        if replay.reader.is_none() {
-            replay.state = State::default();
-            replay.reader = self.topic.reader().await?;
+    /// Reads to the end of the topic. Returns whether the proposal `own` was accepted on the way.
+    async fn refresh(&self, replay: &mut Replay, own: Option<&Proposal>) -> Result<bool, SchemasError> {
+        if !self.enabled {
+            return Err(SchemasError::Disabled);
         }
-        let Replay { reader: Some(reader), state } = replay else { return Ok(()) };
+        if replay.reader.is_none() {
+            *replay = Replay { reader: self.topic.reader().await?, ..Replay::default() };
+        }
+        let Replay { reader: Some(reader), state, open } = replay else { return Ok(false) };
+        let mut accepted = false;
         // What was read counts even when the reading ends early: the reader will not give it again.
         let apply = &mut |record: bus::TopicRecord| {
-            state.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+            let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+            state.apply(key, value);
+            Proposal::follow(open, record.offset, key, value);
+            accepted |= own.is_some() && open.as_ref() == own;
         };
         let read = reader.read_to_end(apply).await;
-        if read.as_ref().is_err_and(|error| !error.is_retriable()) {
-            // The topic may have been made anew.
-            replay.reader = None;
+        if let Err(error) = read {
+            if !error.is_retriable() {
+                // The topic may have been made anew.
+                replay.reader = None;
+            }
+            return Err(error.into());
         }
-        read
+        // An accepted change counts even before its records follow. Applying them again changes nothing.
+        for record in open.iter().flat_map(|proposal| &proposal.records) {
+            state.apply(&record.key, record.value.as_deref());
+        }
+        Ok(accepted)
     }
 }
 
@@ -95,7 +164,7 @@ mod tests {
         let content = Content::new(SchemaType::Avro, text);
         let subject = Subject::parse(subject).unwrap();
         let new = Registration { content, ..Registration::default() };
-        schemas.change(|state| state.register(&subject, new)).await
+        schemas.change(|state| state.register(&subject, new.clone())).await
     }
 
     #[tokio::test]
@@ -122,5 +191,14 @@ mod tests {
         bus.lose_answers(false);
         let found = register(&schemas, "a", r#""long""#).await.unwrap();
         assert_eq!((found.id, found.version), (2, 2));
+        let versions = bus.records(TOPIC).iter().filter(|(key, _)| key.contains("SCHEMA")).count();
+        assert_eq!(versions, 2, "the next try has completed the accepted proposal");
+    }
+
+    #[tokio::test]
+    async fn a_registry_that_is_off_names_the_key_and_makes_no_topic() {
+        let bus = MemoryBus::new();
+        let error = register(&SchemaRegistry::new(bus.clone(), 1).enabled(false), "a", r#""int""#).await.unwrap_err();
+        assert!(error.to_string().contains("schema.registry.enable=true") && bus.topics().is_empty());
     }
 }

@@ -77,17 +77,18 @@ pub(super) fn version(version: &SchemaVersion) -> Json {
     Json::Object(out)
 }
 
-/// A schema alone.
-pub(super) fn content(content: &Content) -> Map<String, Json> {
+/// A schema alone, with its text in the requested format.
+pub(super) fn content(content: &Content, text: String) -> Map<String, Json> {
     let mut out = Map::new();
     out.insert("guid".into(), json!(content.guid()));
     content.write(&mut out);
+    out.insert("schema".into(), text.into());
     out
 }
 
-/// The bare text of a schema: JSON where it is some.
-pub(super) fn text(content: &Content) -> Json {
-    serde_json::from_str(&content.schema).unwrap_or_else(|_| json!(content.schema))
+/// The bare text of a schema.
+pub(super) fn text(schema: String) -> Response {
+    ([(header::CONTENT_TYPE, TYPE)], schema).into_response()
 }
 
 /// Refuses an id that is no number as one that is not there.

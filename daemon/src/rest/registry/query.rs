@@ -1,7 +1,10 @@
 //! Parts of requests.
 
 use super::answer::{Failure, Result};
-use crate::rest::extract::{Params, Query};
+use crate::rest::{
+    RestState,
+    extract::{Params, Query},
+};
 use axum::{
     body::Bytes,
     extract::{FromRequest, Request},
@@ -63,6 +66,17 @@ pub(super) fn which(params: &Params) -> Result<Which> {
 /// `normalize`, where it is asked for.
 pub(super) fn normalize(query: &Query) -> Option<bool> {
     query.flag("normalize", false).then_some(true)
+}
+
+/// The text of a schema in the `format` that the request asks for.
+pub(super) async fn schema_text(rest: &RestState, query: &Query, content: &Content) -> Result<String> {
+    if query.first("format") != Some("serialized") {
+        return Ok(content.schema.clone());
+    }
+    let text = rest.schemas.read(|state| {
+        state.parse(content).and_then(|parsed| parsed.serialized()).map_err(RegistryError::InvalidSchema)
+    });
+    Ok(text.await?)
 }
 
 /// Whether a subject has the wanted prefix: without one all have, and `:*:` stands for all contexts.

@@ -2,13 +2,13 @@
 
 use super::{
     answer::{self, Answer, Result, id},
-    query::{has_prefix, page},
+    query::{has_prefix, page, schema_text},
 };
 use crate::rest::{
     RestState,
     extract::{Params, Query},
 };
-use axum::extract::State;
+use axum::{extract::State, response::Response};
 use levada_registry::Subject;
 use serde_json::json;
 
@@ -52,25 +52,24 @@ pub(super) async fn list(State(rest): State<RestState>, query: Query) -> Result 
 
 pub(super) async fn by_id(State(rest): State<RestState>, params: Params, query: Query) -> Result {
     let id = id(params.get(0))?;
-    let found = rest.schemas.read(|state| {
-        let mut found = answer::content(&*state.by_id(id, query.first("subject"))?);
-        if query.flag("fetchMaxId", false) {
-            found.insert("maxId".into(), json!(state.last_id(".")));
-        }
-        Ok(found.into())
-    });
-    Ok(Answer(found.await?))
+    let (content, last_id) =
+        rest.schemas.read(|state| Ok((state.by_id(id, query.first("subject"))?, state.last_id(".")))).await?;
+    let mut found = answer::content(&content, schema_text(&rest, &query, &content).await?);
+    if query.flag("fetchMaxId", false) {
+        found.insert("maxId".into(), json!(last_id));
+    }
+    Ok(Answer(found.into()))
 }
 
-pub(super) async fn text_by_id(State(rest): State<RestState>, params: Params, query: Query) -> Result {
+pub(super) async fn text_by_id(State(rest): State<RestState>, params: Params, query: Query) -> Result<Response> {
     let id = id(params.get(0))?;
     let content = rest.schemas.read(|state| state.by_id(id, query.first("subject"))).await?;
-    Ok(Answer(answer::text(&content)))
+    Ok(answer::text(schema_text(&rest, &query, &content).await?))
 }
 
-pub(super) async fn by_guid(State(rest): State<RestState>, params: Params) -> Result {
+pub(super) async fn by_guid(State(rest): State<RestState>, params: Params, query: Query) -> Result {
     let content = rest.schemas.read(|state| state.by_guid(params.get(0))).await?;
-    Ok(Answer(answer::content(&content).into()))
+    Ok(Answer(answer::content(&content, schema_text(&rest, &query, &content).await?).into()))
 }
 
 /// Where the schema of an id stands: subject and version.

@@ -2,19 +2,26 @@
 
 use super::{
     answer::{self, Answer, Result},
-    query::{Object, has_prefix, needed, normalize, page, which},
+    query::{Object, has_prefix, needed, normalize, page, schema_text, which},
 };
 use crate::rest::{
     RestState,
     extract::{Params, Query},
 };
-use axum::extract::State;
+use axum::{extract::State, response::Response};
 use levada_registry::{Registration, RegistryError, SchemaVersion};
 use serde_json::json;
 
 /// Which versions a request asks for: live ones, deleted ones too, or those alone.
 fn is_shown(query: &Query, deleted: bool) -> bool {
     if query.flag("deletedOnly", false) { deleted } else { !deleted || query.flag("deleted", false) }
+}
+
+/// A version with its schema in the format that the request asks for.
+async fn in_format(rest: &RestState, query: &Query, version: &SchemaVersion) -> Result {
+    let mut found = answer::version(version);
+    found["schema"] = schema_text(rest, query, &version.content).await?.into();
+    Ok(Answer(found))
 }
 
 pub(super) async fn list(State(rest): State<RestState>, query: Query) -> Result {
@@ -30,7 +37,7 @@ pub(super) async fn look_up(State(rest): State<RestState>, params: Params, query
     let (subject, content) = (needed(&params)?, body.content()?);
     let with_deleted = query.flag("deleted", false);
     let found = rest.schemas.read(|state| state.look_up(&subject, content, normalize(&query), with_deleted)).await?;
-    Ok(Answer(answer::version(&found)))
+    in_format(&rest, &query, &found).await
 }
 
 pub(super) async fn delete(State(rest): State<RestState>, params: Params, query: Query) -> Result {
@@ -65,15 +72,15 @@ pub(super) async fn metadata(State(rest): State<RestState>, params: Params, quer
     let versions = shown(&rest, &params, &query).await?;
     let found = versions.iter().rev().find(|version| wanted.iter().all(|pair| has(version, pair)));
     let found = found.ok_or_else(|| RegistryError::NoSchema(String::new()))?;
-    Ok(Answer(answer::version(found)))
+    in_format(&rest, &query, found).await
 }
 
 pub(super) async fn register(State(rest): State<RestState>, params: Params, query: Query, body: Object) -> Result {
     let (subject, content) = (needed(&params)?, body.content()?);
     let (id, version) = (body.number("id").filter(|id| *id >= 0), body.number("version"));
     let new = Registration { content, id, version, normalize: normalize(&query) };
-    let made = rest.schemas.change(|state| state.register(&subject, new)).await?;
-    Ok(Answer(answer::version(&made)))
+    let made = rest.schemas.change(|state| state.register(&subject, new.clone())).await?;
+    in_format(&rest, &query, &made).await
 }
 
 async fn one(rest: &RestState, params: &Params, query: &Query) -> Result<SchemaVersion> {
@@ -82,11 +89,12 @@ async fn one(rest: &RestState, params: &Params, query: &Query) -> Result<SchemaV
 }
 
 pub(super) async fn version(State(rest): State<RestState>, params: Params, query: Query) -> Result {
-    Ok(Answer(answer::version(&one(&rest, &params, &query).await?)))
+    in_format(&rest, &query, &one(&rest, &params, &query).await?).await
 }
 
-pub(super) async fn version_text(State(rest): State<RestState>, params: Params, query: Query) -> Result {
-    Ok(Answer(answer::text(&one(&rest, &params, &query).await?.content)))
+pub(super) async fn version_text(State(rest): State<RestState>, params: Params, query: Query) -> Result<Response> {
+    let content = one(&rest, &params, &query).await?.content;
+    Ok(answer::text(schema_text(&rest, &query, &content).await?))
 }
 
 pub(super) async fn referenced_by(State(rest): State<RestState>, params: Params, query: Query) -> Result {

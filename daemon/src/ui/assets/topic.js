@@ -4,7 +4,7 @@ import { get, patch, path, post, query, remove } from "./api.js";
 import { back, headers, line, opening, whole } from "./records.js";
 
 const TABS = { "": "Records", partitions: "Partitions", config: "Configuration" };
-const FORMATS = ["auto", "string", "json", "avro", "bytearray", "long", "integer", "short", "double", "float", "boolean"];
+const FORMATS = ["auto", "string", "json", "avro", "jsonschema", "protobuf", "bytearray", "long", "integer", "short", "double", "float", "boolean"];
 /** Formats that give keys and values as they are stored. */
 const STORED = { key_format: "bytearray", value_format: "bytearray" };
 

@@ -7,10 +7,10 @@
 mod cache;
 mod envelope;
 mod plan;
-mod read;
+pub(super) mod read;
 mod schema;
-mod tree;
-mod write;
+pub(super) mod tree;
+pub(super) mod write;
 
 use super::{ConvertError, Converter, HeaderConverter, SchemaAndValue, schema::looks_like};
 use bytes::Bytes;
@@ -29,6 +29,17 @@ pub enum DecimalFormat {
     Base64,
     /// A JSON number.
     Numeric,
+}
+
+impl DecimalFormat {
+    pub(super) fn from_config(config: &Config) -> Result<Self, ConvertError> {
+        let Some(format) = config.get("decimal.format") else { return Ok(Self::default()) };
+        match format.to_ascii_uppercase().as_str() {
+            "BASE64" => Ok(Self::Base64),
+            "NUMERIC" => Ok(Self::Numeric),
+            _ => Err(ConvertError::new(format!("decimal.format is \"{format}\"; it must be BASE64 or NUMERIC"))),
+        }
+    }
 }
 
 /// The converter's own keys.
@@ -90,16 +101,7 @@ impl JsonConverter {
                 ConvertError::new(format!("schemas.cache.size is \"{size}\"; it must be a whole number"))
             })?;
         }
-        if let Some(format) = config.get("decimal.format") {
-            options.decimal_format = match format.to_ascii_uppercase().as_str() {
-                "BASE64" => DecimalFormat::Base64,
-                "NUMERIC" => DecimalFormat::Numeric,
-                _ => {
-                    let text = format!("decimal.format is \"{format}\"; it must be BASE64 or NUMERIC");
-                    return Err(ConvertError::new(text));
-                }
-            };
-        }
+        options.decimal_format = DecimalFormat::from_config(config)?;
         if let Some(content) = config.get("schema.content").filter(|content| !content.trim().is_empty()) {
             let wrong = |error: ConvertError| ConvertError::new(format!("schema.content is no schema: {error}"));
             let json = Json::parse(&Bytes::copy_from_slice(content.as_bytes())).map_err(wrong)?;

@@ -11,7 +11,7 @@ use levada_connector_api::{Schema, SchemaType, Value, schema::logical};
 use std::sync::Arc;
 
 /// Reads `json` as `schema` says.
-pub(super) fn with_schema(
+pub(in crate::connect::converter) fn with_schema(
     json: &Json,
     schema: &Arc<Schema>,
     replace_null_with_default: bool,
@@ -65,7 +65,7 @@ pub(super) fn with_schema(
 }
 
 /// What stands in the payload; never the value itself (invariant 12).
-fn kind_of(json: &Json) -> &'static str {
+pub(in crate::connect::converter) fn kind_of(json: &Json) -> &'static str {
     match json {
         Json::Null => "a null",
         Json::Bool(_) => "a boolean",
@@ -149,7 +149,7 @@ fn float(json: &Json) -> Option<f64> {
 }
 
 /// Reads `json` without a schema: whole numbers are INT64, others FLOAT64, objects are maps.
-pub(super) fn schemaless(json: &Json) -> Value {
+pub(in crate::connect::converter) fn schemaless(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Boolean(*value),

@@ -12,7 +12,7 @@ const MAX_DEPTH: usize = 1000;
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Json {
+pub(in crate::connect::converter) enum Json {
     Null,
     Bool(bool),
     /// As written.
@@ -26,7 +26,7 @@ pub(super) enum Json {
 impl Json {
     /// Parses the value at the start of `input`; `None` when there is nothing but white space. What
     /// follows the value is ignored, as in Java.
-    pub(super) fn parse(input: &Bytes) -> Result<Option<Self>, ConvertError> {
+    pub(in crate::connect::converter) fn parse(input: &Bytes) -> Result<Option<Self>, ConvertError> {
         let Ok(text) = Str::from_utf8(input.clone()) else {
             return Err(ConvertError::new("the bytes are no JSON: they are not UTF-8"));
         };
@@ -50,7 +50,7 @@ impl Json {
     }
 
     /// Value of that name in an object.
-    pub(super) fn get(&self, name: &str) -> Option<&Self> {
+    pub(in crate::connect::converter) fn get(&self, name: &str) -> Option<&Self> {
         match self {
             Self::Object(entries) => entries.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value),
             _ => None,

@@ -36,7 +36,7 @@ pub(super) fn prefix(id: i32) -> Vec<u8> {
 }
 
 /// The header that says the schema instead.
-pub(super) fn header(is_key: bool, known: &Known) -> Result<ProducerHeader, ConvertError> {
+pub(super) fn header(is_key: bool, known: &Known, behind_id: &[u8]) -> Result<ProducerHeader, ConvertError> {
     let digits: String = known.guid.chars().filter(|digit| *digit != '-').collect();
     let byte = |at: usize| digits.get(at..at + 2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
     let guid: Option<Vec<u8>> = (0..32).step_by(2).map(byte).collect();
@@ -45,7 +45,7 @@ pub(super) fn header(is_key: bool, known: &Known) -> Result<ProducerHeader, Conv
             "the registry gives schemas no guid, which HeaderSchemaIdSerializer needs; use the prefix form",
         )
     })?;
-    let value: Vec<u8> = std::iter::once(GUID).chain(guid).collect();
+    let value: Vec<u8> = std::iter::once(GUID).chain(guid).chain(behind_id.iter().copied()).collect();
     let key = if is_key { KEY_HEADER } else { VALUE_HEADER };
     Ok(ProducerHeader { key: key.into(), value: Some(value.into()) })
 }
@@ -59,8 +59,8 @@ pub(super) fn split(is_key: bool, headers: &[ProducerHeader], bytes: Bytes) -> R
         let body = if rest.is_empty() { bytes } else { [&rest[..], &bytes[..]].concat().into() };
         return Ok((id, body));
     }
-    let looks = looks_like(&bytes);
-    read(bytes).ok_or_else(|| {
+    read(bytes.clone()).ok_or_else(|| {
+        let looks = looks_like(&bytes);
         ConvertError::new(format!("unknown magic byte: the record names no schema; its bytes look like {looks}"))
     })
 }

@@ -11,6 +11,8 @@ const STRATEGIES: &str = "io.confluent.kafka.serializers.subject.TopicNameStrate
 pub fn definition(class: &str) -> Option<ConfigDef> {
     let own: &[Row] = match class {
         "io.confluent.connect.avro.AvroConverter" => &AVRO,
+        "io.confluent.connect.json.JsonSchemaConverter" => &JSON_SCHEMA,
+        "io.confluent.connect.protobuf.ProtobufConverter" => &PROTOBUF,
         _ => return None,
     };
     let key = |(name, kind, default, doc): &Row| Key {
@@ -106,4 +108,33 @@ const AVRO: [Row; 6] = [
     ("allow.optional.map.keys", Type::Boolean, Some("false"), "Whether maps whose keys may be null are Avro maps."),
     ("flatten.singleton.unions", Type::Boolean, Some("true"), "Whether a union of one type is that type."),
     ("discard.type.doc.default", Type::Boolean, Some("false"), "Accepted without effect."),
+];
+
+const JSON_SCHEMA: [Row; 4] = [
+    ("object.additional.properties", Type::Boolean, Some("true"), "Whether generated objects allow other properties."),
+    (
+        "use.optional.for.nonrequired",
+        Type::Boolean,
+        Some("false"),
+        "Whether a property that is not required may be missing.",
+    ),
+    ("decimal.format", Type::String, Some("BASE64"), "How a Decimal is written: BASE64 or NUMERIC."),
+    ("json.fail.invalid.schema", Type::Boolean, Some("false"), "Not supported; types are always checked."),
+];
+
+const PROTOBUF: [Row; 9] = [
+    ("enhanced.protobuf.schema.support", Type::Boolean, Some("false"), "Whether names keep their package."),
+    (
+        "scrub.invalid.names",
+        Type::Boolean,
+        Some("false"),
+        "Whether letters that Protobuf does not allow in names are replaced.",
+    ),
+    ("int.for.enums", Type::Boolean, Some("false"), "Whether an enum is read as its number."),
+    ("optional.for.nullables", Type::Boolean, Some("false"), "Whether nullable fields get the label optional."),
+    ("optional.for.proto2", Type::Boolean, Some("true"), "Whether an unset field of proto2 is read as null."),
+    ("wrapper.for.nullables", Type::Boolean, Some("false"), "Whether nullable fields are wrapper messages."),
+    ("wrapper.for.raw.primitives", Type::Boolean, Some("true"), "Whether a plain value is a wrapper message."),
+    ("generate.index.for.unions", Type::Boolean, Some("true"), "Whether the field of a oneof ends with an index."),
+    ("flatten.unions", Type::Boolean, Some("false"), "Whether the fields of a oneof are read as plain fields."),
 ];

@@ -5,16 +5,24 @@
 
 mod avro;
 mod cache;
+mod expansion;
+mod fields;
 mod framing;
 #[cfg(feature = "http")]
 mod http;
+mod json;
 mod keys;
 mod options;
+mod protobuf;
 mod registry;
+#[cfg(test)]
+mod tests;
 
 pub use avro::AvroFormat;
 pub use framing::looks_like;
+pub use json::JsonSchemaFormat;
 pub use keys::definition;
+pub use protobuf::ProtobufFormat;
 pub use registry::BuiltinRegistry;
 
 use super::{ConvertError, Converter, SchemaAndValue};
@@ -50,6 +58,11 @@ pub trait Format: Send + Sync + Sized + 'static {
 
 /// Writes values of one schema.
 pub trait WriteValue: Send + Sync {
+    /// The bytes that follow the schema's id, in the prefix or in the header.
+    fn behind_id(&self) -> &[u8] {
+        &[]
+    }
+
     /// Appends a value to what says the schema.
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError>;
 }
@@ -111,7 +124,13 @@ impl<F: Format> SchemaConverter<F> {
 
     fn new_writer(&self, topic: &str, schema: Option<&Arc<Schema>>) -> Result<Writer, ConvertError> {
         let plain = schema.map(AsRef::as_ref);
-        let (content, name) = self.format.schema(plain)?;
+        let (content, name) = match (self.format.schema(plain), self.options.choice) {
+            // These choices write with a registered schema, so the format need not be able to make one.
+            (Err(_), Choice::Latest | Choice::Id(_)) => {
+                (Content::default(), plain.and_then(|schema| schema.name.clone()))
+            }
+            (generated, _) => generated?,
+        };
         let subject = self.options.strategy.subject(topic, self.options.is_key, name.as_deref())?;
         let (registry, normalize) = (&self.registry, self.options.normalize);
         let known = match self.options.choice {
@@ -127,8 +146,8 @@ impl<F: Format> SchemaConverter<F> {
             error
         })?;
         let (prefix, header) = match self.options.placement {
-            Placement::Prefix => (framing::prefix(known.id), None),
-            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known)?)),
+            Placement::Prefix => ([framing::prefix(known.id).as_slice(), value.behind_id()].concat(), None),
+            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known, value.behind_id())?)),
         };
         Ok(Writer { schema: schema.cloned(), prefix, header, value })
     }
@@ -141,6 +160,9 @@ impl<F: Format> SchemaConverter<F> {
                     "; with auto.register.schemas=false the schema must be registered before, or set use.latest.version=true"
                 }
                 Choice::Latest => "; register a schema first, or set auto.register.schemas=true",
+                Choice::Register if error.message.contains("ADDED_TO_OPEN_CONTENT_MODEL") => {
+                    "; set the subject's compatibility to FORWARD, or start a new subject with object.additional.properties=false"
+                }
                 Choice::Register | Choice::Id(_) => "",
             };
             error.message = format!("subject {subject}: {}{mend}", error.message);

@@ -30,6 +30,16 @@ impl Known {
         self.references.iter().map(|(_, content)| content.schema.as_str()).collect()
     }
 
+    /// The name and the text of each schema that it uses.
+    pub fn named(&self) -> Vec<(&str, &str)> {
+        self.references.iter().map(|(reference, content)| (reference.name.as_str(), content.schema.as_str())).collect()
+    }
+
+    /// The error for a schema that the converter can't parse.
+    pub fn invalid(&self, cause: &str) -> ConvertError {
+        ConvertError::new(format!("the schema with id {} can't be used: {cause}", self.id))
+    }
+
     /// Refuses a schema of another language than the converter's.
     pub fn expect(&self, wanted: SchemaType, class: &str) -> Result<(), ConvertError> {
         let found = self.content.schema_type;
@@ -131,8 +141,8 @@ impl BuiltinRegistry {
 
 fn failed(error: SchemasError) -> ConvertError {
     match error {
-        // Whatever is wrong with the topic, the record is as good as before.
-        SchemasError::Log(_) => ConvertError::retriable(error.to_string()),
+        // Whatever is wrong with the registry, the record is as good as before.
+        SchemasError::Log(_) | SchemasError::Disabled => ConvertError::retriable(error.to_string()),
         SchemasError::Refused(error) => ConvertError::new(error.to_string()),
     }
 }
@@ -153,8 +163,8 @@ impl Registry for BuiltinRegistry {
         let subject = subject_of(subject)?;
         let normalize = normalize.then_some(true);
         let new = Registration { content: content.clone(), normalize, ..Registration::default() };
-        let made =
-            block_on(&self.runtime, self.schemas.change(|state| state.register(&subject, new))).map_err(failed)?;
+        let made = block_on(&self.runtime, self.schemas.change(|state| state.register(&subject, new.clone())))
+            .map_err(failed)?;
         self.read(|state| known(state, made.id, Some(made.version), &made.content))
     }
 

@@ -1,0 +1,78 @@
+//! Finds the parts of a Connect value for a registered schema, which may differ from the value's own schema.
+
+use levada_connector_api::{Schema, Value};
+
+/// A value with its own schema, if it has one.
+#[derive(Clone, Copy)]
+pub(super) struct Typed<'a> {
+    pub value: &'a Value,
+    pub schema: Option<&'a Schema>,
+}
+
+impl<'a> Typed<'a> {
+    /// The schema's default in place of a null, if `replace` is set.
+    pub(super) fn or_default(self, replace: bool) -> Self {
+        let default = self.schema.and_then(|schema| schema.default.as_ref());
+        Self { value: default.filter(|_| replace && self.value.is_null()).unwrap_or(self.value), ..self }
+    }
+
+    /// The fields of a struct, or the entries of a map whose keys are all strings.
+    pub(super) fn fields(self) -> Option<Vec<(&'a str, Self)>> {
+        match self.value {
+            Value::Struct(value) => {
+                let fields = value.schema.fields.iter().zip(&value.values);
+                Some(
+                    fields
+                        .map(|(field, value)| (field.name.as_str(), Self { value, schema: Some(&field.schema) }))
+                        .collect(),
+                )
+            }
+            Value::Map(entries) => entries
+                .iter()
+                .map(|(key, value)| match key {
+                    Value::String(name) => Some((name.as_str(), self.item(value))),
+                    _ => None,
+                })
+                .collect(),
+            _ => None,
+        }
+    }
+
+    /// An item of this array, or a value of this map.
+    pub(super) fn item(self, value: &'a Value) -> Self {
+        Self { value, schema: self.schema.and_then(|schema| schema.value_schema.as_deref()) }
+    }
+
+    /// A key of this map.
+    pub(super) fn key(self, value: &'a Value) -> Self {
+        Self { value, schema: self.schema.and_then(|schema| schema.key_schema.as_deref()) }
+    }
+
+    /// The name of the schema; empty without one.
+    pub(super) fn name(self) -> &'a str {
+        self.schema.and_then(|schema| schema.name.as_deref()).unwrap_or_default()
+    }
+
+    /// An integer of any width.
+    pub(super) fn integer(self) -> Option<i64> {
+        match *self.value {
+            Value::Int8(value) => Some(value.into()),
+            Value::Int16(value) => Some(value.into()),
+            Value::Int32(value) => Some(value.into()),
+            Value::Int64(value) => Some(value),
+            _ => None,
+        }
+    }
+}
+
+/// `number` as a value of an integer schema; `None` if it is out of range.
+pub(super) fn integer_of(schema: &Schema, number: i64) -> Option<Value> {
+    use levada_connector_api::SchemaType::{Int8, Int16, Int32, Int64};
+    match schema.kind {
+        Int8 => number.try_into().ok().map(Value::Int8),
+        Int16 => number.try_into().ok().map(Value::Int16),
+        Int32 => number.try_into().ok().map(Value::Int32),
+        Int64 => Some(Value::Int64(number)),
+        _ => None,
+    }
+}

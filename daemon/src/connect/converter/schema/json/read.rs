@@ -1,0 +1,142 @@
+//! Reads JSON as a Connect value, by the plan of its registered schema.
+
+use super::plan::{Form, Node, Object};
+use crate::connect::converter::{
+    ConvertError, decimal,
+    json::{
+        read::{kind_of, with_schema},
+        tree::Json,
+        write::{text, type_name},
+    },
+    schema::fields::integer_of,
+};
+use levada_connector_api::{SchemaType, Value, java_text};
+use std::{cmp::Reverse, sync::Arc};
+
+/// How values are read.
+#[derive(Clone, Copy)]
+pub(super) struct Reading {
+    /// Whether a null becomes the schema's default. A missing property always does.
+    pub use_defaults: bool,
+}
+
+impl Reading {
+    pub(super) fn value(self, node: &Node, json: &Json) -> Result<Value, ConvertError> {
+        let is_integer =
+            matches!(node.schema.kind, SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64);
+        match (&node.form, json) {
+            (Form::Scalar, Json::Number(number)) if is_integer => {
+                integer(number).and_then(|number| integer_of(&node.schema, number)).ok_or_else(|| misfit(node, json))
+            }
+            (Form::Scalar, _) | (_, Json::Null) => with_schema(json, &node.schema, self.use_defaults),
+            (Form::Enum(symbols), Json::Text(symbol)) if symbols.contains(symbol.as_str()) => {
+                Ok(Value::String(symbol.clone()))
+            }
+            (Form::Enum(_), _) => Err(ConvertError::new("the value is not in the schema's enum")),
+            (Form::Free, _) => {
+                let mut out = Vec::new();
+                print(json, &mut out);
+                Ok(Value::string(&*String::from_utf8_lossy(&out)))
+            }
+            (Form::Array(item), Json::Array(items)) => {
+                let read = |(index, json)| self.value(item, json).map_err(|error| error.within(&format!("[{index}]")));
+                items.iter().enumerate().map(read).collect::<Result<_, _>>().map(Value::Array)
+            }
+            (Form::Map(values), Json::Object(entries)) => {
+                let entries =
+                    entries.iter().map(|(key, json)| Ok((Value::String(key.clone()), self.value(values, json)?)));
+                entries.collect::<Result<_, _>>().map(Value::Map)
+            }
+            (Form::Entries(parts), Json::Array(entries)) => {
+                let [key, value] = &**parts;
+                let read = |entry| Ok((self.property(key, "key", entry)?, self.property(value, "value", entry)?));
+                entries.iter().map(read).collect::<Result<_, _>>().map(Value::Map)
+            }
+            (Form::Object(Object { properties, .. }), Json::Object(_)) => {
+                let values = properties.iter().map(|(name, node)| self.property(node, name, json));
+                Ok(Value::structure(Arc::clone(&node.schema), values.collect::<Result<_, _>>()?))
+            }
+            (Form::Union(branches), _) => Ok(Value::structure(Arc::clone(&node.schema), self.union(branches, json)?)),
+            _ => Err(misfit(node, json)),
+        }
+    }
+
+    fn property(self, node: &Node, name: &str, object: &Json) -> Result<Value, ConvertError> {
+        let value = match (object.get(name), &node.schema.default) {
+            (Some(json), _) => self.value(node, json),
+            (None, Some(default)) => Ok(default.clone()),
+            (None, None) if node.schema.optional => Ok(Value::Null),
+            (None, None) => Err(ConvertError::new(
+                "the property is missing; if the schema does not require it, set use.optional.for.nonrequired=true",
+            )),
+        };
+        value.map_err(|error| error.within(name))
+    }
+
+    /// One value for each branch; all but one are null.
+    fn union(self, branches: &[Node], json: &Json) -> Result<Vec<Value>, ConvertError> {
+        let entries = if let Json::Object(entries) = json { entries.as_slice() } else { &[] };
+        let mut ranked: Vec<_> = branches.iter().enumerate().collect();
+        ranked.sort_by_cached_key(|(_, branch)| {
+            // A number takes the text "NaN" too, but a string has the better claim.
+            let is_string = branch.schema.kind == SchemaType::String;
+            Reverse((branch.score(entries.iter().map(|(name, _)| name.as_str())), is_string))
+        });
+        let mut first_error = None;
+        for (index, branch) in ranked {
+            match self.value(branch, json) {
+                Ok(value) => {
+                    let mut values = vec![Value::Null; branches.len() - 1];
+                    values.insert(index, value);
+                    return Ok(values);
+                }
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        let cause = first_error.map(|error| error.to_string()).unwrap_or_default();
+        Err(ConvertError::new(format!(
+            "the value fits no branch of the schema's union; in the closest branch, {cause}"
+        )))
+    }
+}
+
+/// JSON Schema counts `1.0` and `1e3` as integers.
+fn integer(number: &str) -> Option<i64> {
+    number.parse().ok().or_else(|| {
+        let (unscaled, scale) = decimal::parse(number).filter(|(_, scale)| *scale > -20)?;
+        java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
+    })
+}
+
+fn misfit(node: &Node, json: &Json) -> ConvertError {
+    let wanted = if matches!(node.form, Form::Null) { "null" } else { type_name(node.schema.kind) };
+    ConvertError::new(format!("the payload has {} that does not fit the schema's type {wanted}", kind_of(json)))
+}
+
+/// Prints JSON with its numbers as they were written.
+fn print(json: &Json, out: &mut Vec<u8>) {
+    match json {
+        Json::Null => out.extend_from_slice(b"null"),
+        Json::Bool(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
+        Json::Number(number) => out.extend_from_slice(number.as_bytes()),
+        Json::Text(value) => text(value, out),
+        Json::Array(items) => {
+            out.push(b'[');
+            for item in items {
+                print(item, out);
+                out.push(b',');
+            }
+            super::write::close(b']', out);
+        }
+        Json::Object(entries) => {
+            out.push(b'{');
+            for (name, value) in entries {
+                text(name, out);
+                out.push(b':');
+                print(value, out);
+                out.push(b',');
+            }
+            super::write::close(b'}', out);
+        }
+    }
+}

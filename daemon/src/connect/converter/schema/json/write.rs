@@ -1,0 +1,165 @@
+//! Writes a Connect value as JSON, by the plan of a registered schema. Fields are matched by name.
+
+use super::{
+    ONE_OF,
+    plan::{Form, Node, Object},
+};
+use crate::connect::converter::{
+    ConvertError, DecimalFormat, decimal,
+    json::write::{Style, fits, text, type_name},
+    schema::fields::{Typed, integer_of},
+};
+use levada_connector_api::{Schema, SchemaType, Value, logical};
+use std::cmp::Reverse;
+
+type Written = Result<(), ConvertError>;
+
+/// Appends to the bytes of one record.
+pub(super) struct Writing<'a> {
+    pub style: Style,
+    pub out: &'a mut Vec<u8>,
+}
+
+/// Ends an array or an object in which a comma follows each member.
+pub(super) fn close(bracket: u8, out: &mut Vec<u8>) {
+    out.pop_if(|last| *last == b',');
+    out.push(bracket);
+}
+
+impl Writing<'_> {
+    pub(super) fn value(&mut self, node: &Node, typed: Typed) -> Written {
+        let typed = self.effective(typed);
+        match (&node.form, typed.value) {
+            (_, Value::Null) if node.schema.optional => self.style.schemaless(&Value::Null, self.out),
+            (_, Value::Null) => Err(ConvertError::new("a null value stands where the schema requires one")),
+            (Form::Free, value) => self.style.value(value, typed.schema, self.out),
+            (Form::Scalar, Value::Bytes(unscaled)) if typed.name() == logical::DECIMAL => {
+                self.decimal(node, unscaled, typed)
+            }
+            (Form::Scalar, value) if takes(&node.schema, typed) => self.style.schemaless(value, self.out),
+            (Form::Enum(symbols), Value::String(symbol)) if symbols.contains(symbol.as_str()) => {
+                self.style.schemaless(typed.value, self.out)
+            }
+            (Form::Enum(_), _) => Err(ConvertError::new("the value is not in the schema's enum")),
+            (Form::Array(item), Value::Array(items)) => {
+                self.members(*b"[]", items.iter().enumerate(), |this, (index, value)| {
+                    this.value(item, typed.item(value)).map_err(|error| error.within(&format!("[{index}]")))
+                })
+            }
+            (Form::Map(values), _) => {
+                let entries = typed.fields().ok_or_else(|| misfit(node))?;
+                self.members(*b"{}", entries, |this, (name, value)| this.property(name, Some(values), value))
+            }
+            (Form::Entries(parts), Value::Map(entries)) => self.members(*b"[]", entries, |this, (key, value)| {
+                let both = [("key", typed.key(key)), ("value", typed.item(value))].into_iter().zip(&**parts);
+                this.members(*b"{}", both, |this, ((name, value), node)| this.property(name, Some(node), value))
+            }),
+            (Form::Object(object), _) => self.object(object, &typed.fields().ok_or_else(|| misfit(node))?),
+            (Form::Union(branches), _) => self.union(branches, typed),
+            _ => Err(misfit(node)),
+        }
+    }
+
+    /// The default of a null, and the branch that is set of a union.
+    fn effective<'v>(&self, typed: Typed<'v>) -> Typed<'v> {
+        let typed = typed.or_default(self.style.replace_null_with_default);
+        if typed.name() != ONE_OF {
+            return typed;
+        }
+        let mut branches = typed.fields().into_iter().flatten().map(|(_, branch)| branch);
+        branches.find(|branch| !branch.value.is_null()).unwrap_or(Typed { value: &Value::Null, schema: None })
+    }
+
+    fn members<T>(
+        &mut self,
+        brackets: [u8; 2],
+        members: impl IntoIterator<Item = T>,
+        write: impl Fn(&mut Self, T) -> Written,
+    ) -> Written {
+        self.out.push(brackets[0]);
+        for member in members {
+            write(self, member)?;
+            self.out.push(b',');
+        }
+        close(brackets[1], self.out);
+        Ok(())
+    }
+
+    fn property(&mut self, name: &str, node: Option<&Node>, typed: Typed) -> Written {
+        text(name, self.out);
+        self.out.push(b':');
+        match node {
+            Some(node) => self.value(node, typed),
+            None => self.style.value(typed.value, typed.schema, self.out),
+        }
+    }
+
+    fn object(&mut self, object: &Object, fields: &[(&str, Typed)]) -> Written {
+        let mut members = Vec::with_capacity(fields.len());
+        for (index, &(name, typed)) in fields.iter().enumerate() {
+            let in_place = object.properties.get_index(index).filter(|(declared, _)| *declared == name);
+            let node = in_place.map(|(_, node)| node).or_else(|| object.properties.get(name));
+            // An optional field without a value is left out where the schema does not allow null.
+            let is_absent = || self.effective(typed).value.is_null() && typed.schema.is_none_or(|own| own.optional);
+            if node.map_or(object.open, |node| node.schema.optional || !is_absent()) {
+                members.push((name, node, typed));
+            }
+        }
+        for name in &object.required {
+            if members.iter().all(|(written, ..)| written != name) {
+                let node = object.properties.get(name);
+                let default = node
+                    .and_then(|node| Some(Typed { value: node.schema.default.as_ref()?, schema: Some(&node.schema) }));
+                let missing =
+                    || ConvertError::new("the schema requires the property, and the value lacks it").within(name);
+                members.push((name.as_str(), node, default.ok_or_else(missing)?));
+            }
+        }
+        self.members(*b"{}", members, |this, (name, node, typed)| {
+            this.property(name, node, typed).map_err(|error| error.within(name))
+        })
+    }
+
+    fn union(&mut self, branches: &[Node], typed: Typed) -> Written {
+        let (fields, start) = (typed.fields().unwrap_or_default(), self.out.len());
+        let mut ranked: Vec<_> = branches.iter().collect();
+        ranked.sort_by_cached_key(|branch| Reverse(branch.score(fields.iter().map(|(name, _)| *name))));
+        for branch in ranked {
+            if self.value(branch, typed).is_ok() {
+                return Ok(());
+            }
+            self.out.truncate(start);
+        }
+        Err(ConvertError::new("the value fits no branch of the schema's union"))
+    }
+
+    fn decimal(&mut self, node: &Node, unscaled: &[u8], typed: Typed) -> Written {
+        match (node.schema.kind, typed.schema.and_then(Schema::scale), node.schema.scale()) {
+            (SchemaType::Float32 | SchemaType::Float64, ..) => {
+                Style { decimal_format: DecimalFormat::Numeric, ..self.style }.value(
+                    typed.value,
+                    typed.schema,
+                    self.out,
+                )
+            }
+            (SchemaType::Bytes, Some(own), Some(wanted)) => {
+                let unscaled = decimal::rescale(unscaled.to_vec(), own, wanted).ok_or_else(|| {
+                    ConvertError::new(format!("the Decimal does not fit the schema's scale {wanted}"))
+                })?;
+                self.style.value(&Value::Bytes(unscaled.into()), Some(&node.schema), self.out)
+            }
+            _ => Err(misfit(node)),
+        }
+    }
+}
+
+fn takes(schema: &Schema, typed: Typed) -> bool {
+    let is_float = matches!(schema.kind, SchemaType::Float32 | SchemaType::Float64);
+    fits(schema.kind, typed.value)
+        || (is_float && matches!(typed.value, Value::Float32(_) | Value::Float64(_)))
+        || typed.integer().is_some_and(|number| is_float || integer_of(schema, number).is_some())
+}
+
+fn misfit(node: &Node) -> ConvertError {
+    ConvertError::new(format!("the value does not fit the registered schema's type {}", type_name(node.schema.kind)))
+}

@@ -1,0 +1,123 @@
+//! The converter's readers and writers.
+
+use super::{
+    generate, indexes,
+    mapping::Mapping,
+    plan::{self, Node},
+    read, write,
+};
+use crate::connect::converter::{
+    ConvertError, SchemaAndValue,
+    schema::{Format, ReadValue, WriteValue, cache::Cache, fields::Typed, registry::Known},
+};
+use bytes::Bytes;
+use levada_connector_api::{Config, Schema, Value};
+use levada_registry::{Content, ProtobufSchema, SchemaType};
+use prost_reflect::{DynamicMessage, MessageDescriptor, Value as Proto, prost::Message};
+use std::sync::Arc;
+
+/// Messages of one file whose plans are kept.
+const KEPT_PLANS: usize = 100;
+
+/// Protobuf as Confluent's converter maps it.
+pub struct ProtobufFormat {
+    mapping: Mapping,
+}
+
+impl Format for ProtobufFormat {
+    const CLASS: &'static str = "io.confluent.connect.protobuf.ProtobufConverter";
+    const TYPE: SchemaType = SchemaType::Protobuf;
+
+    fn from_config(config: &Config) -> Result<Self, ConvertError> {
+        Ok(Self { mapping: Mapping::from_config(config)? })
+    }
+
+    fn schema(&self, schema: Option<&Schema>) -> Result<(Content, Option<String>), ConvertError> {
+        let schema = schema.ok_or_else(|| {
+            ConvertError::new(
+                "the value has no schema, and Protobuf needs one; register a schema, and set auto.register.schemas=false \
+                 and use.latest.version=true",
+            )
+        })?;
+        let file = ProtobufSchema::parse(&generate::file(schema, self.mapping)?, &[])
+            .map_err(|cause| ConvertError::new(format!("Protobuf can't express the value's schema: {cause}")))?;
+        let name = file.messages().next().map(|message| message.full_name().to_owned());
+        Ok((Content::new(Self::TYPE, file.text()), name))
+    }
+
+    /// Writes the message that has the name of `schema`, or else the file's first message.
+    fn writer(&self, known: &Known, schema: Option<&Schema>) -> Result<Box<dyn WriteValue>, ConvertError> {
+        let file = parse(known)?;
+        let name = schema.and_then(|schema| schema.name.as_ref()?.rsplit('.').next());
+        let index = file.messages().position(|message| Some(message.name()) == name).unwrap_or(0);
+        let message =
+            file.message(&[index]).ok_or_else(|| ConvertError::new("the registered schema has no message"))?;
+        let root = plan::of(&message, self.mapping, None)?;
+        Ok(Box::new(Writer { root, indexes: indexes::encode(index), schema: schema.cloned(), mapping: self.mapping }))
+    }
+
+    fn reader(&self, known: &Known) -> Result<Box<dyn ReadValue>, ConvertError> {
+        let plans = Cache::new(KEPT_PLANS);
+        Ok(Box::new(Reader { file: parse(known)?, version: known.version, mapping: self.mapping, plans }))
+    }
+}
+
+fn parse(known: &Known) -> Result<ProtobufSchema, ConvertError> {
+    ProtobufSchema::parse(&known.content.schema, &known.named()).map_err(|cause| known.invalid(&cause))
+}
+
+struct Writer {
+    root: Node,
+    indexes: Vec<u8>,
+    /// The schema of the values.
+    schema: Option<Schema>,
+    mapping: Mapping,
+}
+
+impl WriteValue for Writer {
+    fn behind_id(&self) -> &[u8] {
+        &self.indexes
+    }
+
+    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
+        let built = write::value(&self.root, Typed { value, schema: self.schema.as_ref() }, self.mapping)?;
+        let message = built.as_message().ok_or_else(|| ConvertError::new("a Protobuf record must be a message"))?;
+        message.encode(out).map_err(|cause| ConvertError::new(cause.to_string()))
+    }
+}
+
+struct Reader {
+    file: ProtobufSchema,
+    version: Option<i32>,
+    mapping: Mapping,
+    /// By the indexes of the message. A message that no record uses gets no plan, and so may be recursive.
+    plans: Cache<Vec<usize>, (MessageDescriptor, Node)>,
+}
+
+impl Reader {
+    fn plan(&self, indexes: Vec<usize>) -> Result<Arc<(MessageDescriptor, Node)>, ConvertError> {
+        if let Some(plan) = self.plans.get(&indexes, "") {
+            return Ok(plan);
+        }
+        let missing = || ConvertError::new(format!("the record's schema has no message with the indexes {indexes:?}"));
+        let message = self.file.message(&indexes).ok_or_else(missing)?;
+        let plan = Arc::new((message.clone(), plan::of(&message, self.mapping, self.version)?));
+        self.plans.put(indexes, "", Arc::clone(&plan), None, None);
+        Ok(plan)
+    }
+}
+
+impl ReadValue for Reader {
+    fn read(&self, mut bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
+        let indexes = indexes::take(&mut bytes)
+            .ok_or_else(|| ConvertError::new("the record has no valid message indexes behind its schema id"))?;
+        let (descriptor, root) = &*self.plan(indexes)?;
+        let message = DynamicMessage::decode(descriptor.clone(), bytes).map_err(|cause| {
+            ConvertError::new(format!("the bytes do not fit the message {}: {cause}", descriptor.full_name()))
+        })?;
+        Ok(SchemaAndValue {
+            schema: Some(Arc::clone(&root.schema)),
+            value: read::value(root, Proto::Message(message))?,
+        })
+    }
+}

@@ -1,0 +1,15 @@
+//! `io.confluent.connect.protobuf.ProtobufConverter`.
+//!
+//! [`generate`] makes the `.proto` text of a Connect schema. [`plan`] goes the other way, and [`read`] and [`mod@write`] follow
+//! its result. `prost-reflect` encodes and decodes the bytes.
+
+mod format;
+mod generate;
+mod indexes;
+mod logical;
+mod mapping;
+mod plan;
+mod read;
+mod write;
+
+pub use format::ProtobufFormat;

@@ -1,0 +1,71 @@
+//! Parsing and comparing JSON Schemas.
+
+use super::*;
+use serde_json::{Value as Json, json};
+
+fn parse(schema: &Json) -> JsonSchema {
+    JsonSchema::parse(&schema.to_string(), &[]).unwrap()
+}
+
+fn problem(new: &Json, old: &Json) -> Option<&'static str> {
+    problems(&parse(new), &parse(old)).first().map(|problem| problem.kind)
+}
+
+#[test]
+fn a_schema_may_get_wider_and_not_narrower() {
+    let (a, ab) = (json!({"a": {"type": "string"}}), json!({"a": {"type": "string"}, "b": {"type": "integer"}}));
+    let object = |properties, open| json!({"type": "object", "properties": properties, "additionalProperties": open});
+    for (narrow, wide, kind) in [
+        (json!({"type": "integer"}), json!({"type": "number"}), "TYPE_NARROWED"),
+        (json!({"type": "string"}), json!({"type": ["null", "string"]}), "TYPE_CHANGED"),
+        (json!({"type": ["null", "string"]}), json!({"oneOf": [{"type": "null"}, {}]}), "SUM_TYPE_NARROWED"),
+        (json!({"maxLength": 3}), json!({"maxLength": 4}), "MAX_LENGTH_DECREASED"),
+        (json!({"minimum": 3}), json!({}), "MINIMUM_ADDED"),
+        (json!({"multipleOf": 0.3}), json!({"multipleOf": 0.1}), "MULTIPLE_OF_CHANGED"),
+        (json!({"const": 1}), json!({"enum": [1, 2]}), "ENUM_ARRAY_NARROWED"),
+        (json!({"required": ["a"]}), json!({}), "REQUIRED_ATTRIBUTE_ADDED"),
+        (json!({"prefixItems": [{"type": "integer"}]}), json!({"items": [{"type": "number"}]}), "TYPE_NARROWED"),
+        (json!({"not": {"type": "number"}}), json!({"not": {"type": "integer"}}), "NOT_TYPE_EXTENDED"),
+        (json!({"unevaluatedProperties": false}), json!({}), "SUM_TYPE_NARROWED"),
+        (object(&ab, true), object(&a, true), "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
+        (object(&a, false), object(&ab, false), "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
+    ] {
+        assert_eq!((problem(&wide, &narrow), problem(&narrow, &narrow)), (None, None), "{narrow}");
+        assert_eq!(problem(&narrow, &wide), Some(kind), "{narrow}");
+    }
+}
+
+#[test]
+fn the_comparison_of_recursive_and_very_deep_schemas_ends() {
+    let list = |kind| json!({"properties": {"next": {"$ref": "#"}, "value": {"type": kind}}});
+    assert_eq!(problem(&list("number"), &list("integer")), None);
+    assert_eq!(problem(&list("integer"), &list("number")), Some("TYPE_NARROWED"));
+    assert_eq!(problem(&json!({"$ref": "#"}), &json!({"$ref": "#"})), None);
+    let link =
+        |at: usize| (at.to_string(), json!({"properties": {"a": {"$ref": format!("#/$defs/{}", (at + 1) % 5000)}}}));
+    let chain = json!({"$ref": "#/$defs/0", "$defs": (0..5000).map(link).collect::<Json>()});
+    assert_eq!(problem(&chain, &chain), Some("SCHEMA_TOO_COMPLEX"));
+}
+
+#[test]
+fn a_ref_leads_into_a_reference() {
+    let other = json!({"$id": "urn:user", "$defs": {"a b": {"$anchor": "id", "type": "integer"}}}).to_string();
+    for target in ["shop/user.json#/$defs/a%20b", "./user.json#id", "urn:user#id"] {
+        let schema = JsonSchema::parse(&json!({"$ref": target}).to_string(), &[("shop/user.json", &other)]).unwrap();
+        assert_eq!(schema.root().target().unwrap().unwrap().types(), ["integer"]);
+    }
+}
+
+#[test]
+fn an_invalid_schema_is_refused_with_the_place() {
+    for (text, said) in [
+        ("{", "not JSON"),
+        ("7", "must be a schema"),
+        (r#"{"properties":{"a":{"type":"record"}}}"#, "#/properties/a/type must be"),
+        (r#"{"$ref":"user.json"}"#, "not among the references"),
+        (r##"{"$ref":"#/$defs/a"}"##, "does not exist"),
+    ] {
+        let error = JsonSchema::parse(text, &[]).unwrap_err();
+        assert!(error.contains(said), "{text}: {error}");
+    }
+}
