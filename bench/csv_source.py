@@ -32,26 +32,31 @@ def size(home, topic):
     return sum(int(found) for found in re.findall(rf'^kafka_log_log_size{{[^}}]*topic="{topic}"[^}}]*}} (\d+)', page, re.MULTILINE))
 
 
+def into_topic(home, rows, converter):
+    """Seconds and CPU seconds until the source has sent all rows to the topic `rows`."""
+    paths = {name: home.directory / name for name in ("in", "done", "bad")}
+    for path in paths.values():
+        path.mkdir()
+    write(paths["in"], rows)
+    config = {"connector.class": "SpoolDirCsvSource", "topic": "rows", "input.path": str(paths["in"]), "finished.path": str(paths["done"]),
+              "error.path": str(paths["bad"]), "input.file.pattern": ".*csv", "csv.first.row.as.header": "true", "value.schema": SCHEMA,
+              "batch.size": "5000", "key.converter": connect.JSON, **converter}
+    before, start = cpu_seconds(home.pid), time.monotonic()
+    answer = connect.Connect(home.rest_url).create("csv", config)
+    assert answer.status == 201, answer
+    while len(list(paths["done"].iterdir())) < FILES:
+        if time.monotonic() - start > LIMIT:
+            raise SystemExit(f"not all files are read after {LIMIT} s: {connect.Connect(home.rest_url).get('/v1/connectors')}")
+        time.sleep(0.01)
+    return time.monotonic() - start, cpu_seconds(home.pid) - before
+
+
 def levada_run(rows, converter):
     home = daemon("csv", "offset.flush.interval.ms=500")
     try:
-        paths = {name: home.directory / name for name in ("in", "done", "bad")}
-        for path in paths.values():
-            path.mkdir()
-        write(paths["in"], rows)
-        config = {"connector.class": "SpoolDirCsvSource", "topic": "rows", "input.path": str(paths["in"]), "finished.path": str(paths["done"]),
-                  "error.path": str(paths["bad"]), "input.file.pattern": ".*csv", "csv.first.row.as.header": "true", "value.schema": SCHEMA,
-                  "batch.size": "5000", "key.converter": connect.JSON, **CONVERTERS[converter]}
-        before, start = cpu_seconds(home.pid), time.monotonic()
-        answer = connect.Connect(home.rest_url).create("csv", config)
-        assert answer.status == 201, answer
-        while len(list(paths["done"].iterdir())) < FILES:
-            if time.monotonic() - start > LIMIT:
-                raise SystemExit(f"not all files are read after {LIMIT} s: {connect.Connect(home.rest_url).get('/v1/connectors')}")
-            time.sleep(0.01)
-        seconds = time.monotonic() - start
+        seconds, cpu = into_topic(home, rows, CONVERTERS[converter])
         figure("csv", who="Levada, into a topic", converter=converter, rows=rows, bytes_per_row=size(home, "rows") / rows, seconds=seconds, rows_per_s=int(rows / seconds),
-               rows_per_cpu_s=int(rows / (cpu_seconds(home.pid) - before)), peak_rss_mb=memory_mb("VmHWM", home.pid))
+               rows_per_cpu_s=int(rows / cpu), peak_rss_mb=memory_mb("VmHWM", home.pid))
         assert home.stop() == 0
     finally:
         if home.process:

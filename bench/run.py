@@ -13,6 +13,7 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import clients  # noqa: E402
 import cold  # noqa: E402
+import converters  # noqa: E402
 import csv_source  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
@@ -23,7 +24,7 @@ import streams  # noqa: E402
 import three_nodes  # noqa: E402
 import tls  # noqa: E402
 
-SECTIONS = {"files": files, "cold": cold, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
+SECTIONS = {"files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams}
 
 
