@@ -5,6 +5,9 @@ use serde::{Serialize, de::DeserializeOwned};
 /// A longer piece is damage.
 const LIMIT: usize = 256 << 20;
 
+/// Bytes of length and checksum.
+pub(super) const HEADER: usize = 8;
+
 /// Adds a piece to `out`.
 pub(super) fn put(out: &mut Vec<u8>, value: &impl Serialize) -> std::io::Result<()> {
     let body = serde_json::to_vec(value)?;
@@ -32,8 +35,9 @@ pub(super) fn take<T: DeserializeOwned>(bytes: &[u8]) -> std::io::Result<Found<T
     let Some((length, rest)) = bytes.split_first_chunk::<4>() else { return Ok(Found::Torn) };
     let Some((sum, rest)) = rest.split_first_chunk::<4>() else { return Ok(Found::Torn) };
     let (length, sum) = (u32::from_be_bytes(*length) as usize, u32::from_be_bytes(*sum));
-    match rest.get(..length).filter(|body| length <= LIMIT && crc32c::crc32c(body) == sum) {
-        Some(body) => Ok(Found::Piece(serde_json::from_slice(body)?, 8 + length)),
+    // A power cut can leave zeros, and the checksum of no bytes is zero too.
+    match rest.get(..length).filter(|body| (1..=LIMIT).contains(&length) && crc32c::crc32c(body) == sum) {
+        Some(body) => Ok(Found::Piece(serde_json::from_slice(body)?, HEADER + length)),
         None => Ok(Found::Torn),
     }
 }
@@ -52,6 +56,7 @@ mod tests {
             matches!(take::<String>(&bytes).unwrap(), Found::Piece(text, length) if text == "one" && length == first)
         );
         assert!(matches!(take::<String>(&[]).unwrap(), Found::End));
+        assert!(matches!(take::<String>(&[0; 64]).unwrap(), Found::Torn));
         for cut in 1..first {
             assert!(matches!(take::<String>(&bytes[..cut]).unwrap(), Found::Torn));
         }

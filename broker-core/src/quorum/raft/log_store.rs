@@ -37,8 +37,8 @@ struct Inner {
     file: Arc<dyn DiskFile>,
     /// End of the file.
     end: u64,
-    /// Entries and where their pieces begin.
-    entries: BTreeMap<u64, (Entry<Types>, u64)>,
+    /// By index.
+    entries: BTreeMap<u64, Entry<Types>>,
     purged: Option<LogId<NodeId>>,
     committed: Option<LogId<NodeId>>,
     vote: Option<Vote<NodeId>>,
@@ -86,17 +86,15 @@ impl LogStore {
 
     /// Writes the file anew from what is in memory. The caller holds `writing`.
     async fn rewrite(&self) -> io::Result<()> {
-        let (bytes, starts) = {
+        let bytes = {
             let inner = self.inner.lock();
             let mut bytes = Vec::new();
             frames::put(&mut bytes, &Piece::Purged(inner.purged))?;
-            frames::put(&mut bytes, &Piece::Committed(inner.committed))?;
-            let mut starts = Vec::new();
-            for (entry, _) in inner.entries.values() {
-                starts.push(bytes.len() as u64);
+            for entry in inner.entries.values() {
                 frames::put(&mut bytes, &Piece::Entry(entry.clone()))?;
             }
-            (bytes, starts)
+            frames::put(&mut bytes, &Piece::Committed(inner.committed))?;
+            bytes
         };
         let (path, end) = (self.dir.join("log"), bytes.len() as u64);
         let file = on_disk(&self.env, move |disk| {
@@ -106,7 +104,6 @@ impl LogStore {
         .await?;
         let mut inner = self.inner.lock();
         (inner.file, inner.end) = (file, end);
-        inner.entries.values_mut().zip(starts).for_each(|((_, at), start)| *at = start);
         Ok(())
     }
 }
@@ -139,9 +136,16 @@ fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
         match piece {
             Piece::Purged(purged) => inner.purged = purged,
             Piece::Committed(committed) => inner.committed = committed,
-            Piece::Entry(entry) => drop(inner.entries.insert(entry.get_log_id().index, (entry, at as u64))),
+            Piece::Entry(entry) => drop(inner.entries.insert(entry.get_log_id().index, entry)),
         }
         at += length;
+    }
+    if has_commit(bytes.get(at..).unwrap_or_default()) {
+        let text = format!(
+            "{} is damaged at byte {at}. If the other nodes run: move the data directory aside, and start with --join",
+            path.display()
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     if at < bytes.len() {
         tracing::warn!(file = %path.display(), offset = at, "the end of the metadata log is torn, as after a crash, and is cut off");
@@ -152,12 +156,22 @@ fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
     Ok(inner)
 }
 
+/// Whether a whole `Committed` piece is somewhere in `rest`. Such a piece is written after everything before it is synced, so unreadable
+/// bytes in front of it are damage. Cutting there would drop entries that the other voters count on.
+fn has_commit(rest: &[u8]) -> bool {
+    let mut tails = (0..rest.len()).filter_map(|at| rest.get(at..));
+    tails.any(|tail| {
+        tail.get(frames::HEADER..).is_some_and(|body| body.starts_with(b"{\"Committed\""))
+            && matches!(frames::take(tail), Ok(Found::Piece(Piece::Committed(_), _)))
+    })
+}
+
 impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry<Types>>, StorageError<NodeId>> {
-        Ok(self.inner.lock().entries.range(range).map(|(_, (entry, _))| entry.clone()).collect())
+        Ok(self.inner.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 }
 
@@ -166,7 +180,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<NodeId>> {
         let inner = self.inner.lock();
-        let last = inner.entries.last_key_value().map(|(_, (entry, _))| *entry.get_log_id());
+        let last = inner.entries.last_key_value().map(|(_, entry)| *entry.get_log_id());
         Ok(LogState { last_purged_log_id: inner.purged, last_log_id: last.or(inner.purged) })
     }
 
@@ -213,10 +227,9 @@ impl RaftLogStorage<Types> for LogStore {
         {
             let mut inner = self.inner.lock();
             for entry in entries {
-                let at = inner.end + bytes.len() as u64;
                 let put = frames::put(&mut bytes, &Piece::Entry(entry.clone()));
                 put.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))?;
-                inner.entries.insert(entry.get_log_id().index, (entry, at));
+                inner.entries.insert(entry.get_log_id().index, entry);
             }
         }
         let written = self.write(bytes).await;
@@ -226,20 +239,9 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError<NodeId>> {
         let _in_order = self.writing.lock().await;
-        let cut = {
-            let mut inner = self.inner.lock();
-            let gone = inner.entries.split_off(&log_id.index);
-            gone.values().next().map(|(_, at)| {
-                inner.end = *at;
-                (inner.file.clone(), *at)
-            })
-        };
-        let Some((file, at)) = cut else { return Ok(()) };
-        let cut = on_disk(&self.env, move |_| {
-            file.truncate(at)?;
-            file.sync_all()
-        });
-        cut.await.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))
+        self.inner.lock().entries.retain(|index, _| *index < log_id.index);
+        // Cutting the file would also drop later `Committed` pieces, and the next start would not know the newest topics.
+        self.rewrite().await.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))
     }
 
     async fn purge(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError<NodeId>> {

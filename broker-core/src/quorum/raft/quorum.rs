@@ -116,6 +116,8 @@ impl RaftQuorum {
             election_timeout_max: 2 * options.election.as_millis() as u64,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after),
             max_in_snapshot_log_to_keep: options.snapshot_after / 5,
+            // For each chunk. The answer to the last one waits until the whole snapshot is read and on disk.
+            install_snapshot_timeout: PATIENCE.as_millis() as u64,
             snapshot_max_chunk_size: SNAPSHOT_CHUNK,
             ..Config::default()
         };

@@ -9,7 +9,8 @@ use levada_env::sim::SimEnv;
 use levada_env::time::{Duration, sleep, timeout};
 use levada_env::{Env, Rng, SeededRng};
 use openraft::StorageError;
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -80,6 +81,7 @@ struct Net {
     members: Mutex<BTreeMap<String, Arc<RaftQuorum>>>,
     cut: Mutex<BTreeSet<String>>,
     delays: AtomicU64,
+    snapshots: AtomicU64,
 }
 
 struct From(Arc<Net>, String);
@@ -98,6 +100,11 @@ impl Peers for From {
             let cut = |net: &Net| net.cut.lock().contains(&from) || net.cut.lock().contains(&to);
             let target = net.members.lock().get(&to).cloned();
             let (Some(target), false) = (target, cut(&net)) else { return Err(error("cut off")) };
+            if matches!(request, PeerRequest::Snapshot(_)) {
+                // As long as a large snapshot takes.
+                timeout(limit, sleep(Duration::from_millis(500))).await.map_err(|_| error("late"))?;
+                net.snapshots.fetch_add(1, Ordering::Relaxed);
+            }
             // Through its byte form, as over a socket.
             let request = serde_json::from_slice(&serde_json::to_vec(&request).unwrap()).unwrap();
             let answer = timeout(limit, target.answer(request)).await.map_err(|_| error("late"))?;
@@ -192,4 +199,50 @@ fn answered_changes_survive_crashes_and_cuts_and_reach_everybody() {
         answered += runtime.block_on(live(seed)).len();
     }
     assert!(answered > 150, "only {answered} of 296 changes were answered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_member_gets_a_snapshot_and_restarts_from_it() {
+    let _seeded = SeedGuard::new(Arc::new(SeededRng::new(1)));
+    let (net, machine) = (Arc::new(Net::default()), SimEnv::new(2));
+    let first = start(&net, &SimEnv::new(1), 1, MetadataImage::default()).await;
+    first.found(1, member(1)).await.unwrap();
+    for number in 0..70 {
+        add(&first, &format!("t-{number}")).await.unwrap();
+    }
+    sleep(Duration::from_secs(1)).await;
+    let late = start(&net, &machine, 2, MetadataImage::default()).await;
+    first.invite(2, member(2)).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert!(net.snapshots.load(Ordering::Relaxed) > 0);
+    net.cut.lock().insert(member(2).address);
+    let machine = machine.crash();
+    late.shutdown().await;
+    assert_eq!(start(&net, &machine, 2, MetadataImage::default()).await.image(), first.image());
+}
+
+/// A log with the entries 0 to 3, of which 0 to 2 are committed.
+async fn short_log(machine: &SimEnv) -> LogStore {
+    let mut log = LogStore::open(&machine.env(), Path::new("/raft")).await.unwrap();
+    log.blocking_append([0, 1, 2, 3].map(|index| blank_ent::<Types>(1, 1, index))).await.unwrap();
+    log.save_committed(Some(log_id(1, 1, 2))).await.unwrap();
+    log
+}
+
+#[tokio::test(start_paused = true)]
+async fn cutting_uncommitted_entries_keeps_the_commit_point() {
+    let machine = SimEnv::new(1);
+    short_log(&machine).await.truncate(log_id(1, 1, 3)).await.unwrap();
+    let mut log = LogStore::open(&machine.crash().env(), Path::new("/raft")).await.unwrap();
+    assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 1, 2)));
+    assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 1, 2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_in_committed_entries_is_not_taken_for_a_torn_end() {
+    let machine = SimEnv::new(1);
+    short_log(&machine).await;
+    machine.disk.edit(Path::new("/raft/log"), |bytes| bytes[50] ^= 1).unwrap();
+    let error = LogStore::open(&machine.env(), Path::new("/raft")).await.unwrap_err().to_string();
+    assert!(error.contains("damaged") && error.contains("--join"), "{error}");
 }
