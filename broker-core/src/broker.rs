@@ -248,7 +248,7 @@ pub(crate) async fn open(
         secret: secret.clone(),
         advertised,
         incarnation,
-        is_new: logs.is_new_cluster(),
+        logs: logs.clone(),
     });
     let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.clone());
     replicas.load_existing().await;

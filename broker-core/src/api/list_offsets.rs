@@ -108,6 +108,8 @@ async fn one(
                 -1
             },
         },
+        // Older clients don't know the code (KIP-207).
+        Err(ReplicaError::OffsetNotAvailable) if ctx.api_version < 5 => failure(wanted, ErrorCode::LeaderNotAvailable),
         Err(error) => failure(wanted, error.error_code()),
     }
 }
@@ -125,11 +127,11 @@ fn timestamp_is_known(timestamp: i64, version: i16) -> bool {
 
 /// What the caller may read: with `committed` up to the last stable offset.
 async fn find(partition: &Partition, timestamp: i64, committed: bool) -> Result<Found, ReplicaError> {
+    if matches!(timestamp, LATEST | MAX_TIMESTAMP | 0..) {
+        partition.check_end_is_current().await?;
+    }
     let position = partition.position();
     let end = if committed { position.last_stable_offset } else { position.high_watermark };
-    if timestamp == LATEST && partition.lags_behind_earlier_leader() {
-        return Err(ReplicaError::OffsetNotAvailable);
-    }
     let found = match timestamp {
         LATEST => Found { timestamp: -1, offset: end },
         EARLIEST | EARLIEST_LOCAL => Found { timestamp: -1, offset: position.log_start_offset },

@@ -50,7 +50,7 @@ async fn one(
         partition: wanted.partition,
         leader_epoch: end.epoch,
         // Of the current epoch clients see the committed part only (invariant 2).
-        end_offset: end.end_offset.min(partition.high_watermark()),
+        end_offset: end.end_offset.min(partition.consumer_end()),
     })
 }
 

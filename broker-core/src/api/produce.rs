@@ -108,6 +108,9 @@ async fn append(
     acks: i16,
     frame: &mut FrameRoom,
 ) -> Result<PendingAppend, Refusal> {
+    if ctx.client_address.is_some() && !services.cluster.takes_writes().await {
+        return Err(ReplicaError::NotLeader.into());
+    }
     let partition = services.replicas.partition(topic, data.index).await?;
     if !services.authorizer.allows(&ctx.principal, Operation::Write, Resource::topic(partition.topic())) {
         return Err(Refusal::plain(ErrorCode::TopicAuthorizationFailed));

@@ -102,7 +102,9 @@ impl Cluster {
         {
             return answer;
         }
-        NodeAnswer::Status(Box::new(self.status()))
+        let mut status = self.status();
+        self.add_lag(&mut status).await;
+        NodeAnswer::Status(Box::new(status))
     }
 
     /// Has the leader of the consensus answer.

@@ -30,6 +30,8 @@ pub enum NodeRequest {
     Nodes,
     /// How the cluster is.
     Status,
+    /// Where the node's logs of these partitions end.
+    LogEnds(Vec<(String, i32)>),
     /// Let this node in.
     Join(Newcomer),
     /// The controller's question whether a node is there. As long as it waits for the answer, both know that the connection lives.
@@ -62,6 +64,8 @@ pub enum NodeAnswer {
     Nodes(Nodes),
     /// To `Status`.
     Status(Box<ClusterStatus>),
+    /// To `LogEnds`, in the order of the question.
+    LogEnds(Vec<i64>),
     /// To `Watch`: the node's stamp.
     Watched(u64),
     /// To `Join`.

@@ -170,9 +170,35 @@ impl Reign {
     }
 }
 
-/// Keeps a question open at a node; ends when aborted.
+/// Watches over one node; ends when aborted.
 async fn watch_over(cluster: Arc<Cluster>, broker: i32) {
-    let (mut introduced, mut heard) = (None, None);
+    tokio::join!(keep_asking(&cluster, broker), claim_address(&cluster, broker));
+}
+
+/// The offset of the newest metadata, if the node is fenced there.
+fn fenced_at(cluster: &Cluster, broker: i32) -> Option<i64> {
+    let image = cluster.quorum.image();
+    (image.brokers.get(&broker)?.state == BrokerState::Fenced).then_some(image.offset)
+}
+
+/// Names this cluster to whoever listens at the address of a missing node. A node that lost its data and was started alone has to get
+/// this call before its probation ends.
+async fn claim_address(cluster: &Cluster, broker: i32) {
+    loop {
+        sleep(LOOK).await;
+        if !cluster.presence.has_answered(broker, 2 * WATCH, cluster.env.clock.now())
+            && let Some(address) = cluster.links.address_of(broker)
+            && matches!(timeout(WATCH, TcpStream::connect(&address)).await, Ok(Ok(_)))
+        {
+            cluster.links.introduce(&address).await;
+            sleep(INTRODUCE).await;
+        }
+    }
+}
+
+/// Keeps a question open at a node.
+async fn keep_asking(cluster: &Cluster, broker: i32) {
+    let mut heard = None;
     loop {
         let Some(address) = cluster.links.address_of(broker) else {
             sleep(WATCH).await;
@@ -180,11 +206,12 @@ async fn watch_over(cluster: Arc<Cluster>, broker: i32) {
         };
         // Without a stamp of the node it gets no lease: the first answer is wanted at once.
         let stamp = heard.take();
-        let lease = stamp.and_then(|stamp| cluster.lease.grant(stamp, cluster.env.clock.now()));
+        let fenced_at = fenced_at(cluster, broker);
+        let lease = stamp.and_then(|stamp| cluster.lease.grant(stamp, fenced_at.unwrap_or(0), cluster.env.clock.now()));
         let hold = match (stamp, lease) {
             (None, _) => Duration::ZERO,
-            (Some(_), None) => LOOK,
-            (Some(_), Some(_)) => WATCH,
+            (Some(_), Some(_)) if fenced_at.is_none() => WATCH,
+            (Some(_), _) => LOOK,
         };
         let question = NodeRequest::Watch { hold_millis: hold.as_millis() as u64, lease };
         match cluster.links.ask_on(Lane::Watch, &address, question, WATCH + Duration::from_secs(1)).await {
@@ -195,17 +222,8 @@ async fn watch_over(cluster: Arc<Cluster>, broker: i32) {
             Ok(_) => sleep(WATCH).await,
             Err(_) => {
                 let connected = timeout(WATCH, TcpStream::connect(&address)).await;
-                match connected {
-                    Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => cluster.presence.closed(broker),
-                    Ok(Ok(_)) => {
-                        // Somebody is there. A node that lost its data and was started alone has to hear of it.
-                        let now = cluster.env.clock.now();
-                        if introduced.is_none_or(|at| now.saturating_duration_since(at) >= INTRODUCE) {
-                            introduced = Some(now);
-                            cluster.links.introduce(&address).await;
-                        }
-                    }
-                    _ => {}
+                if matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
+                    cluster.presence.closed(broker);
                 }
                 sleep(LOOK).await;
             }

@@ -27,6 +27,9 @@ pub struct Grant {
     pub heard: u64,
     /// Milliseconds that the node may go on after it sent that answer.
     pub millis: u64,
+    /// The grant counts only at a node that has the metadata up to this offset. A fenced node first has to learn what it no longer leads.
+    #[serde(default)]
+    pub metadata_offset: i64,
 }
 
 /// This node's own lease, and what it may give to others while it is the controller.
@@ -67,10 +70,10 @@ impl Lease {
     }
 
     /// For a node whose last answer had the stamp `heard`.
-    pub(super) fn grant(&self, heard: u64, now: Instant) -> Option<Grant> {
+    pub(super) fn grant(&self, heard: u64, metadata_offset: i64, now: Instant) -> Option<Grant> {
         let end = (*self.confirmed.lock())? + LEASE;
         let millis = end.saturating_duration_since(now).as_millis() as u64;
-        (millis > 0).then_some(Grant { heard, millis })
+        (millis > 0).then_some(Grant { heard, millis, metadata_offset })
     }
 
     /// For an answer that is sent now.
@@ -78,11 +81,11 @@ impl Lease {
         self.first_stamp + now.saturating_duration_since(self.started).as_millis() as u64
     }
 
-    /// Takes what the controller gives.
-    pub(super) fn take(&self, grant: Grant, now: Instant) {
+    /// Takes what the controller gives. This node has applied the metadata up to `applied`.
+    pub(super) fn take(&self, grant: Grant, applied: i64, now: Instant) {
         let Some(sent) = grant.heard.checked_sub(self.first_stamp) else { return };
         let sent = self.started + Duration::from_millis(sent);
-        if sent <= now {
+        if sent <= now && applied >= grant.metadata_offset {
             self.extend(sent + Duration::from_millis(grant.millis).min(LEASE));
         }
     }
@@ -109,22 +112,32 @@ mod tests {
         let (controller, node) = (Lease::new(&Env::real()), Lease::new(&Env::real()));
         let start = Instant::now() + STEP;
         let stamp = node.stamp(start);
-        assert_eq!(controller.grant(stamp, start), None, "who does not know that it is the controller gives none");
+        assert_eq!(controller.grant(stamp, 0, start), None, "who does not know that it is the controller gives none");
         controller.confirm(start);
-        let grant = controller.grant(stamp, start + STEP).unwrap();
+        let grant = controller.grant(stamp, 0, start + STEP).unwrap();
         assert_eq!(grant.millis, LEASE.saturating_sub(STEP).as_millis() as u64);
         // The node was stopped meanwhile, and reads the message late.
-        node.take(grant, start + 2 * LEASE);
+        node.take(grant, 0, start + 2 * LEASE);
         assert!(!node.is_held(start + 2 * LEASE));
         assert!(node.is_held(start + LEASE / 2) && !node.is_held(start + LEASE));
         assert!(controller.is_held(start + LEASE / 2) && !controller.is_held(start + LEASE));
     }
 
     #[test]
+    fn a_fenced_node_gets_no_lease_before_it_knows_of_its_successors() {
+        let (node, now) = (Lease::new(&Env::real()), Instant::now() + STEP);
+        let grant = Grant { heard: node.stamp(now), millis: 1000, metadata_offset: 7 };
+        node.take(grant, 6, now);
+        assert!(!node.is_held(now));
+        node.take(grant, 7, now);
+        assert!(node.is_held(now));
+    }
+
+    #[test]
     fn a_stamp_of_an_earlier_start_gives_nothing() {
         let (earlier, now) = (Lease::new(&Env::real()), Instant::now() + STEP);
         let node = Lease::new(&Env::real());
-        node.take(Grant { heard: earlier.stamp(now), millis: 1000 }, now);
+        node.take(Grant { heard: earlier.stamp(now), millis: 1000, metadata_offset: 0 }, 0, now);
         assert!(!node.is_held(now));
     }
 }

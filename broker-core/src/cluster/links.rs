@@ -137,6 +137,7 @@ impl Links {
         let stranger = Self::new("levada-node", None);
         let cluster_id = self.0.cluster_id.lock().clone().unwrap_or_default();
         stranger.set_cluster(&cluster_id);
+        stranger.set_tls(self.0.tls.lock().clone());
         // The answer says nothing new.
         let _ = stranger.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;
     }

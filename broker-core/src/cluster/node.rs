@@ -16,11 +16,13 @@ use super::in_sync_sets::InSyncSets;
 use super::lease::Lease;
 use super::links::Links;
 use super::presence::Presence;
+use super::probation::Probation;
 use super::rules::ConfiguredRules;
 use super::secret::JoinSecret;
 use super::{controller, registration};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
+use crate::log::LogManager;
 use crate::quorum::cluster::{InSyncReplica, IsrChange};
 use crate::quorum::raft::{PeerRequest, RaftQuorum};
 use crate::quorum::{BoxFuture, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, QuorumHandle};
@@ -46,8 +48,8 @@ pub struct ClusterOptions {
     pub advertised: Vec<Endpoint>,
     /// Of this start.
     pub incarnation: Uuid,
-    /// Whether this start found no data and began a cluster of its own.
-    pub is_new: bool,
+    /// This node's logs.
+    pub logs: Arc<LogManager>,
 }
 
 /// See the module.
@@ -70,7 +72,8 @@ pub struct Cluster {
     pub(super) admitting: tokio::sync::Mutex<()>,
     /// This node stops, and must not come back by itself.
     pub(super) leaving: AtomicBool,
-    is_new: bool,
+    pub(super) logs: Arc<LogManager>,
+    probation: Probation,
     /// Why this node must not go on.
     pub(super) misplaced: watch::Sender<Option<String>>,
     in_sync_sets: InSyncSets,
@@ -79,7 +82,7 @@ pub struct Cluster {
 impl Cluster {
     /// The part of a node that is alone or has a place in a cluster.
     pub fn new(options: ClusterOptions) -> Arc<Self> {
-        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, is_new } = options;
+        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, logs } = options;
         links.learn(&quorum.image());
         quorum.subscribe(Arc::new(links.clone()));
         let rules = ConfiguredRules(config.clone());
@@ -87,6 +90,7 @@ impl Cluster {
         Arc::new(Self {
             in_sync_sets: InSyncSets::start(quorum.clone(), rules.clone()),
             lease: Lease::new(&env),
+            probation: Probation::new(&env, &config.log_dir, logs.is_new_cluster() && !is_member, is_local(&config)),
             env,
             config,
             quorum,
@@ -100,7 +104,7 @@ impl Cluster {
             active: watch::Sender::new(!is_member),
             admitting: tokio::sync::Mutex::default(),
             leaving: AtomicBool::new(false),
-            is_new,
+            logs,
             misplaced: watch::Sender::new(None),
         })
     }
@@ -137,8 +141,12 @@ impl Cluster {
 
     /// Whether callers on this machine need no login: as long as nobody else can reach the listeners.
     pub fn trusts_this_machine(&self) -> bool {
-        let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        self.config.listeners.iter().all(|listener| is_loopback(&listener.host))
+        is_local(&self.config)
+    }
+
+    /// Whether clients may write here. A node that found no data first gives its former cluster a moment to claim it.
+    pub async fn takes_writes(&self) -> bool {
+        self.probation.passed().await
     }
 
     /// Answers another node, or a tool on this machine (`is_node` is false).
@@ -170,13 +178,15 @@ impl Cluster {
             },
             NodeRequest::Nodes => NodeAnswer::Nodes(nodes(&image)),
             NodeRequest::Status => self.current_status().await,
+            NodeRequest::LogEnds(partitions) => NodeAnswer::LogEnds(self.log_ends(&partitions)),
             NodeRequest::Join(newcomer) => self.admit(newcomer).await,
             NodeRequest::Watch { .. } if self.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
                 NodeAnswer::refused("this node has left the consensus, and is about to end")
             }
             NodeRequest::Watch { hold_millis, lease } => {
                 if let Some(grant) = lease {
-                    self.lease.take(grant, self.env.clock.now());
+                    let applied = self.quorum.raft().map_or(0, |raft| *raft.progress().borrow());
+                    self.lease.take(grant, applied, self.env.clock.now());
                 }
                 sleep(Duration::from_millis(hold_millis).min(LONGEST_WATCH)).await;
                 NodeAnswer::Watched(self.lease.stamp(self.env.clock.now()))
@@ -190,9 +200,10 @@ impl Cluster {
     fn meet_foreigner(&self, theirs: &str, image: &MetadataImage) -> NodeAnswer {
         let ours = &image.cluster_id;
         tracing::error!(ours = &**ours, theirs, "another cluster takes this node for one of its own");
-        if self.is_new && self.quorum.raft().is_none() {
+        if self.probation.applies() && self.quorum.raft().is_none() {
+            self.probation.claim();
             let text = format!(
-                "the cluster {theirs} knows this node, and this start found no data and began the cluster {ours}. To bring the node back: empty the \
+                "the cluster {theirs} knows this node, and the node found no data and began the cluster {ours}. To bring the node back: empty the \
                  data directory, and start with --join HOST:PORT of another node. If it is to be alone: `levada cluster remove ID` on another node \
                  has that cluster forget it"
             );
@@ -205,7 +216,7 @@ impl Cluster {
     pub fn hear_stranger(&self, request: &Bytes) {
         let image = self.quorum.image();
         let theirs = serde_json::from_slice::<NodeCall>(request).ok().and_then(|call| call.cluster_id);
-        if let Some(theirs) = theirs.filter(|theirs| **theirs != *image.cluster_id && self.is_new) {
+        if let Some(theirs) = theirs.filter(|theirs| **theirs != *image.cluster_id && self.probation.applies()) {
             self.meet_foreigner(&theirs, &image);
         }
     }
@@ -234,6 +245,12 @@ impl Cluster {
             raft.shutdown().await;
         }
     }
+}
+
+/// Whether all listeners are on loopback.
+fn is_local(config: &BrokerConfig) -> bool {
+    let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    config.listeners.iter().all(|listener| is_loopback(&listener.host))
 }
 
 async fn answer_peer(raft: &Arc<RaftQuorum>, request: PeerRequest) -> crate::quorum::raft::PeerAnswer {
@@ -267,6 +284,14 @@ impl ClusterLink for Cluster {
             recovered: true,
         };
         Box::pin(self.in_sync_sets.alter(change))
+    }
+
+    fn is_registered(&self) -> bool {
+        self.quorum
+            .image()
+            .brokers
+            .get(&self.config.node_id)
+            .is_some_and(|broker| broker.incarnation == self.incarnation)
     }
 
     fn holds_lease(&self) -> bool {

@@ -45,6 +45,12 @@ impl Presence {
         self.signs.lock().clear();
     }
 
+    /// Whether the node's last answer is at most `within` old, and its port has not been found closed since.
+    pub(super) fn has_answered(&self, broker: i32, within: Duration, now: Instant) -> bool {
+        let heard = self.signs.lock().get(&broker).filter(|sign| !sign.closed).and_then(|sign| sign.heard);
+        heard.is_some_and(|heard| now.saturating_duration_since(heard) <= within)
+    }
+
     /// Whether the node is gone. `since` is when this node began to watch.
     pub(super) fn is_gone(&self, broker: i32, since: Instant, now: Instant) -> bool {
         let sign = self.signs.lock().get(&broker).copied();

@@ -1,6 +1,7 @@
 //! Each node keeps itself registered: it announces each start, and says that it is there when the controller took it for gone.
 //!
 //! A node that finds itself fenced in its own metadata has those metadata, which is all that the controller would wait for.
+//! A node whose log directory has failed fences itself, so that others lead its partitions and do not wait for its copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,11 +11,12 @@ use levada_env::time::{Duration, sleep, timeout};
 use tokio::sync::watch;
 
 use super::node::{Cluster, Committed};
-use crate::quorum::cluster::{Registration, change_states, register};
+use crate::quorum::cluster::{Registration, change_states, register, withdraw};
 use crate::quorum::raft::{NodeId, RaftQuorum};
 use crate::quorum::{BrokerState, MetadataImage, QuorumError, change};
+use crate::replica::incomplete_replicas;
 
-/// Wait after a change that did not work.
+/// Wait after a change that did not work, and between two looks at the log directory.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Longest wait for others to take over when the node stops. Without a majority nobody can.
@@ -29,6 +31,8 @@ enum Step {
     Register,
     /// This start is known, and taken for gone.
     Return,
+    /// The log directory has failed, and the cluster still counts on this node.
+    Resign,
     /// Everything is as it should be.
     Nothing,
     /// Somebody has removed this node.
@@ -51,6 +55,11 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
             let done = match step {
                 Step::Register => announce(&cluster, &raft).await,
                 Step::Return => set_state(&cluster, &raft, BrokerState::Active).await,
+                Step::Resign => set_state(&cluster, &raft, BrokerState::Fenced).await.inspect(|()| {
+                    tracing::error!(
+                        "the log directory has failed: other nodes lead this node's partitions until it is restarted"
+                    );
+                }),
                 Step::Wait | Step::Nothing => Ok(()),
                 Step::Removed => {
                     tracing::error!(
@@ -64,7 +73,9 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
             if let Err(error) = done {
                 tracing::debug!(%error, ?step, "the cluster does not take this node's registration yet");
                 sleep(PAUSE).await;
-            } else if matches!(step, Step::Wait | Step::Nothing) && progress.changed().await.is_err() {
+            } else if matches!(step, Step::Wait | Step::Nothing)
+                && matches!(timeout(PAUSE, progress.changed()).await, Ok(Err(_)))
+            {
                 return;
             }
         }
@@ -79,12 +90,14 @@ fn next(cluster: &Cluster, image: &MetadataImage, raft_id: NodeId) -> Step {
     if image.cluster_id.is_empty() || cluster.leaving.load(Ordering::Acquire) {
         return Step::Wait;
     }
+    let has_failed = cluster.logs.log_dirs().iter().any(|(dir, _)| dir.offline_cause().is_some());
     match image.brokers.get(&cluster.config.node_id) {
         // A node that joins has the offset of its registration as its id in the consensus: the metadata are not there yet.
         None if u64::try_from(image.offset).is_ok_and(|offset| offset <= raft_id) => Step::Wait,
         None => Step::Removed,
         Some(broker) if broker.incarnation != cluster.incarnation => Step::Register,
-        Some(broker) if broker.state == BrokerState::Fenced => Step::Return,
+        Some(broker) if broker.state != BrokerState::Fenced && has_failed => Step::Resign,
+        Some(broker) if broker.state == BrokerState::Fenced && !has_failed => Step::Return,
         Some(_) => Step::Nothing,
     }
 }
@@ -96,11 +109,16 @@ async fn announce(cluster: &Cluster, raft: &Arc<RaftQuorum>) -> Result<(), Quoru
         rack: cluster.config.rack.clone(),
         endpoints: cluster.advertised.clone(),
     };
+    let incomplete = incomplete_replicas(&cluster.logs);
     let decide = |image: &MetadataImage| {
         // An answer that was lost: it is registered.
         let known = image.brokers.get(&registration.broker_id).map(|broker| broker.incarnation);
-        let is_new = known != Some(registration.incarnation);
-        Ok((if is_new { register(image, &cluster.rules, registration.clone()) } else { Vec::new() }, ()))
+        if known == Some(registration.incarnation) {
+            return Ok((Vec::new(), ()));
+        }
+        let mut records = register(image, &cluster.rules, registration.clone());
+        records.extend(withdraw(&image.apply(&records), registration.broker_id, &incomplete));
+        Ok((records, ()))
     };
     change(&Committed(raft.clone()), decide).await.map(drop)
 }

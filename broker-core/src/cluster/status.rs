@@ -74,6 +74,9 @@ pub struct PartitionStatus {
     pub in_sync: Vec<i32>,
     /// `no leader`, `refuses acks=all` or `copies missing`.
     pub lack: String,
+    /// Records that each replica outside of the in-sync set lacks, by node. Nodes that do not answer are left out.
+    #[serde(default)]
+    pub lag: BTreeMap<i32, i64>,
 }
 
 /// The quorum of the metadata, in Kafka's terms.
@@ -141,6 +144,7 @@ impl Cluster {
                         replicas: partition.replicas.clone(),
                         in_sync: partition.isr.clone(),
                         lack: lack.to_owned(),
+                        lag: BTreeMap::new(),
                     };
                     (rank, state)
                 }));

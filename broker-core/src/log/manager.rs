@@ -404,6 +404,13 @@ impl LogManager {
         log.run(IoClass::Maintenance, move |inner| rename_dir(inner, &to).and_then(|()| sync_names(inner))).await?
     }
 
+    /// Takes away a replica that has lost records, to make room for a new copy. Its directory stays, with the suffix `-stray`.
+    pub async fn set_aside_incomplete(&self, partition: &TopicPartition) -> Result<(), LogError> {
+        let Some((log, to)) = self.take_away(partition, STRAY_SUFFIX) else { return Ok(()) };
+        tracing::warn!(%partition, path = %to.display(), "copying an incomplete replica again from its leader; remove the old directory once the copy is in sync");
+        log.run(IoClass::Maintenance, move |inner| rename_dir(inner, &to).and_then(|()| sync_names(inner))).await?
+    }
+
     /// Ends a partition's use; gives the name its directory gets.
     fn take_away(&self, partition: &TopicPartition, suffix: &str) -> Option<(PartitionLog, PathBuf)> {
         let log = self.partitions.write().remove(partition)?;

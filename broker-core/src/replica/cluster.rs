@@ -26,6 +26,11 @@ pub trait ClusterLink: Send + Sync {
     /// Asks the controller for another in-sync set of a partition that this broker leads (Kafka's AlterPartition).
     fn alter_isr(&self, topic: Uuid, partition: i32, wanted: WantedIsr) -> BoxFuture<'static, IsrAnswer>;
 
+    /// Whether the metadata on this broker include the registration of its present start.
+    fn is_registered(&self) -> bool {
+        true
+    }
+
     /// Whether this broker may answer alone for what it leads. One that is cut off from the others may not for long: they elect another leader.
     fn holds_lease(&self) -> bool {
         true

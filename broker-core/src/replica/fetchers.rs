@@ -143,6 +143,7 @@ impl Fetcher {
                 Round::Fetch(round, hold) => (round, hold),
                 Round::Later(at) => {
                     tokio::select! {
+                        biased;
                         () = sleep_until(at) => {}
                         () = self.followed.news.notified() => {}
                     }
@@ -170,6 +171,7 @@ impl Fetcher {
                     tracing::debug!(leader = self.leader, cause, "cannot fetch from the leader");
                     connection.close();
                     tokio::select! {
+                        biased;
                         () = sleep(pause) => {}
                         () = self.followed.news.notified() => {}
                     }
@@ -233,6 +235,7 @@ impl Fetcher {
         let request = self.request(&mut connection.session, &durable, hold);
         let call = timeout(HOLD + SILENCE, transport.call(request.into()));
         let answer = tokio::select! {
+            biased;
             answer = call => answer.map_err(|_| "no answer in time".to_owned())?,
             () = self.news_beyond(round) => return Ok(None),
         };

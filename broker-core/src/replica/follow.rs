@@ -122,11 +122,8 @@ impl ReplicaManager {
 
     /// The partition is other brokers' now: its log goes.
     fn give_up(self: &Arc<Self>, known: &Topic, partition: &Arc<Partition>) {
-        partition.close();
+        known.unload(partition);
         let (manager, partition) = (self.clone(), partition.clone());
-        if let Some(place) = known.partitions.write().get_mut(partition.index() as usize) {
-            *place = None;
-        }
         tokio::spawn(async move {
             let _one_at_a_time = manager.loading.lock().await;
             // It may have come back meanwhile.
@@ -151,12 +148,18 @@ impl ReplicaManager {
     }
 }
 
-/// Has leaders drop followers that fall behind, and loads followers that could not be loaded before.
+/// Has leaders drop followers that fall behind, replaces incomplete replicas, and loads followers that could not be loaded before.
 async fn tend(manager: Weak<ReplicaManager>) {
     loop {
         sleep(TENDING).await;
         let Some(manager) = manager.upgrade().filter(|manager| !manager.closed.load(Ordering::Acquire)) else { return };
-        manager.all_loaded().iter().for_each(Partition::consider_isr);
+        let loaded = manager.all_loaded();
+        for partition in &loaded {
+            // A silent follower outside of the in-sync set stops counting by time alone.
+            partition.update(|_| {}, None);
+            partition.consider_isr();
+        }
+        manager.repair(&loaded).await;
         manager.load_followers(&manager.quorum.image());
     }
 }

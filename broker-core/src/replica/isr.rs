@@ -9,7 +9,7 @@ use super::state::{IsrAnswer, WantedIsr};
 use super::{Partition, ReplicaError};
 use crate::quorum::BrokerState;
 
-/// Before the controller is asked again that did not answer.
+/// Wait after a request that the controller refused or did not answer.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A follower, as it names itself in a fetch.
@@ -84,9 +84,9 @@ impl Partition {
         loop {
             tracing::debug!(partition = %self.log.topic_partition(), isr = ?wanted.isr, "asking for another in-sync set");
             let answer = self.surroundings.link.alter_isr(self.topic_id, self.index, wanted).await;
-            let lost = answer == IsrAnswer::Lost;
+            let failed = matches!(answer, IsrAnswer::Lost | IsrAnswer::Ineligible);
             self.update(|state| state.answered(answer), None);
-            if lost {
+            if failed {
                 sleep(PAUSE).await;
             }
             match self.wanted_isr() {

@@ -35,6 +35,16 @@ pub(super) struct Topic {
     pub(super) partitions: RwLock<Vec<Option<Arc<Partition>>>>,
 }
 
+impl Topic {
+    /// Closes a partition and takes it off the list.
+    pub(super) fn unload(&self, partition: &Partition) {
+        partition.close();
+        if let Some(place) = self.partitions.write().get_mut(partition.index() as usize) {
+            *place = None;
+        }
+    }
+}
+
 pub(super) struct Tables {
     /// Of the image they were made of; -1 before the first.
     offset: i64,
@@ -227,7 +237,10 @@ impl ReplicaManager {
         for aside in self.logs.all_set_aside().await {
             let Some(topic) = image.topic_by_id(aside.topic_id) else { continue };
             let name = TopicPartition::new(topic.name.clone(), aside.partition);
-            if topic.partition(aside.partition).is_none() || self.logs.get(&name).is_some() {
+            // Where other nodes hold the partition, the directory may be an incomplete replica that was replaced.
+            let is_only_copy =
+                topic.partition(aside.partition).is_some_and(|state| state.replicas == [self.config.node_id]);
+            if !is_only_copy || self.logs.get(&name).is_some() {
                 continue;
             }
             let (path, config) = (aside.path.clone(), LogConfig::default());
@@ -289,12 +302,13 @@ impl ReplicaManager {
             None => self.logs.create(name, Some(topic_image.id), self.log_config(slot)).await?,
         };
         log.update_config(self.log_config(slot));
-        if partition_image.replicas.len() > 1 {
-            self.tend();
-        }
         let limits = self.limits(slot);
         let name = (topic_image.name.clone(), topic_image.id, index);
         let partition = Partition::open(name, log, self.surroundings.clone(), limits);
+        if partition_image.replicas.len() > 1 {
+            self.hold_back_if_incomplete(&partition).await;
+            self.tend();
+        }
         self.carry_out(&partition, partition_image, &image).await?;
         if let Some(place) = slot.partitions.write().get_mut(index as usize) {
             *place = Some(partition.clone());
@@ -357,6 +371,7 @@ impl ReplicaManager {
         for partition in topic.partitions.read().iter().flatten() {
             partition.log().update_config(config.clone());
             partition.set_limits(self.limits(topic));
+            partition.consider_isr();
         }
     }
 

@@ -16,8 +16,11 @@ mod isr;
 mod leadership;
 mod manager;
 mod partition;
+mod repair;
 mod roles;
 pub mod state;
+#[cfg(test)]
+mod state_examples;
 #[cfg(test)]
 mod state_tests;
 #[cfg(test)]
@@ -32,4 +35,5 @@ pub use isr::FollowerId;
 pub use leadership::LeadershipListener;
 pub use manager::{ReplicaManager, TopicRef};
 pub use partition::{AppendRules, FetchPosition, Partition, PendingAppend, ReadWish, Reader};
+pub use repair::incomplete_replicas;
 pub use roles::Surroundings;

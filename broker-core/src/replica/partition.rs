@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use bytes::Bytes;
+use levada_env::time::{Duration, timeout};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -17,6 +18,9 @@ use crate::log::{
     AppendInfo, AppendOrigin, AppendRequest, FrameRoom, LogError, LogRead, PartitionLog, ReadLimits, TransactionGuard,
     ValidationRules,
 };
+
+/// How long a question for the end of a partition waits for a late lease.
+const LEASE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A replica of a partition, leader or follower.
 pub struct Partition {
@@ -36,10 +40,14 @@ pub struct Partition {
     pub(super) has_followers: AtomicBool,
     /// The partition was deleted or is another broker's, or this broker stops.
     pub(super) is_gone: AtomicBool,
+    /// The log has lost records and is to be copied again: see `repair`.
+    pub(super) awaits_repair: AtomicBool,
     pub(super) replica: Mutex<Replica>,
     /// Held by the one change of role that is under way.
     pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) watermark_waits: OffsetWaits,
+    /// Producers with `acks=1` that wait for the in-sync followers.
+    pub(super) in_sync_waits: OffsetWaits,
     pub(super) growth: Growth,
     /// Fetches of consumers, which see what is committed.
     pub(super) watchers: Arc<Watchers>,
@@ -88,8 +96,8 @@ pub struct PendingAppend {
 }
 
 impl PendingAppend {
-    /// Wait for what `acks` asks for: -1 until the high watermark has passed the batch, 1 until this broker has it on
-    /// disk (a duplicate waits too, invariant 1), 0 until it is written.
+    /// Wait for what `acks` asks for: -1 until the high watermark has passed the batch, 1 until the in-sync replicas have it
+    /// on disk, however few they are (a duplicate waits too, invariant 1), 0 until it is written.
     pub async fn acknowledged(self, acks: i16) -> Result<AppendInfo, ReplicaError> {
         let info = self.written.await?;
         let end = info.last_offset + 1;
@@ -101,6 +109,7 @@ impl PendingAppend {
                     LogError::OffsetOutOfRange { .. } => ReplicaError::NotLeader,
                     error => error.into(),
                 })?;
+                self.partition.wait_in_sync(self.leader_epoch, end).await?;
                 self.partition.still_leads(self.leader_epoch).await?;
             }
             _ => {}
@@ -157,8 +166,22 @@ impl Partition {
 
     /// Whether the high watermark may still lie below what consumers were shown by the leader before: until it has passed the start of this
     /// leader's epoch.
-    pub fn lags_behind_earlier_leader(&self) -> bool {
+    fn lags_behind_earlier_leader(&self) -> bool {
         self.leads() && self.high_watermark() < self.epoch_start.load(Ordering::Acquire)
+    }
+
+    /// Exclusive: no consumer has read past this offset, from this leader or an earlier one. A consumer that is given a lower end of its
+    /// epoch takes the log for truncated and goes back (KIP-320).
+    pub fn consumer_end(&self) -> i64 {
+        self.high_watermark().max(self.epoch_start.load(Ordering::Acquire))
+    }
+
+    /// Fails if the high watermark may be lower than one that clients have seen: this leader is too new (KIP-207), or it is cut off and
+    /// may have a successor.
+    pub async fn check_end_is_current(&self) -> Result<(), ReplicaError> {
+        let epoch = self.leads_in.load(Ordering::Acquire);
+        timeout(LEASE_PATIENCE, self.still_leads(epoch)).await.unwrap_or(Err(ReplicaError::NotLeader))?;
+        if self.lags_behind_earlier_leader() { Err(ReplicaError::OffsetNotAvailable) } else { Ok(()) }
     }
 
     /// Compare the leader epoch a client knows with the current one (KIP-320); -1 is "does not know".
@@ -242,6 +265,18 @@ impl Partition {
         passed.passed().await
     }
 
+    /// Waits until the in-sync followers have what this leader of `epoch` appended below `end_offset`. Any of them may be made the leader
+    /// at any moment, and the records must survive that (invariant 1).
+    async fn wait_in_sync(&self, epoch: i32, end_offset: i64) -> Result<(), ReplicaError> {
+        if !self.has_followers.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let wait = self.in_sync_waits.register(epoch, end_offset);
+        // The followers may have been faster than this broker's disk.
+        self.update(|_| {}, None);
+        wait.passed().await
+    }
+
     /// Whether nobody else can have been elected without this broker's knowledge.
     fn surely_leads(&self) -> bool {
         !self.has_followers.load(Ordering::Acquire) || self.surroundings.link.holds_lease()
@@ -249,13 +284,14 @@ impl Partition {
 
     /// Waits until that is sure; an error if somebody else leads after `epoch`.
     async fn still_leads(&self, epoch: i32) -> Result<(), ReplicaError> {
-        if self.surely_leads() {
-            return Ok(());
+        if !self.surely_leads() {
+            tokio::select! {
+                biased;
+                deposed = self.watermark_waits.register(epoch, i64::MAX).passed() => deposed?,
+                () = self.surroundings.link.lease() => {}
+            }
         }
-        tokio::select! {
-            () = self.surroundings.link.lease() => Ok(()),
-            deposed = self.watermark_waits.register(epoch, i64::MAX).passed() => deposed,
-        }
+        if epoch >= 0 && self.leads_in.load(Ordering::Acquire) == epoch { Ok(()) } else { Err(ReplicaError::NotLeader) }
     }
 
     /// Read whole batches from `offset` on, below the high watermark. An offset between the high watermark and the log's
@@ -268,6 +304,10 @@ impl Partition {
     pub async fn read_as(&self, reader: Reader, offset: i64, wish: ReadWish) -> Result<Option<LogRead>, ReplicaError> {
         let position = self.position();
         let log_end_offset = self.log.log_end_offset();
+        if offset > log_end_offset && !(self.leads() && self.surely_leads()) {
+            // The real leader may have the offset. OFFSET_OUT_OF_RANGE would reset the consumer's position.
+            return Err(ReplicaError::NotLeader);
+        }
         if offset < position.log_start_offset || offset > log_end_offset {
             let log_start_offset = position.log_start_offset;
             return Err(LogError::OffsetOutOfRange { offset, log_start_offset, log_end_offset }.into());
@@ -338,6 +378,7 @@ impl Partition {
         self.is_gone.store(true, Ordering::Release);
         self.leads_in.store(-1, Ordering::Release);
         self.watermark_waits.fail(&ReplicaError::UnknownPartition);
+        self.in_sync_waits.fail(&ReplicaError::UnknownPartition);
         self.changed();
     }
 

@@ -76,9 +76,11 @@ impl Partition {
             high_watermark: high_watermark.into(),
             has_followers: false.into(),
             is_gone: false.into(),
+            awaits_repair: false.into(),
             replica: Mutex::new(replica),
             turn: tokio::sync::Mutex::default(),
             watermark_waits: OffsetWaits::default(),
+            in_sync_waits: OffsetWaits::default(),
             growth: Growth::new(log.appended_bytes()),
             watchers: Arc::default(),
             copiers: Arc::default(),
@@ -137,6 +139,9 @@ impl Partition {
         self.has_followers.store(new.replicas.len() > 1, Ordering::Release);
         self.epoch_start.store(log_end, Ordering::Release);
         self.watermark_waits.begin(new.leader_epoch);
+        self.in_sync_waits.begin(new.leader_epoch);
+        // An incomplete replica is elected only when there is no better one.
+        self.awaits_repair.store(false, Ordering::Release);
         self.leader_epoch.store(new.leader_epoch, Ordering::Release);
         self.leads_in.store(new.leader_epoch, Ordering::Release);
         let moved = self.advance_in(&mut replica, now);
@@ -151,6 +156,7 @@ impl Partition {
         self.log.begin_term(epoch);
         if self.leads_in.swap(-1, Ordering::AcqRel) >= 0 {
             self.watermark_waits.begin(-1);
+            self.in_sync_waits.begin(-1);
         }
         self.changed();
     }
@@ -183,12 +189,16 @@ impl Partition {
 
     /// Whether this broker copies the partition from the leader of `epoch`.
     pub(super) fn follows_in(&self, epoch: i32) -> bool {
-        !self.is_gone.load(Ordering::Acquire) && !self.leads() && self.leader_epoch() == epoch
+        self.may_copy() && self.leader_epoch() == epoch
     }
 
     /// Whether another broker leads and this one copies from it.
     pub fn follows(&self) -> bool {
-        !self.is_gone.load(Ordering::Acquire) && !self.leads() && self.replica.lock().state.image().leader >= 0
+        self.may_copy() && self.replica.lock().state.image().leader >= 0
+    }
+
+    fn may_copy(&self) -> bool {
+        !self.is_gone.load(Ordering::Acquire) && !self.awaits_repair.load(Ordering::Acquire) && !self.leads()
     }
 
     /// A follower learns how far the leader of `epoch` is committed.
@@ -223,9 +233,10 @@ impl Partition {
     }
 
     fn advance_in(&self, replica: &mut Replica, now: Instant) -> Option<i64> {
-        let moved = replica.state.advance(replica.limits, now)?;
-        self.publish(moved);
-        Some(moved)
+        let moved = replica.state.advance(replica.limits, now).inspect(|moved| self.publish(*moved));
+        // Under the lock: in a later epoch, offsets above the high watermark may hold other records.
+        self.in_sync_waits.advance(replica.state.in_sync_end());
+        moved
     }
 
     /// Observer calls come from several disk threads and may overtake each other: the high watermark never goes back (invariant 2), here and in
@@ -256,7 +267,9 @@ impl Partition {
     }
 
     fn went_offline(&self, cause: &str) {
-        self.watermark_waits.fail(&ReplicaError::Log(LogError::LogDirOffline { cause: cause.into() }));
+        let error = ReplicaError::Log(LogError::LogDirOffline { cause: cause.into() });
+        self.watermark_waits.fail(&error);
+        self.in_sync_waits.fail(&error);
         self.changed();
     }
 }

@@ -6,6 +6,8 @@
 //! - Invariant 2: the high watermark never goes back within a leader epoch, and passes only what every member of the
 //!   *maximal* in-sync set has. That set is the committed one and a follower that is about to enter; who is about to leave counts
 //!   until the controller has agreed.
+//! - Invariant 1: nothing is committed while replicas outside of the set are eligible to lead. When `min.insync.replicas` is lowered, the
+//!   leader first has the controller drop them.
 //! - Invariant 3: metadata of an older partition epoch is ignored, and a follower's fetch counts for its own epoch only.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,6 +102,7 @@ pub struct ReplicaState {
     image: PartitionImage,
     role: Role,
     high_watermark: i64,
+    in_sync_end: i64,
     /// Brokers that are stopped or about to stop: they can't come in sync.
     inactive: BTreeSet<i32>,
 }
@@ -109,12 +112,17 @@ impl ReplicaState {
     /// end.
     pub fn new(me: i32, high_watermark: i64) -> Self {
         let image = PartitionImage { leader: -1, leader_epoch: -1, partition_epoch: -1, ..PartitionImage::default() };
-        Self { me, image, role: Role::Follower, high_watermark, inactive: BTreeSet::new() }
+        Self { me, image, role: Role::Follower, high_watermark, in_sync_end: 0, inactive: BTreeSet::new() }
     }
 
     /// Exclusive: consumers see what is below.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
+    }
+
+    /// Exclusive: every in-sync replica has this leader's log up to here. It passes the high watermark while too few are in sync.
+    pub fn in_sync_end(&self) -> i64 {
+        self.in_sync_end
     }
 
     /// The partition as the metadata had it last.
@@ -164,6 +172,7 @@ impl ReplicaState {
                 let follower = |id| Follower { caught_up: new.isr.contains(&id).then_some(now), ..Follower::UNHEARD };
                 let followers = others().map(|id| (id, follower(id))).collect();
                 *role = Role::Leader { start: log_end, end, followers, pending: None };
+                self.in_sync_end = 0;
                 Transition::Lead
             }
         }
@@ -180,6 +189,12 @@ impl ReplicaState {
 
     /// Says which replicas may not come in sync. One outside of the set holds nothing up then, however recently it was there.
     pub fn set_inactive(&mut self, inactive: BTreeSet<i32>) {
+        if let Role::Leader { followers, .. } = &mut self.role {
+            // A broker may come back with an empty log. Producers must not wait while it copies.
+            for (_, known) in followers.iter_mut().filter(|(id, _)| inactive.contains(id)) {
+                (known.caught_up, known.last_fetch) = (None, None);
+            }
+        }
         self.inactive = inactive;
     }
 
@@ -211,9 +226,6 @@ impl ReplicaState {
     /// Move the high watermark as far as it may go; the new one if it has moved.
     pub fn advance(&mut self, limits: Limits, now: Instant) -> Option<i64> {
         let Role::Leader { end, followers, pending, .. } = &self.role else { return None };
-        if self.image.isr.len() < self.image.min_insync(limits.min_insync) {
-            return None;
-        }
         let mut lowest = *end;
         for (id, follower) in followers {
             let counts = self.image.isr.contains(id)
@@ -223,10 +235,16 @@ impl ReplicaState {
                 lowest = lowest.min(follower.end.unwrap_or(i64::MIN));
             }
         }
-        (lowest > self.high_watermark).then(|| {
+        self.in_sync_end = self.in_sync_end.max(lowest);
+        let may_commit = self.has_enough_in_sync(limits) && self.image.eligible.is_empty();
+        (may_commit && lowest > self.high_watermark).then(|| {
             self.high_watermark = lowest;
             lowest
         })
+    }
+
+    fn has_enough_in_sync(&self, limits: Limits) -> bool {
+        self.image.isr.len() >= self.image.min_insync(limits.min_insync)
     }
 
     /// A follower learns how far the leader is: it may show what it has itself.
@@ -258,13 +276,15 @@ impl ReplicaState {
         now: Instant,
         may_enter: impl Fn(i32, i64) -> bool,
     ) -> Option<WantedIsr> {
-        let high_watermark = self.high_watermark;
+        let acknowledged = self.high_watermark.max(self.in_sync_end);
+        // The controller drops the eligible replicas with any request for a set that is large enough.
+        let drops_eligible = self.has_enough_in_sync(limits) && !self.image.eligible.is_empty();
         let Role::Leader { start, end, followers, pending } = &mut self.role else { return None };
         if let Some(pending) = pending {
             return (!std::mem::replace(&mut pending.asked, true)).then(|| pending.wanted.clone());
         }
         let is_in = |id: &i32| self.image.isr.contains(id);
-        let has_all = |follower: &Follower| follower.end.is_some_and(|end| end >= high_watermark && end >= *start);
+        let has_all = |follower: &Follower| follower.end.is_some_and(|end| end >= acknowledged && end >= *start);
         let entering =
             followers.iter().find(|(id, known)| !is_in(id) && has_all(known) && may_enter(**id, known.broker_epoch));
         let entering = entering.map(|(id, _)| *id);
@@ -277,7 +297,7 @@ impl ReplicaState {
                 })
             };
             let staying: Vec<i32> = self.image.isr.iter().copied().filter(|id| !lags(id)).collect();
-            if staying.len() == self.image.isr.len() {
+            if staying.len() == self.image.isr.len() && !drops_eligible {
                 return None;
             }
             staying

@@ -53,7 +53,7 @@ struct Node {
 enum Message {
     Fetch { from: i32, to: i32, leader_epoch: i32, end: usize, last_epoch: i32, broker_epoch: i64 },
     Fetched { to: i32, leader_epoch: i32, at: usize, entries: Vec<Entry>, starts: Vec<(i32, usize)>, watermark: i64 },
-    Diverges { to: i32, leader_epoch: i32, epoch: i32, end: usize },
+    Diverges { to: i32, leader_epoch: i32, asked: (usize, i32), epoch: i32, end: usize },
     Ask { from: i32, wanted: WantedIsr },
     Answer { to: i32, answer: IsrAnswer },
 }
@@ -351,7 +351,13 @@ impl World {
                 }
                 let (epoch, epoch_end) = node.end_of(last_epoch);
                 if end > 0 && (epoch < last_epoch || epoch_end < end) {
-                    self.network.push_back(Message::Diverges { to: from, leader_epoch, epoch, end: epoch_end });
+                    self.network.push_back(Message::Diverges {
+                        to: from,
+                        leader_epoch,
+                        asked: (end, last_epoch),
+                        epoch,
+                        end: epoch_end,
+                    });
                     return;
                 }
                 node.state.fetched(from, broker_epoch, end as i64, node.log.len() as i64, now);
@@ -385,8 +391,12 @@ impl World {
                 }
                 node.state.leader_says(watermark, node.log.len() as i64);
             }
-            Message::Diverges { to, leader_epoch, epoch, end } => {
+            Message::Diverges { to, leader_epoch, asked, epoch, end } => {
                 let Some(node) = self.follower(to, leader_epoch) else { return };
+                // A follower takes only the answer to its open fetch.
+                if asked != (node.log.len(), node.last_epoch()) {
+                    return;
+                }
                 let (own, own_end) = node.end_of(epoch);
                 let end = if own == epoch { end.min(own_end) } else { own_end };
                 node.cut(end.min(node.log.len()));
@@ -444,8 +454,14 @@ impl World {
         } else {
             node.state.advance(limits, self.now);
         }
+        let state = &self.nodes[&id].state;
+        let watermark = state.high_watermark();
+        let has_synced = |member: &i32| self.nodes[member].synced as i64 >= watermark;
+        assert!(
+            watermark == before || state.image().isr.iter().all(has_synced),
+            "{watermark} is not on all disks in sync"
+        );
         let node = self.nodes.get_mut(&id).unwrap();
-        let watermark = node.state.high_watermark();
         assert!(watermark >= before, "the high watermark went back");
         assert!(watermark <= node.log.len() as i64);
         let epoch = node.state.image().leader_epoch;

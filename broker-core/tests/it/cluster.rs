@@ -3,20 +3,29 @@
 use std::sync::Arc;
 
 use levada_broker::cluster::{ClusterStatus, Links, NodeAnswer, NodeRequest};
-use levada_broker::quorum::BrokerState;
+use levada_broker::quorum::{BrokerState, PartitionImage};
 use levada_broker::{Broker, StartError};
 use levada_env::Env;
+use levada_env::sim::SimEnv;
 use levada_env::time::{Duration, sleep, timeout};
+use levada_wire::ErrorCode;
+use levada_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use uuid::Uuid;
 
-use crate::support::{TestBroker, config, create};
+use crate::support::{TestBroker, batch, config, create, fetch, produce, produce_request, read_all};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A node that joins the one at `port`, with a port of its own that stays the same after a restart.
 async fn node(dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
+    node_in(Env::real(), dir, port, join).await
+}
+
+async fn node_in(env: Env, dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
     let mut config = config(dir.path(), &[("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))]);
     config.join = join.map(|port| format!("127.0.0.1:{port}"));
-    let broker = timeout(PATIENCE, Broker::start(Env::real(), config)).await.expect("the node starts")?;
+    let broker = timeout(PATIENCE, Broker::start(env, config)).await.expect("the node starts")?;
     let transport = broker.transport("test");
     Ok(TestBroker { broker, transport, dir })
 }
@@ -162,12 +171,101 @@ async fn a_node_that_lost_its_data_and_starts_alone_hears_of_its_cluster() {
     let alone = node(tempfile::tempdir().unwrap(), lost, None).await.unwrap();
     let text = timeout(PATIENCE, alone.broker.misplaced()).await.expect("it is told");
     assert!(text.contains("--join"), "{text}");
+    // A service manager starts it again, and now it finds data.
+    let alone = restart(alone).await;
+    timeout(PATIENCE, alone.broker.misplaced()).await.expect("the cluster claims the node again");
+    let request = produce_request(alone.create("t", 1, &[]).await, 0, -1, batch(&["lost"]));
+    let answer = alone.connect().await.ask(request, 13).await;
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     alone.broker.shutdown().await;
     drop(alone);
     // As the text says.
     let back = node(tempfile::tempdir().unwrap(), lost, Some(port(&one))).await.unwrap();
     assert_eq!(back.broker.image().brokers.keys().copied().collect::<Vec<_>>(), [1, 2], "it has its id again");
     for node in [back, one] {
+        node.broker.shutdown().await;
+    }
+}
+
+fn partition(node: &TestBroker) -> PartitionImage {
+    node.broker.image().topic("t").unwrap().partitions[0].clone()
+}
+
+/// Writes one record to `t` at a node that leads it or soon will.
+async fn write(node: &TestBroker, topic: Uuid, value: &str) {
+    let is_written = async || produce(&*node.transport, topic, 0, batch(&[value])).await.error_code == 0;
+    wait_for("the node takes a record", is_written).await;
+}
+
+/// Makes the topic `t` with the record `a`, led by the second node and copied by the first.
+async fn topic_led_by(two: &TestBroker) -> Uuid {
+    let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![2, 1] }];
+    let topic = CreatableTopic {
+        name: "t".to_owned(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments,
+        ..Default::default()
+    };
+    let answer = two.ask(CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }).await;
+    assert_eq!(answer.topics[0].error_code, 0);
+    write(two, answer.topics[0].topic_id, "a").await;
+    answer.topics[0].topic_id
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_log_directory_fails_hands_over_and_shows_its_lag() {
+    let (one, machine) = (first().await, SimEnv::new(1));
+    let env = Env { disk: machine.env().disk, ..Env::real() };
+    let two = node_in(env, tempfile::tempdir().unwrap(), 0, Some(port(&one))).await.unwrap();
+    let topic = topic_led_by(&two).await;
+    wait_for("a sync of the log fails", async || {
+        machine.disk.faults(|faults| faults.fail_syncs = 1);
+        produce(&*two.transport, topic, 0, batch(&["b"])).await.error_code != 0
+    })
+    .await;
+    wait_for("the other node takes over", async || partition(&one).isr == [1]).await;
+    for value in ["c", "d"] {
+        write(&one, topic, value).await;
+    }
+    wait_for("the lag is shown", async || status(&one).await.lacking[0].lag.get(&2).is_some_and(|lag| *lag > 0)).await;
+    assert_eq!(one.broker.image().brokers[&2].state, BrokerState::Fenced);
+    for node in [two, one] {
+        node.broker.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_lost_its_files_is_copied_again_before_it_leads() {
+    let one = first().await;
+    let two = joined(&one).await;
+    let topic = topic_led_by(&two).await;
+    two.broker.shutdown().await;
+    Env::real().disk.remove_dir_all(&config(two.dir.path(), &[]).log_dir.join("t-0")).unwrap();
+    let two = restart(two).await;
+    wait_for("the replica is in sync again", async || partition(&one).isr.len() == 2).await;
+    let one = restart(one).await;
+    write(&two, topic, "b").await;
+    assert_eq!(read_all(&*two.transport, topic, 0).await[0], (0, "a".to_owned()));
+    for node in [two, one] {
+        node.broker.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_controller_serves_records_but_not_its_end() {
+    let one = first().await;
+    let two = joined(&one).await;
+    let topic = topic_led_by(&two).await;
+    one.broker.shutdown().await;
+    let not_leader = ErrorCode::NotLeaderOrFollower.code();
+    wait_for("the lease ends", async || fetch(&*two.transport, topic, 0, 99).await.error_code == not_leader).await;
+    let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
+    let answer = two.ask(ListOffsetsRequest { topics, ..Default::default() }).await;
+    assert_eq!(answer.topics[0].partitions[0].error_code, not_leader);
+    assert_eq!(read_all(&*two.transport, topic, 0).await[0], (0, "a".to_owned()));
+    for node in [two, restart(one).await] {
         node.broker.shutdown().await;
     }
 }

@@ -23,14 +23,15 @@ pub(super) fn empty(wanted: &Wanted) -> PartitionData {
 
 /// KIP-595: tell whoever fetches after an epoch that ended earlier in this log where that was.
 pub(super) fn diverging(partition: &Partition, wanted: &Wanted, reader: Reader) -> Option<EpochEndOffset> {
-    if wanted.last_fetched_epoch < 0 {
+    // A follower's log may only be behind.
+    if wanted.last_fetched_epoch < 0 || (reader != Reader::Follower && !partition.leads()) {
         return None;
     }
     let end = partition.log().end_offset_for_epoch(wanted.last_fetched_epoch);
     let agrees = end.epoch == wanted.last_fetched_epoch && end.end_offset >= wanted.fetch_offset;
     let end_offset = match reader {
         // Of the current epoch clients are told the committed part only (invariant 2).
-        Reader::Consumer | Reader::Stable => end.end_offset.min(partition.high_watermark()),
+        Reader::Consumer | Reader::Stable => end.end_offset.min(partition.consumer_end()),
         Reader::Follower => end.end_offset,
     };
     (!agrees).then_some(EpochEndOffset { epoch: end.epoch, end_offset })

@@ -127,6 +127,8 @@ impl Fetch {
         } else {
             reading = read(&partition, wanted, left, memory, reader).await?;
             if let Some(follower) = self.follower {
+                // The leader may have changed during the read (invariant 3).
+                partition.check_epoch(wanted.leader_epoch)?;
                 if reading.is_at_gap && wanted.fetch_offset < log_end {
                     reading.records = gap(&partition, wanted.fetch_offset, log_end);
                     reading.counted = reading.records.len();

@@ -6,18 +6,21 @@ use arc_swap::ArcSwap;
 use levada_env::time::{Duration, sleep};
 use levada_env::{Rng, SeededRng};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use crate::quorum::cluster::TopicRules;
-use crate::quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, TopicImage};
+use crate::quorum::{
+    BoxFuture, ConfigResource, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, PartitionImage,
+    QuorumError, TopicImage,
+};
 
-/// Two replicas must be in sync, and nobody else may lead.
+/// The topic's own `min.insync.replicas`, and no unclean elections.
 pub struct Rules;
 
 impl TopicRules for Rules {
-    fn min_insync_replicas(&self, _: &MetadataImage, _: &TopicImage) -> usize {
-        2
+    fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> usize {
+        image.config(&ConfigResource::Topic(topic.name.clone())).unwrap()["min.insync.replicas"].parse().unwrap()
     }
 
     fn has_chosen_min_insync(&self, _: &MetadataImage, _: &TopicImage) -> bool {
@@ -32,16 +35,21 @@ impl TopicRules for Rules {
 /// Where changes are decided, one after the other.
 pub struct Shared {
     images: Mutex<Vec<Arc<MetadataImage>>>,
-    grown: watch::Sender<usize>,
+    /// Not a `watch`, which wakes its receivers in random order.
+    grown: Notify,
 }
 
 impl Shared {
     pub fn new(first: MetadataImage) -> Arc<Self> {
-        Arc::new(Self { images: Mutex::new(vec![Arc::new(first)]), grown: watch::Sender::new(1) })
+        Arc::new(Self { images: Mutex::new(vec![Arc::new(first)]), grown: Notify::new() })
     }
 
     pub fn latest(&self) -> Arc<MetadataImage> {
         self.images.lock().last().unwrap().clone()
+    }
+
+    pub fn partition(&self, index: i32) -> PartitionImage {
+        self.latest().topic_by_id(super::TOPIC).unwrap().partition(index).unwrap().clone()
     }
 
     /// Decide on the latest image.
@@ -51,7 +59,7 @@ impl Shared {
         let (records, answer) = decide(&latest);
         if !records.is_empty() {
             images.push(Arc::new(latest.apply(&records)));
-            self.grown.send_replace(images.len());
+            self.grown.notify_waiters();
         }
         answer
     }
@@ -82,10 +90,9 @@ impl View {
 }
 
 async fn follow(view: Weak<View>, shared: Arc<Shared>, mut seen: usize, rng: SeededRng) {
-    let mut grown = shared.grown.subscribe();
     loop {
-        if grown.wait_for(|count| *count > seen).await.is_err() {
-            return;
+        while shared.images.lock().len() <= seen {
+            shared.grown.notified().await;
         }
         sleep(Duration::from_micros(rng.below(2000))).await;
         let Some(view) = view.upgrade() else { return };

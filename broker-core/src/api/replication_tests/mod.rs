@@ -1,4 +1,4 @@
-//! Several brokers in one process, on simulated disks and a simulated clock, with a network that fails: whatever happens, nothing that was
+//! Three to five brokers in one process, on simulated disks and a simulated clock, with a network that fails: whatever happens, nothing that was
 //! acknowledged is lost (invariant 1), the high watermark stays below what all in-sync replicas have on disk (2), each epoch has one leader
 //! and equal logs (3), offsets have no gaps (4), and retried batches are there once (5).
 //!
@@ -7,6 +7,7 @@
 mod clients;
 mod metadata;
 mod network;
+mod troubles;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,23 +27,25 @@ use self::network::{Link, Network};
 use super::Services;
 use crate::config::BrokerConfig;
 use crate::log::{LogManager, LogManagerOptions, PartitionLog, ReadLimits};
-use crate::quorum::cluster::{Registration, change_states, prefer_first_replicas, register};
+use crate::quorum::cluster::{Registration, change_states, register, withdraw};
 use crate::quorum::{BrokerState, ConfigResource, MetadataImage, MetadataRecord, PartitionImage};
-use crate::replica::{Partition, ReplicaManager, TopicRef};
+use crate::replica::{Partition, ReplicaManager, TopicRef, incomplete_replicas};
 use crate::transport::InProcessTransport;
 
 const TOPIC: Uuid = Uuid::from_u128(0x70);
 const PARTITIONS: i32 = 2;
-const BROKERS: i32 = 3;
+const REPLICAS: i32 = 3;
 
 /// What is made wrong on purpose, to see that the checks notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Bug {
+pub enum Bug {
     None,
     /// Syncs do nothing.
     IgnoredSyncs,
     /// Followers' logs are not compared with the leader's.
     HiddenEpochs,
+    /// Batches carry no sequence numbers, so retries are appended again.
+    NoSequences,
 }
 
 /// A broker that runs.
@@ -52,7 +55,18 @@ struct Running {
     _stopping: watch::Sender<bool>,
 }
 
+/// What a run did, for comparing runs.
+#[derive(Debug, PartialEq, Eq)]
+struct Trace {
+    acknowledged: BTreeMap<(i32, i64), String>,
+    /// A digest of the operations on each disk.
+    disks: Vec<(u64, u64)>,
+}
+
 struct World {
+    brokers: i32,
+    /// What producers ask for. With 1, `min.insync.replicas` stays 1: below a higher minimum, `acks=1` may lose records.
+    acks: i16,
     rng: SeededRng,
     shared: Arc<Shared>,
     network: Arc<Network>,
@@ -74,23 +88,24 @@ fn registration(broker_id: i32) -> Registration {
     Registration { broker_id, incarnation: Uuid::nil(), rack: None, endpoints: Vec::new() }
 }
 
+fn min_insync(count: u64) -> MetadataRecord {
+    let (resource, key) = (ConfigResource::Topic("t".into()), "min.insync.replicas".to_owned());
+    MetadataRecord::Config { resource, key, value: Some(count.to_string()) }
+}
+
 /// The cluster before anything has happened.
-fn first_image() -> MetadataImage {
+fn first_image(brokers: i32, acks: i16) -> MetadataImage {
     let level = MetadataRecord::FeatureLevel { name: "levada.metadata".to_owned(), level: 2 };
     let mut image = MetadataImage::default().apply(&[level]);
-    for id in 1..=BROKERS {
+    for id in 1..=brokers {
         image.apply_all(&register(&image, &Rules, registration(id)));
     }
     image.apply_all(&[
         MetadataRecord::Topic { name: "t".to_owned(), id: TOPIC },
-        MetadataRecord::Config {
-            resource: ConfigResource::Topic("t".into()),
-            key: "min.insync.replicas".to_owned(),
-            value: Some("2".to_owned()),
-        },
+        min_insync(if acks == 1 { 1 } else { 2 }),
     ]);
     for index in 0..PARTITIONS {
-        let replicas: Vec<i32> = (0..BROKERS).map(|i| 1 + (index + i) % BROKERS).collect();
+        let replicas: Vec<i32> = (0..REPLICAS).map(|i| 1 + (index + i) % brokers).collect();
         let partition = PartitionImage { isr: replicas.clone(), leader: -1, replicas, ..PartitionImage::default() };
         image.apply_all(&[MetadataRecord::PartitionState { topic_id: TOPIC, index, partition }]);
     }
@@ -100,17 +115,20 @@ fn first_image() -> MetadataImage {
 impl World {
     async fn new(seed: u64, bug: Bug) -> Self {
         let rng = SeededRng::new(seed);
+        let (brokers, acks) = (3 + rng.below(3) as i32, if rng.below(4) == 0 { 1 } else { -1 });
         let mut world = Self {
-            shared: Shared::new(first_image()),
-            network: Network::new(rng.next_u64(), bug == Bug::HiddenEpochs),
-            machines: (1..=BROKERS).map(|id| (id, SimEnv::new(rng.next_u64()))).collect(),
+            brokers,
+            acks,
+            shared: Shared::new(first_image(brokers, acks)),
+            network: Network::new(rng.next_u64(), bug),
+            machines: (1..=brokers).map(|id| (id, SimEnv::new(rng.next_u64()))).collect(),
             running: BTreeMap::new(),
             ledger: Arc::default(),
             leaders: BTreeMap::new(),
             watermarks: BTreeMap::new(),
             rng,
         };
-        for id in 1..=BROKERS {
+        for id in 1..=brokers {
             world.start(id).await;
             let machine = &world.machines[&id];
             machine.disk.faults(|faults| faults.ignore_syncs = bug == Bug::IgnoredSyncs);
@@ -132,6 +150,7 @@ impl World {
         let config = Arc::new(config(id, "/data"));
         let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), link);
         replicas.load_existing().await;
+        self.shared.decide(|image| (withdraw(image, id, &incomplete_replicas(&logs)), ()));
         let own = Arc::get_mut(&mut services).expect("nobody else has them");
         (own.replicas, own.quorum, own.logs, own.config) = (replicas, quorum, logs, config);
         let stopping = watch::Sender::new(false);
@@ -160,48 +179,6 @@ impl World {
             self.check()?;
         }
         Ok(())
-    }
-
-    /// One thing goes wrong for a while.
-    async fn trouble(&mut self) -> Result<(), String> {
-        let id = 1 + self.rng.below(BROKERS as u64) as i32;
-        let other = 1 + (id % BROKERS);
-        match self.rng.below(6) {
-            0 | 1 => {
-                self.crash(id);
-                self.pass(20).await?;
-                self.set_state(id, BrokerState::Fenced);
-                self.pass(100).await?;
-                self.start(id).await;
-            }
-            2 => {
-                // Two at once: nothing is acknowledged until one is back.
-                self.crash(id);
-                self.crash(other);
-                self.pass(20).await?;
-                let gone = BTreeMap::from([(id, BrokerState::Fenced), (other, BrokerState::Fenced)]);
-                self.shared.decide(|image| (change_states(image, &Rules, &gone), ()));
-                self.pass(50).await?;
-                self.start(id).await;
-                self.pass(50).await?;
-                self.start(other).await;
-            }
-            3 => {
-                // The controller believes that it is gone, and it is not: it may go on as a leader for a while.
-                self.set_state(id, BrokerState::Fenced);
-                self.pass(50).await?;
-                self.set_state(id, BrokerState::Active);
-            }
-            4 => {
-                let ways = [(id, other), (other, id)];
-                let both = self.rng.below(2) == 0;
-                self.network.cut.lock().extend(&ways[..=usize::from(both)]);
-                self.pass(150).await?;
-                self.network.cut.lock().clear();
-            }
-            _ => self.shared.decide(|image| (prefer_first_replicas(image, 10), ())),
-        }
-        self.pass(60).await
     }
 
     fn replicas(&self) -> Vec<(i32, i32, Arc<Partition>)> {
@@ -249,8 +226,8 @@ impl World {
     }
 
     /// Everything works again: all catch up, and their logs are held against each other and against what clients were told.
-    async fn settle(mut self) -> Result<usize, String> {
-        for id in 1..=BROKERS {
+    async fn settle(mut self) -> Result<Trace, String> {
+        for id in 1..=self.brokers {
             if !self.running.contains_key(&id) {
                 self.start(id).await;
             }
@@ -260,7 +237,12 @@ impl World {
         self.ledger.lock().stop = true;
         let all_in_sync = || {
             let image = self.shared.latest();
-            image.topic_by_id(TOPIC).unwrap().partitions.iter().all(|partition| partition.isr.len() == BROKERS as usize)
+            image
+                .topic_by_id(TOPIC)
+                .unwrap()
+                .partitions
+                .iter()
+                .all(|partition| partition.isr.len() == partition.replicas.len())
         };
         for _ in 0..5000 {
             if all_in_sync() {
@@ -288,7 +270,8 @@ impl World {
         for (index, log) in &logs {
             check_log(*index, log, &ledger)?;
         }
-        Ok(ledger.acknowledged.len())
+        let disks = self.machines.values().map(|machine| machine.disk.trace_digest()).collect();
+        Ok(Trace { acknowledged: ledger.acknowledged.clone(), disks })
     }
 }
 
@@ -336,11 +319,11 @@ async fn values(log: &PartitionLog) -> Vec<(i64, String)> {
     values
 }
 
-async fn live(seed: u64, bug: Bug) -> Result<usize, String> {
+async fn live(seed: u64, bug: Bug) -> Result<Trace, String> {
     let mut world = World::new(seed, bug).await;
     for id in 0..3 {
         let (shared, network, ledger) = (world.shared.clone(), world.network.clone(), world.ledger.clone());
-        tokio::spawn(produce(id, world.rng.next_u64(), shared, network, ledger));
+        tokio::spawn(produce(id, world.acks, world.rng.next_u64(), shared, network, ledger));
     }
     for partition in 0..PARTITIONS {
         let (shared, network, ledger) = (world.shared.clone(), world.network.clone(), world.ledger.clone());
@@ -353,7 +336,7 @@ async fn live(seed: u64, bug: Bug) -> Result<usize, String> {
     world.settle().await
 }
 
-fn simulate(seed: u64, bug: Bug) -> Result<usize, String> {
+fn simulate(seed: u64, bug: Bug) -> Result<Trace, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(live(seed, bug))
 }
@@ -363,7 +346,7 @@ fn run(seeds: std::ops::Range<u64>) {
     let count = seeds.end - seeds.start;
     for seed in seeds {
         match simulate(seed, Bug::None) {
-            Ok(records) => acknowledged += records as u64,
+            Ok(trace) => acknowledged += trace.acknowledged.len() as u64,
             Err(what) => panic!("seed {seed}: {what}"),
         }
     }
@@ -377,14 +360,20 @@ fn replicas_lose_nothing_over_crashes_and_cuts() {
 
 #[test]
 #[ignore = "long: run with --ignored"]
-fn replicas_lose_nothing_over_crashes_and_cuts_in_5000_schedules() {
-    run(1000..6000);
+fn replicas_lose_nothing_over_crashes_and_cuts_in_20000_schedules() {
+    run(1000..21_000);
 }
 
 #[test]
 fn the_checks_notice_planted_bugs() {
-    for bug in [Bug::IgnoredSyncs, Bug::HiddenEpochs] {
-        let noticed = (0..20).filter(|seed| simulate(*seed, bug).is_err()).count();
-        assert!(noticed > 0, "{bug:?} is not noticed");
+    for bug in [Bug::IgnoredSyncs, Bug::HiddenEpochs, Bug::NoSequences] {
+        assert!((0..40).any(|seed| simulate(seed, bug).is_err()), "{bug:?} is not noticed");
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    for seed in 0..4 {
+        assert!(simulate(seed, Bug::None) == simulate(seed, Bug::None), "seed {seed}");
     }
 }

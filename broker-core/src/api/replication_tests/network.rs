@@ -10,6 +10,7 @@ use levada_wire::{RequestKind, ResponseKind};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::Bug;
 use super::metadata::{Rules, Shared};
 use crate::quorum::cluster::{InSyncReplica, IsrChange, IsrError, alter_isr};
 use crate::quorum::{BoxFuture, MetadataRecord};
@@ -26,13 +27,12 @@ pub struct Network {
     pub cut: Mutex<BTreeSet<(i32, i32)>>,
     /// Brokers that run.
     pub brokers: Mutex<BTreeMap<i32, Arc<dyn Transport>>>,
-    /// For showing that the checks notice: leaders do not hear by which epochs their followers' logs came about.
-    pub hides_epochs: bool,
+    pub bug: Bug,
 }
 
 impl Network {
-    pub fn new(seed: u64, hides_epochs: bool) -> Arc<Self> {
-        Arc::new(Self { rng: SeededRng::new(seed), cut: Mutex::default(), brokers: Mutex::default(), hides_epochs })
+    pub fn new(seed: u64, bug: Bug) -> Arc<Self> {
+        Arc::new(Self { rng: SeededRng::new(seed), cut: Mutex::default(), brokers: Mutex::default(), bug })
     }
 
     fn delay(&self) -> Duration {
@@ -55,7 +55,7 @@ impl Network {
             return Err(broken("lost"));
         }
         let broker = self.brokers.lock().get(&to).cloned().ok_or_else(|| broken("refused"))?;
-        if let (RequestKind::Fetch(fetch), true) = (&mut request, self.hides_epochs) {
+        if let (RequestKind::Fetch(fetch), true) = (&mut request, self.bug == Bug::HiddenEpochs) {
             let partitions = fetch.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.last_fetched_epoch = -1);
         }

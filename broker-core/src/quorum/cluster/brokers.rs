@@ -1,6 +1,7 @@
 //! Brokers come, stop, fall silent and leave for good.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use uuid::Uuid;
 
@@ -39,6 +40,21 @@ pub fn register(image: &MetadataImage, rules: &dyn TopicRules, new: Registration
         endpoints: new.endpoints,
     });
     records
+}
+
+/// Records that keep a broker which has just registered from leading the partitions in which it has lost records. It stays a candidate
+/// where it is the last one: the other replicas may lack more.
+pub fn withdraw(image: &MetadataImage, broker: i32, incomplete: &[(Arc<str>, i32)]) -> Vec<MetadataRecord> {
+    let without_broker = |(topic, index): &(Arc<str>, i32)| {
+        let topic = image.topic(topic)?;
+        let old = topic.partition(*index)?;
+        let mut new = old.clone();
+        new.isr.retain(|id| *id != broker);
+        new.eligible.retain(|id| *id != broker);
+        let partition = finish(old, new).filter(|new| !new.isr.is_empty() || !new.eligible.is_empty())?;
+        Some(MetadataRecord::PartitionState { topic_id: topic.id, index: *index, partition })
+    };
+    incomplete.iter().filter_map(without_broker).collect()
 }
 
 /// Why a broker is not let in.
@@ -140,7 +156,7 @@ pub fn remove_broker(image: &MetadataImage, id: i32) -> Result<MetadataRecord, R
     if broker.state != BrokerState::Fenced {
         return Err(RemovalError::Running(id));
     }
-    let held = |topic: &std::sync::Arc<crate::quorum::TopicImage>| {
+    let held = |topic: &Arc<crate::quorum::TopicImage>| {
         topic.partitions.iter().filter(|partition| partition.replicas.contains(&id)).count()
     };
     match image.topics().map(held).sum() {

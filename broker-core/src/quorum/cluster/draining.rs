@@ -18,12 +18,13 @@ pub fn drain_broker(image: &MetadataImage, id: i32, drain: bool) -> Result<Vec<M
 }
 
 /// Records that begin to move partitions away from brokers that are to go, so that at most `at_once` move. Where no other broker is left
-/// that could take one, the partition has a replica less.
+/// that could take one, the partition has a replica less. A broker that is only away is waited for.
 pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> Vec<MetadataRecord> {
     let leaving = |id: &i32| image.brokers.get(id).is_some_and(|broker| broker.draining);
     if !image.brokers.keys().any(&leaving) {
         return Vec::new();
     }
+    let remaining = image.brokers.keys().filter(|id| !leaving(id)).count();
     let mut load = Load::of(image);
     let mut records = Vec::new();
     for topic in image.topics() {
@@ -38,7 +39,7 @@ pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> V
             let stay = old.iter().copied().filter(|id| !leaving(id)).collect();
             let target = load.choose(old, stay, old.len(), rules.stays_in_place(topic));
             // The last broker keeps what it has.
-            if !target.is_empty() {
+            if !target.is_empty() && target.len() >= old.len().min(remaining) {
                 records.extend(reassign(image, rules, &topic.name, index, Some(&target)).ok());
             }
         }

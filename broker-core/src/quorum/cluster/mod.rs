@@ -17,7 +17,9 @@ mod tests;
 use super::image::{MetadataImage, TopicImage};
 
 pub use balance::balance;
-pub use brokers::{AdmissionError, Registration, RemovalError, admit, change_states, register, remove_broker};
+pub use brokers::{
+    AdmissionError, Registration, RemovalError, admit, change_states, register, remove_broker, withdraw,
+};
 pub use draining::{UnknownBroker, drain, drain_broker};
 pub use elections::{ElectionError, elect, prefer_first_replicas, settle};
 pub use growth::{Replication, SAFE_FACTOR, grow_replication};

@@ -325,6 +325,28 @@ fn the_preferred_leader_takes_over_when_asked_and_a_lossy_election_is_marked() {
     assert_eq!((partition(&image).leader, partition(&image).recovering), (2, true));
 }
 
+#[test]
+fn a_drain_waits_for_an_absent_broker_instead_of_dropping_a_replica() {
+    let mut image = cluster(4, &[1, 2, 3]);
+    image.apply_all(&change_states(&image, &CLEAN, &states(&[(4, BrokerState::Fenced)])));
+    image.apply_all(&drain_broker(&image, 1, true).unwrap());
+    assert!(drain(&image, &CLEAN, 10).is_empty());
+    image.apply_all(&change_states(&image, &CLEAN, &states(&[(4, BrokerState::Active)])));
+    image.apply_all(&drain(&image, &CLEAN, 10));
+    assert_eq!(partition(&image).adding, [4]);
+}
+
+#[test]
+fn an_incomplete_replica_leads_only_as_the_last_candidate() {
+    let mut image = cluster(2, &[1, 2]);
+    image.apply_all(&change_states(&image, &CLEAN, &states(&[(1, BrokerState::Fenced), (2, BrokerState::Fenced)])));
+    for (broker, leader) in [(1, -1), (2, 2)] {
+        image.apply_all(&withdraw(&image, broker, &[("t".into(), 0)]));
+        image.apply_all(&change_states(&image, &CLEAN, &states(&[(broker, BrokerState::Active)])));
+        assert_eq!(partition(&image).leader, leader);
+    }
+}
+
 /// Which brokers have every committed record, followed through a random history of one partition.
 struct History {
     image: MetadataImage,

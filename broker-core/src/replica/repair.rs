@@ -1,0 +1,94 @@
+//! Replaces a replica whose files are missing or damaged with a new copy from the leader.
+//!
+//! Recovery leaves a gap where records are lost, so such a log ends at the right offset and looks in sync. As a leader it would hide records
+//! that other replicas still have (invariant 1). So the replica is marked as incomplete. At a start, the node withdraws its incomplete
+//! replicas from elections, and they fetch nothing. Once another node leads, the log is set aside and copied again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use levada_env::IoClass;
+use levada_env::disk::run;
+
+use super::{Partition, ReplicaManager, TopicRef};
+use crate::log::{LogManager, LossKind, PartitionLog, TopicPartition};
+
+/// An empty file in the partition's directory. The log reports a loss only once; this file keeps the fact over restarts.
+const MARKER: &str = "incomplete";
+
+/// Topic and partition of every log on this node that has lost records.
+pub fn incomplete_replicas(logs: &LogManager) -> Vec<(Arc<str>, i32)> {
+    let mut names = with_losses(logs);
+    names.extend(logs.partitions().iter().filter(|log| is_marked(log)).map(|log| log.topic_partition().clone()));
+    names.iter().map(|name| (name.topic().clone(), name.partition())).collect()
+}
+
+/// Partitions in which this start has found missing or damaged records. Unreadable files are whole and don't count.
+fn with_losses(logs: &LogManager) -> BTreeSet<TopicPartition> {
+    logs.losses().into_iter().filter(|loss| loss.kind != LossKind::Unreadable).map(|loss| loss.partition).collect()
+}
+
+fn is_marked(log: &PartitionLog) -> bool {
+    log.env().disk.exists(&log.dir().join(MARKER))
+}
+
+async fn mark(log: &PartitionLog) {
+    if is_marked(log) || log.log_dir().offline_cause().is_some() {
+        return;
+    }
+    let (disk, path) = (log.env().disk.clone(), log.dir().join(MARKER));
+    let written = run(&*log.env().disk, IoClass::Maintenance, move || disk.write_file_atomic(&path, &[])).await;
+    if let Ok(Err(error)) = written {
+        tracing::warn!(partition = %log.topic_partition(), %error, "cannot mark the replica as incomplete");
+    }
+}
+
+impl ReplicaManager {
+    /// Keeps a replica that is being loaded from fetching if its log has lost records.
+    pub(super) async fn hold_back_if_incomplete(&self, partition: &Partition) {
+        let log = partition.log();
+        if is_marked(log) || with_losses(&self.logs).contains(log.topic_partition()) {
+            partition.awaits_repair.store(true, Ordering::Release);
+            mark(log).await;
+        }
+    }
+
+    /// Sets aside the incomplete logs that another node can replace, and marks losses that reads have found for the next start.
+    pub(super) async fn repair(&self, loaded: &[Arc<Partition>]) {
+        for name in with_losses(&self.logs) {
+            let partition = self.loaded(TopicRef::Name(name.topic()), name.partition());
+            if let Some(partition) = partition.filter(|partition| partition.has_followers.load(Ordering::Acquire)) {
+                mark(partition.log()).await;
+            }
+        }
+        for partition in loaded.iter().filter(|partition| partition.awaits_repair.load(Ordering::Acquire)) {
+            let _one_at_a_time = self.loading.lock().await;
+            if self.is_replaceable(partition) {
+                self.set_aside_incomplete(partition).await;
+            }
+        }
+    }
+
+    /// Whether another node leads the partition and no election counts on this replica.
+    fn is_replaceable(&self, partition: &Partition) -> bool {
+        // Before the registration, the metadata may be as old as this node's last stop.
+        if !self.surroundings.link.is_registered() || partition.is_gone.load(Ordering::Acquire) {
+            return false;
+        }
+        let (image, me) = (self.quorum.image(), self.config.node_id);
+        let state = image.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
+        state.is_some_and(|state| state.leader >= 0 && !state.isr.contains(&me) && !state.eligible.contains(&me))
+    }
+
+    /// The files are kept, because the leader's log may have gaps too.
+    async fn set_aside_incomplete(&self, partition: &Partition) {
+        if let Some(topic) = self.tables.load().by_id.get(&partition.topic_id()) {
+            topic.unload(partition);
+        }
+        let name = partition.log().topic_partition();
+        if let Err(error) = self.logs.set_aside_incomplete(name).await {
+            tracing::error!(partition = %name, %error, "cannot set aside an incomplete replica");
+        }
+    }
+}

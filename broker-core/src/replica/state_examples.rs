@@ -1,0 +1,60 @@
+//! Single rules of [`ReplicaState`] by example. `state_tests` has the random histories.
+
+use levada_env::Instant;
+use levada_env::time::Duration;
+
+use super::state::{IsrAnswer, Limits, ReplicaState};
+use crate::quorum::PartitionImage;
+
+fn limits(min_insync: usize) -> Limits {
+    Limits { min_insync, lag_time: Duration::from_secs(30) }
+}
+
+/// Broker 1 leads a partition that broker 2 holds too, and has appended ten records.
+fn leader(isr: &[i32], eligible: &[i32], now: Instant) -> ReplicaState {
+    let (isr, eligible) = (isr.to_vec(), eligible.to_vec());
+    let mut state = ReplicaState::new(1, 0);
+    state.take_in(
+        &PartitionImage { replicas: vec![1, 2], isr, eligible, leader: 1, ..PartitionImage::default() },
+        0,
+        0,
+        now,
+    );
+    state.own_end(10);
+    state
+}
+
+#[test]
+fn a_lowered_minimum_commits_nothing_while_an_absent_replica_may_lead() {
+    let now = Instant::now();
+    let mut state = leader(&[1], &[2], now);
+    assert_eq!(state.wanted_isr(limits(2), now, |_, _| true), None);
+    assert_eq!(state.advance(limits(1), now), None);
+    assert_eq!(state.wanted_isr(limits(1), now, |_, _| true).unwrap().isr, [(1, -1)]);
+    let agreed = PartitionImage { eligible: Vec::new(), partition_epoch: 1, ..state.image().clone() };
+    state.answered(IsrAnswer::Changed(agreed));
+    assert_eq!(state.advance(limits(1), now), Some(10));
+}
+
+#[test]
+fn a_follower_needs_the_records_acknowledged_below_the_minimum_to_be_in_sync() {
+    let now = Instant::now();
+    let mut state = leader(&[1], &[2], now);
+    assert_eq!((state.advance(limits(2), now), state.in_sync_end()), (None, 10));
+    for (end, enters) in [(9, false), (10, true)] {
+        state.fetched(2, 0, end, 10, now);
+        assert_eq!(state.wanted_isr(limits(2), now, |_, _| true).is_some(), enters);
+    }
+}
+
+#[test]
+fn producers_do_not_wait_for_a_follower_that_comes_back_empty() {
+    let now = Instant::now();
+    let mut state = leader(&[1, 2], &[], now);
+    state.set_inactive([2].into());
+    let without = PartitionImage { isr: vec![1], partition_epoch: 1, ..state.image().clone() };
+    state.take_in(&without, 0, 0, now);
+    state.set_inactive([].into());
+    state.fetched(2, 1, 0, 10, now);
+    assert_eq!(state.advance(limits(1), now), Some(10));
+}
