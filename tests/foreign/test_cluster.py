@@ -1,12 +1,15 @@
 """Three real nodes: whatever happens to one of them, every acknowledged record is there once and in order, and groups go on."""
 import random
 import shutil
+import time
 
 import pytest
 
 import admin
 import levada
 from cluster import Cluster, Group, Load
+from drivers import records
+from drivers.registry import DRIVERS
 
 # Seconds without an acknowledgement that a killed leader may cost on a busy machine; the aim is below one.
 LONGEST_GAP = 15.0
@@ -77,6 +80,30 @@ def test_groups_and_producers_go_on_when_a_node_fails(cluster, rounds, tmp_path)
     for group in groups:
         group.wait_for_all(load.sent)
         group.leave()
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_a_java_producer_writes_each_record_once_while_each_node_fails(cluster, rounds, tmp_path):
+    if rounds == 1:
+        pytest.skip("only with `make test-long`")
+    cluster.wait_until_whole()
+    cluster.create("t", partitions=3)
+    java, written, count = DRIVERS["java"], 0, 8000
+    for fault in (cluster.kill, cluster.pause, cluster.terminate):
+        for number in cluster.nodes:
+            producer = java.start("produce", bootstrap=cluster.bootstrap, topic="t", codec="none", **{"from": written}, to=written + count,
+                                  base_ts=int(time.time() * 1000) - written, idempotent=1, rate=1000)
+            assert any(line.startswith("progress") for line in producer.stderr), "the producer ended early"
+            end_fault = fault(number)
+            assert java.finish(producer, "produce") == {"acked": count}
+            written += count
+            end_fault()
+            cluster.wait_until_whole()
+    java.run("consume", bootstrap=cluster.bootstrap, topic="t", out=tmp_path / "rows")
+    rows = records.read_rows(tmp_path / "rows")
+    records.assert_exactly_once(rows, 0, written)
+    records.assert_key_order(rows)
 
 
 @pytest.mark.timeout(600)

@@ -96,9 +96,10 @@ async fn nodes_join_a_running_one_and_go_on_without_it() {
     // The first node stops in order; the other two elect a controller and decide.
     let (port_of_one, dir) = (port(&one), one.dir);
     one.broker.shutdown().await;
+    assert_eq!(one.broker.image().brokers[&1].state, BrokerState::Fenced);
     drop((one.broker, one.transport));
     let state = |node: &TestBroker, id: i32| node.broker.image().brokers[&id].state;
-    assert_eq!(state(&two, 1), BrokerState::Fenced);
+    wait_for("the others apply the handover", async || state(&two, 1) == BrokerState::Fenced).await;
     create(&*three.transport, "without-one", 1, &[]).await;
     let one = node(dir, port_of_one, None).await.unwrap();
     knows(&one, "without-one").await;
