@@ -98,11 +98,13 @@ fn render(status: &ClusterStatus, output: Output) -> String {
     if !status.lacking.is_empty() {
         let _ = writeln!(text, "\n{} partition(s) lack something:\n", status.lacking_in_all);
         let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        let mut rows = vec![["PARTITION", "LACK", "LEADER", "REPLICAS", "IN SYNC"].map(str::to_owned)];
+        let mut rows =
+            vec![["PARTITION", "LACK", "LEADER", "REPLICAS", "IN SYNC", "RECORDS BEHIND"].map(str::to_owned)];
         rows.extend(status.lacking.iter().map(|partition| {
             let name = format!("{}-{}", partition.topic, partition.partition);
             let leader = partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-            [name, partition.lack.clone(), leader, list(&partition.replicas), list(&partition.in_sync)]
+            let lag: Vec<_> = partition.lag.iter().map(|(node, records)| format!("node {node}: {records}")).collect();
+            [name, partition.lack.clone(), leader, list(&partition.replicas), list(&partition.in_sync), lag.join(", ")]
         }));
         table(&mut text, &rows);
     }
