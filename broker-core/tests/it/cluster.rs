@@ -13,7 +13,10 @@ use levada_wire::messages::create_topics::{CreatableReplicaAssignment, Creatable
 use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use uuid::Uuid;
 
-use crate::support::{TestBroker, batch, config, create, fetch, produce, produce_request, read_all};
+use crate::support::{
+    TestBroker, batch, config, create, fetch, fetch_request, one_partition, produce, produce_request, read_all,
+    records_of,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -24,6 +27,7 @@ async fn node(dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<Te
 
 async fn node_in(env: Env, dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
     let mut config = config(dir.path(), &[("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))]);
+    config.rack = Some(if join.is_some() { "joined" } else { "first" }.to_owned());
     config.join = join.map(|port| format!("127.0.0.1:{port}"));
     let broker = timeout(PATIENCE, Broker::start(env, config)).await.expect("the node starts")?;
     let transport = broker.transport("test");
@@ -267,6 +271,27 @@ async fn a_leader_without_a_controller_serves_records_but_not_its_end() {
     assert_eq!(answer.topics[0].partitions[0].error_code, not_leader);
     assert_eq!(read_all(&*two.transport, topic, 0).await[0], (0, "a".to_owned()));
     for node in [two, restart(one).await] {
+        node.broker.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_serves_its_rack_and_names_the_leader_to_producers() {
+    let one = first().await;
+    let two = joined(&one).await;
+    let topic = topic_led_by(&two).await;
+    let fetch_near = async |node: &TestBroker, offset: i64| {
+        let mut request = fetch_request(topic, &[(0, offset)], 0);
+        "first".clone_into(&mut request.rack_id);
+        one_partition(node.ask(request).await)
+    };
+    wait_for("the leader points to the follower", async || fetch_near(&two, 0).await.preferred_read_replica == 1).await;
+    wait_for("the follower serves the record", async || !records_of(&fetch_near(&one, 0).await).is_empty()).await;
+    let not_leader = ErrorCode::NotLeaderOrFollower.code();
+    assert_eq!(fetch_near(&one, 99).await.error_code, not_leader, "only the leader may reset a position");
+    let refused = produce(&*one.transport, topic, 0, batch(&["b"])).await;
+    assert_eq!((refused.error_code, refused.current_leader.leader_id), (not_leader, 2));
+    for node in [two, one] {
         node.broker.shutdown().await;
     }
 }
