@@ -101,6 +101,12 @@ impl AbortedIndex {
         }
     }
 
+    /// Forgets the transactions whose markers are at these offsets, given in ascending order.
+    pub(super) fn remove(&mut self, markers: &[i64]) {
+        self.entries.retain(|entry| markers.binary_search(&entry.last_offset).is_err());
+        (self.written, self.is_stored) = (0, false);
+    }
+
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -166,7 +172,7 @@ impl PartitionLog {
 type Collect<'a> = &'a mut dyn FnMut(&AbortedIndex) -> bool;
 
 impl Inner {
-    fn aborted_on_disk(&self, start: i64, end: i64) -> Result<Vec<AbortedTransaction>, LogError> {
+    pub(super) fn aborted_on_disk(&self, start: i64, end: i64) -> Result<Vec<AbortedTransaction>, LogError> {
         let found = self.aborted(start, end, |segment, collect| segment.with_aborted(|index| collect(index)).map(Some));
         found.map(Option::unwrap_or_default).map_err(LogError::io("reading aborted transactions"))
     }

@@ -1,7 +1,7 @@
 //! Writing one segment again without the records that compaction drops.
 //!
 //! The new file is `.cleaned` until it is durable, then it is renamed over the old one: one atomic step per segment, so a crash at any point
-//! leaves a readable log. Batches of transactions are kept whole.
+//! leaves a readable log. `clean_transactions` has the rules for transactions.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +10,11 @@ use std::sync::atomic::Ordering;
 
 use levada_env::{DiskFile, OpenOptions};
 use levada_wire::records::{
-    Batch, BatchHeader, RecordBatchBuilder, RecordError, RecordRef, RecordRefIter, TimestampType,
+    Batch, BatchHeader, Compression, RecordBatchBuilder, RecordError, RecordRef, RecordRefIter, TimestampType,
 };
 
 use super::LogError;
+use super::clean_transactions::CleanedTransactions;
 use super::cleaner::DECOMPRESSED_LIMIT;
 use super::key_map::KeyMap;
 use super::partition_log::Inner;
@@ -29,17 +30,19 @@ impl Inner {
         self: &Arc<Self>,
         segment: &Arc<Segment>,
         map: &KeyMap,
+        transactions: &mut CleanedTransactions,
         now_ms: i64,
     ) -> Result<bool, LogError> {
         let path = segment.path(&format!("{LOG_SUFFIX}{CLEANED_SUFFIX}"));
         let mut output = None;
-        let cleaned =
-            self.write_cleaned(segment, &path, map, now_ms, &mut output).and_then(|changed| match (changed, &output) {
+        let cleaned = self.write_cleaned(segment, &path, map, transactions, now_ms, &mut output).and_then(|changed| {
+            match (changed, &output) {
                 (true, Some(output)) => self
                     .swap(segment, &path, output.written, map.truncations)
                     .map_err(|error| self.write_failed("compaction", &error)),
                 _ => Ok(false),
-            });
+            }
+        });
         if output.is_some() {
             if !matches!(cleaned, Ok(true)) && self.check_usable().is_ok() {
                 // What stays all the same, the next start removes.
@@ -57,20 +60,30 @@ impl Inner {
         segment: &Arc<Segment>,
         path: &Path,
         map: &KeyMap,
+        transactions: &mut CleanedTransactions,
         now_ms: i64,
         output: &mut Option<Output>,
     ) -> Result<bool, LogError> {
         let write_failed = |error: io::Error| self.write_failed("compaction", &error);
         let read_failed = |error: io::Error| Self::cannot_clean(segment, error);
         let size = segment.size();
+        let mut dropped_markers = Vec::new();
         for found in segment.scan(0, size).map_err(read_failed)? {
             self.log_dir.cleaning.check()?;
             let found = found.map_err(read_failed)?;
-            if kept_whole(&found.header) || found.header.base_offset >= map.end {
+            if found.header.base_offset >= map.end {
                 continue;
             }
             let batch = read_batch(segment, &found).map_err(read_failed)?;
-            let Some(bytes) = self.clean_batch(&batch, map, now_ms).map_err(read_failed)? else { continue };
+            let cleaned = if found.header.is_control() {
+                self.clean_marker(&batch, map, transactions, now_ms)
+            } else {
+                self.clean_batch(&batch, map, transactions, now_ms)
+            };
+            let Some(bytes) = cleaned.map_err(read_failed)? else { continue };
+            if bytes.is_empty() && found.header.is_control() && transactions.is_aborted(&found.header) {
+                dropped_markers.push(found.header.base_offset);
+            }
             if output.is_none() {
                 // For a while both files are there.
                 self.log_dir.admit_rewrite(size, self.config.load().internal)?;
@@ -85,7 +98,25 @@ impl Inner {
         }
         let Some(output) = output else { return Ok(false) };
         output.copy(segment, size).and_then(|()| output.finish()).map_err(write_failed)?;
+        self.forget_aborted(segment, &dropped_markers, map.truncations).map_err(write_failed)?;
         Ok(true)
+    }
+
+    /// Takes the transactions with these markers out of the segment's index. This must be durable before the markers go: a reader that
+    /// learns of an aborted transaction and never meets its marker skips the producer's later records.
+    fn forget_aborted(&self, segment: &Arc<Segment>, markers: &[i64], truncations: u64) -> io::Result<()> {
+        let _writer = self.writer.lock();
+        let is_current = !self.is_closed()
+            && self.truncations.load(Ordering::Acquire) == truncations
+            && self.segments().iter().any(|have| Arc::ptr_eq(have, segment));
+        if !is_current {
+            return Ok(());
+        }
+        if !markers.is_empty() {
+            segment.with_aborted(|index| index.remove(markers))?;
+        }
+        // Also without markers: an earlier pass may have failed here, and the cleaned segment reads its index from the file.
+        segment.sync_indexes()
     }
 
     /// Puts the cleaned file in the place of the segment's, unless the segment left the log or was cut meanwhile.
@@ -113,15 +144,44 @@ impl Inner {
         Ok(true)
     }
 
+    /// What becomes of a transaction's marker; `None` where it stays as it is.
+    fn clean_marker(
+        &self,
+        batch: &Batch,
+        map: &KeyMap,
+        transactions: &mut CleanedTransactions,
+        now_ms: i64,
+    ) -> io::Result<Option<Vec<u8>>> {
+        let header = batch.header;
+        if transactions.end(&header) || !header.is_transactional() {
+            return Ok(None);
+        }
+        // Apache Kafka leaves markers without a record behind; their time is over.
+        if header.records_count > 0 && header.delete_horizon_ms().is_none() {
+            let block = batch.decompressed(DECOMPRESSED_LIMIT).map_err(damaged)?;
+            let horizon = now_ms.saturating_add(self.config.load().delete_retention_ms);
+            return rebuild(&header, &block, &[true], Some(horizon)).map(Some).map_err(damaged);
+        }
+        let expired = header.delete_horizon_ms().is_none_or(|horizon| horizon <= now_ms);
+        Ok((expired && header.next_offset() != map.end && !self.is_last_of_producer(&header)).then(Vec::new))
+    }
+
     /// What becomes of a batch; `None` where it stays as it is.
-    fn clean_batch(&self, batch: &Batch, map: &KeyMap, now_ms: i64) -> io::Result<Option<Vec<u8>>> {
+    fn clean_batch(
+        &self,
+        batch: &Batch,
+        map: &KeyMap,
+        transactions: &mut CleanedTransactions,
+        now_ms: i64,
+    ) -> io::Result<Option<Vec<u8>>> {
         let header = batch.header;
         let block = batch.decompressed(DECOMPRESSED_LIMIT).map_err(damaged)?;
+        let is_aborted = transactions.is_aborted(&header);
         // A flag per record, for a batch may hold millions of small ones.
         let (mut stays, mut kept, mut tombstone) = (Vec::new(), 0, false);
         for record in RecordRefIter::new(&block, header.records_count) {
             let record = record.map_err(damaged)?;
-            let keep = keeps(&header, &record, map, now_ms);
+            let keep = !is_aborted && keeps(&header, &record, map, now_ms);
             // One past the map has not been held against the records before it: its time begins with a later pass.
             let is_mapped = header.base_offset.saturating_add(i64::from(record.offset_delta)) < map.end;
             tombstone |= keep && record.value.is_none() && is_mapped;
@@ -135,6 +195,7 @@ impl Inner {
         if kept == 0 && !is_last && !self.is_last_of_producer(&header) {
             return Ok(Some(Vec::new()));
         }
+        transactions.keep(&header);
         if kept == header.records_count && !new_horizon {
             return Ok(None);
         }
@@ -147,12 +208,15 @@ impl Inner {
     }
 
     /// The batch a producer's next sequence number is held against stays, if without records: rebuilding state from the log needs it.
+    /// Where the producer has no batch in its epoch, the marker with that epoch stays.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         header.has_producer_id() && {
             let writer = self.writer.lock();
             let entry = writer.producers.entries.get(&header.producer_id);
-            let last = entry.and_then(|entry| entry.batches.back());
-            last.is_some_and(|last| last.last_offset == header.last_offset())
+            entry.is_some_and(|entry| match entry.batches.back() {
+                Some(last) => last.last_offset == header.last_offset(),
+                None => header.is_control() && header.producer_epoch == entry.epoch,
+            })
         }
     }
 }
@@ -160,11 +224,6 @@ impl Inner {
 /// A batch that does not parse, as an error of reading.
 pub(super) fn damaged(error: RecordError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
-}
-
-/// Batches the cleaner does not look into: what became of a transaction is not in them.
-pub(super) fn kept_whole(header: &BatchHeader) -> bool {
-    header.is_control() || header.is_transactional()
 }
 
 /// Whether a record stays: the newest of its key, and no tombstone whose time is over. Past the map's end nothing is known of older
@@ -182,6 +241,8 @@ fn rebuild(header: &BatchHeader, block: &[u8], stays: &[bool], horizon: Option<i
     let mut builder = RecordBatchBuilder::new(Vec::with_capacity(header.size()));
     builder.set_position(header.base_offset, header.leader_epoch);
     builder.set_producer(header.producer_id, header.producer_epoch, header.base_sequence);
+    builder.set_transactional(header.is_transactional());
+    builder.set_control(header.is_control());
     builder.set_delete_horizon_ms(horizon);
     if header.timestamp_type() == TimestampType::LogAppendTime {
         builder.set_log_append_time_ms(Some(header.max_timestamp));
@@ -192,7 +253,8 @@ fn rebuild(header: &BatchHeader, block: &[u8], stays: &[bool], horizon: Option<i
         builder.append_at(record.offset_delta, timestamp, record.key, record.value, record.headers())?;
     }
     builder.set_last_offset_delta(header.last_offset_delta);
-    builder.finish_with(header.compression()?, None, &mut Vec::new())
+    let codec = if builder.is_empty() { Compression::None } else { header.compression()? };
+    builder.finish_with(codec, None, &mut Vec::new())
 }
 
 /// The file being written.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use levada_wire::records::{BatchHeader, TimestampType};
 use parking_lot::Mutex;
 
-use super::clean_segment::kept_whole;
+use super::clean_transactions::CleanedTransactions;
 use super::key_map::{KeyMap, keys_in};
 use super::partition_log::Inner;
 use super::segment::{Segment, is_damage};
@@ -123,11 +123,14 @@ impl Inner {
         if ratio < min_ratio && !overdue {
             return Ok(Cleaned::default());
         }
-        let map = self.build_map(&plan, room, truncations)?;
+        let mut transactions = CleanedTransactions::new(&self.aborted_on_disk(0, plan.end)?);
+        let map = self.build_map(&plan, &transactions, room, truncations)?;
         let mut cleaned = Cleaned { segments: 0, more: map.end < plan.end };
         for segment in self.segments().iter().filter(|segment| segment.base_offset < map.end) {
             self.check_usable()?;
-            if segment.base_offset < self.active().base_offset && self.clean_segment(segment, &map, now_ms)? {
+            if segment.base_offset < self.active().base_offset
+                && self.clean_segment(segment, &map, &mut transactions, now_ms)?
+            {
                 cleaned.segments += 1;
             }
         }
@@ -175,7 +178,13 @@ impl Inner {
         Self::read_failed(segment, error)
     }
 
-    fn build_map(&self, plan: &Plan, room: usize, truncations: u64) -> Result<KeyMap, LogError> {
+    fn build_map(
+        &self,
+        plan: &Plan,
+        transactions: &CleanedTransactions,
+        room: usize,
+        truncations: u64,
+    ) -> Result<KeyMap, LogError> {
         let mut map = KeyMap::new(plan.dirty_from..plan.end, room, truncations);
         let segments = self.segments();
         let first = segments.partition_point(|segment| segment.base_offset <= plan.dirty_from).saturating_sub(1);
@@ -187,7 +196,7 @@ impl Inner {
                 if found.header.next_offset() <= plan.dirty_from {
                     continue;
                 }
-                if !kept_whole(&found.header) {
+                if !found.header.is_control() && !transactions.is_aborted(&found.header) {
                     let batch = read_batch(segment, &found).map_err(failed)?;
                     if !map.add_keys(&batch).map_err(failed)? {
                         return Ok(map);

@@ -62,6 +62,7 @@ mod buf_pool;
 mod byte_budget;
 mod checkpoint;
 mod clean_segment;
+mod clean_transactions;
 mod cleaner;
 mod config;
 mod contents;

@@ -1,6 +1,7 @@
 //! Tests of the log as a whole, on the simulated disk (with crashes and faults) and on the real one.
 
 mod append;
+mod compacted_transactions;
 mod compaction;
 mod crash;
 mod cutting;

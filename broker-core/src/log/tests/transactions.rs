@@ -20,14 +20,18 @@ async fn write(log: &PartitionLog, producer_id: i64, epoch: i16, sequence: i32) 
     write_with(log, record(producer_id, epoch, sequence), guard).await
 }
 
-async fn write_with(log: &PartitionLog, bytes: Bytes, guard: Option<TransactionGuard>) -> Result<i64, LogError> {
+pub(super) async fn write_with(
+    log: &PartitionLog,
+    bytes: Bytes,
+    guard: Option<TransactionGuard>,
+) -> Result<i64, LogError> {
     let config = log.config();
     let rules = ValidationRules::new(&config, 1000, AppendOrigin::Client);
     let request = AppendRequest::leader(validate_batches(bytes, &rules).unwrap(), 0).in_transaction(guard);
     log.append(request, log.reserve(1).await?).await.map(|info| info.base_offset)
 }
 
-async fn end(
+pub(super) async fn end(
     log: &PartitionLog,
     producer_id: i64,
     epoch: i16,
