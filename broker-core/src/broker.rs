@@ -29,7 +29,7 @@ use crate::quorum::{
     QuorumOpenError, QuorumOptions, SingleNodeQuorum, restore_metadata_log,
 };
 use crate::replica::ReplicaManager;
-use crate::security::{Logins, Unlimited, authorizer, node_tls, renew_node_tls};
+use crate::security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
 use crate::server::{BindError, Server, bind};
 use crate::transport::InProcessTransport;
 
@@ -292,7 +292,7 @@ pub(crate) async fn open(
         producer_ids,
         logins: Logins::new(&env, &config.security, quorum.clone(), secret),
         authorizer: authorizer(&config.security, quorum.clone()),
-        quotas: Arc::new(Unlimited),
+        quotas: QuotaManager::new(quorum.clone()),
         metrics: Arc::new(Metrics::default()),
         node_tls,
         env,

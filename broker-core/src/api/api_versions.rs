@@ -8,9 +8,10 @@ use levada_wire::{ErrorCode, versions};
 use super::context::RequestContext;
 use super::services::Services;
 
-/// Features that clients and tools look at, each with its lowest level and the one in force. Only what works is finalized: `group.version`
-/// stays at 0 (absent) until KIP-848 groups are there.
-const FEATURES: [(&str, i16, i16); 2] = [
+/// Features that clients and tools look at, each with its lowest level and the one in force.
+const FEATURES: [(&str, i16, i16); 3] = [
+    // With 1 groups may use the consumer protocol (KIP-848).
+    ("group.version", 0, 1),
     // The level Kafka 4.0 has; tools want one.
     ("metadata.version", 7, 25),
     // With 2 each transaction has an epoch of its own, and partitions become part of it with their first record (KIP-890).

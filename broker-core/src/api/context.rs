@@ -8,6 +8,7 @@ use levada_env::time::sleep_until;
 use tokio::sync::watch;
 
 use super::answer_memory::AnswerMemory;
+use super::throttle::Mute;
 use crate::security::Principal;
 
 /// Goes with every request, whether it came from a socket or from inside the process. Cheap to clone.
@@ -36,6 +37,8 @@ pub struct RequestContext {
     pub cancellation: Cancellation,
     /// What answers take the memory from that they hold until they are written.
     pub answer_memory: AnswerMemory,
+    /// Pauses the caller's connection when the caller is over a quota.
+    pub mute: Mute,
 }
 
 /// Why a wait ended without what was waited for.
@@ -60,6 +63,7 @@ impl RequestContext {
             deadline: None,
             cancellation,
             answer_memory: AnswerMemory::unaccounted(),
+            mute: Mute::default(),
         }
     }
 

@@ -206,6 +206,18 @@ impl TopicLookup for TopicNames {
         self.0.image().topic_by_id(id).map(|topic| topic.name.to_string())
     }
 
+    fn id_and_size(&self, name: &str) -> Option<(Uuid, i32)> {
+        self.0.image().topic(name).map(|topic| (topic.id, topic.partitions.len() as i32))
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.0.image().topics().map(|topic| topic.name.to_string()).collect()
+    }
+
+    fn version(&self) -> i64 {
+        self.0.image().offset
+    }
+
     fn has_partition(&self, name: &str, index: i32) -> bool {
         self.0.image().topic(name).is_some_and(|topic| topic.partition(index).is_some())
     }

@@ -13,6 +13,7 @@ use super::config_view::{ConfigView, topic_entries};
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
+use super::throttle;
 use crate::config::topic_keys::IGNORED_TOPIC_KEYS;
 use crate::quorum::topics::{self, NewTopic, TopicChangeError};
 use crate::quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic};
@@ -33,6 +34,7 @@ pub(super) async fn handle(
         services.authorizer.allows(&ctx.principal, Operation::Create, Resource::CLUSTER)
             || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(name))
     };
+    let is_over_quota = !request.validate_only && throttle::refuses_mutations(services, ctx, 6);
     let mut refused = Vec::new();
     let mut wishes = Vec::new();
     for topic in request.topics {
@@ -42,22 +44,22 @@ pub(super) async fn handle(
         } else if !allowed(&topic.name) {
             let code = ErrorCode::TopicAuthorizationFailed;
             refused.push(failure(topic.name, code, code.message().to_owned()));
+        } else if is_over_quota {
+            let text = "controller_mutation_rate is used up; try again later".to_owned();
+            refused.push(failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, text));
         } else {
             wishes.push(to_domain(services, topic));
         }
     }
-    let throttle = services.quotas.record(
-        QuotaKind::ControllerMutation,
-        &ctx.principal,
-        ctx.client_id.as_deref(),
-        wishes.len() as u64,
-    );
     let decided = ctx.before_deadline(decide_all(services, &wishes, request.validate_only)).await;
     // What was handed over by then is made all the same.
     let (outcomes, image) = decided.unwrap_or_else(|| {
         let timed_out = wishes.iter().map(|_| Err(TopicChangeError::TimedOut));
         (timed_out.collect(), services.quorum.image())
     });
+    let created = outcomes.iter().flatten().filter_map(|id| image.topic_by_id(*id));
+    let partitions: usize = if request.validate_only { 0 } else { created.map(|topic| topic.partitions.len()).sum() };
+    let throttle = throttle::record(services, ctx, QuotaKind::ControllerMutation, partitions as u64);
     let mut topics: Vec<CreatableTopicResult> = wishes
         .into_iter()
         .zip(outcomes)

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
+use super::throttle;
 use crate::coordinator::group::OFFSETS_TOPIC;
 use crate::coordinator::transaction::TRANSACTIONS_TOPIC;
 use crate::quorum::topics::{TopicChangeError, find, replace};
@@ -37,14 +38,12 @@ pub(super) async fn handle(
         let by_name = |name| DeleteTopicState { name: Some(name), ..DeleteTopicState::default() };
         request.topic_names.into_iter().map(by_name).collect()
     };
-    let throttle = services.quotas.record(
-        QuotaKind::ControllerMutation,
-        &ctx.principal,
-        ctx.client_id.as_deref(),
-        wishes.len() as u64,
-    );
+    let is_over_quota = throttle::refuses_mutations(services, ctx, 5);
+    let within_quota = |topic| if is_over_quota { Err((ErrorCode::ThrottlingQuotaExceeded, None)) } else { Ok(topic) };
     let image = services.quorum.image();
-    let found: Vec<_> = wishes.iter().map(|wish| check(services, ctx, &image, wish)).collect();
+    let found: Vec<_> = wishes.iter().map(|wish| check(services, ctx, &image, wish).and_then(within_quota)).collect();
+    let partitions: usize = found.iter().flatten().map(|topic| topic.partitions.len()).sum();
+    let throttle = throttle::record(services, ctx, QuotaKind::ControllerMutation, partitions as u64);
     // All in one change: each costs a sync, and a look at every topic that there is.
     let plain = found.iter().flatten().filter(|topic| *topic.name != *OFFSETS_TOPIC).map(|topic| topic.id);
     let mut removed = remove(services, ctx, plain.collect()).await;

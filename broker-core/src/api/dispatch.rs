@@ -10,13 +10,15 @@ use super::answer_memory::HeldMemory;
 use super::context::RequestContext;
 use super::services::Services;
 use super::{
-    alter_configs, alter_user_scram_credentials, api_versions, create_acls, create_partitions, create_topics,
-    delete_acls, delete_records, delete_topics, describe_acls, describe_client_quotas, describe_cluster,
+    alter_client_quotas, alter_configs, alter_user_scram_credentials, api_versions, create_acls, create_partitions,
+    create_topics, delete_acls, delete_records, delete_topics, describe_acls, describe_client_quotas, describe_cluster,
     describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions, describe_user_scram_credentials,
     elect_leaders, envelope, fetch, find_coordinator, groups, incremental_alter_configs, init_producer_id, limits,
-    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, transactions,
+    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, throttle,
+    transactions,
 };
 use crate::quorum::BoxFuture;
+use crate::security::QuotaKind;
 
 /// What becomes of a request.
 #[derive(Debug)]
@@ -59,6 +61,19 @@ pub fn may_wait(request: &RequestKind) -> bool {
 /// Do what must happen before the next request of the same connection is looked at. Requests of one connection are
 /// begun one after the other.
 pub async fn begin(services: &Arc<Services>, ctx: &RequestContext, request: RequestKind) -> Begun {
+    if throttle::quota(services, ctx, QuotaKind::Request).is_none() {
+        return begin_unmetered(services, ctx, request).await;
+    }
+    match throttle::metered(services, ctx, Box::pin(begin_unmetered(services, ctx, request))).await {
+        Begun::Pending(rest) => {
+            let (services, ctx) = (services.clone(), ctx.clone());
+            Begun::Pending(Box::pin(async move { throttle::metered(&services, &ctx, rest).await }))
+        }
+        ready @ Begun::Ready(_) => ready,
+    }
+}
+
+async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request: RequestKind) -> Begun {
     services.metrics.count_request(request.api_key());
     if limits::names_too_much(&request) {
         tracing::debug!(api = %request.api_key(), "request names too much");
@@ -138,6 +153,7 @@ async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKi
             alter_user_scram_credentials::handle(services, ctx, r).await.into()
         }
         RequestKind::DescribeClientQuotas(r) => describe_client_quotas::handle(services, ctx, &r).into(),
+        RequestKind::AlterClientQuotas(r) => alter_client_quotas::handle(services, ctx, r).await.into(),
         // Connections answer these themselves; a caller inside the process has no login to change.
         RequestKind::SaslHandshake(_) => {
             let error_code = ErrorCode::IllegalSaslState.code();

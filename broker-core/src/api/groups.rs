@@ -1,4 +1,6 @@
-//! The group APIs (keys 8, 9, 11 to 16, 42, 47): asks the authorizer, then the group coordinator.
+//! The group APIs (keys 8, 9, 11 to 16, 42, 47, 68, 69): asks the authorizer, then the group coordinator.
+
+use std::collections::HashSet;
 
 use levada_wire::messages::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 use levada_wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup};
@@ -11,9 +13,10 @@ use levada_wire::messages::offset_delete::{
 };
 use levada_wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponseGroup};
 use levada_wire::messages::{
-    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-    ListGroupsRequest, ListGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
-    SyncGroupResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse, consumer_group_describe,
 };
 use levada_wire::{ErrorCode, RequestKind, ResponseKind};
 
@@ -52,6 +55,8 @@ pub(super) async fn handle(
         RequestKind::ListGroups(r) => scope.list_groups(&r).await.into(),
         RequestKind::DeleteGroups(r) => scope.delete_groups(r).await.into(),
         RequestKind::OffsetDelete(r) => scope.offset_delete(r).await.into(),
+        RequestKind::ConsumerGroupHeartbeat(r) => scope.consumer_group_heartbeat(r).await.into(),
+        RequestKind::ConsumerGroupDescribe(r) => scope.consumer_group_describe(&r).await.into(),
         other => return Err(other),
     })
 }
@@ -75,6 +80,58 @@ impl Scope<'_> {
         let name = if topic.name.is_empty() { by_id() } else { Some(topic.name.as_str().into()) };
         // What has no name is unknown, which the coordinator says.
         name.is_none_or(|name| self.allows_topic(Operation::Read, &name))
+    }
+
+    async fn consumer_group_heartbeat(&self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+        let refused = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
+        if !self.allows(Operation::Read, &request.group_id) {
+            return refused(REFUSED);
+        }
+        let may_describe = |topic: &str| self.allows_topic(Operation::Describe, topic);
+        if !request.subscribed_topic_names.iter().flatten().all(|topic| may_describe(topic)) {
+            return refused(ErrorCode::TopicAuthorizationFailed.code());
+        }
+        self.services.groups.consumer_group_heartbeat(&self.caller(), request, &may_describe).await
+    }
+
+    async fn consumer_group_describe(&self, request: &ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
+        let mut groups = Vec::new();
+        // Each group once: an answer is much larger than the name that asks for it.
+        let mut seen = HashSet::new();
+        for id in &request.group_ids {
+            if seen.insert(id) {
+                groups.push(self.describe_consumer_group(id, request.include_authorized_operations).await);
+            }
+        }
+        ConsumerGroupDescribeResponse { groups, ..Default::default() }
+    }
+
+    async fn describe_consumer_group(
+        &self,
+        id: &str,
+        with_operations: bool,
+    ) -> consumer_group_describe::DescribedGroup {
+        let refused = |error_code| consumer_group_describe::DescribedGroup {
+            group_id: id.to_owned(),
+            error_code,
+            ..Default::default()
+        };
+        if !self.allows(Operation::Describe, id) {
+            return refused(REFUSED);
+        }
+        let mut group = self.services.groups.consumer_group_describe(id).await;
+        let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+        if !assignments
+            .flat_map(|each| &each.topic_partitions)
+            .all(|topic| self.allows_topic(Operation::Describe, &topic.topic_name))
+        {
+            return refused(ErrorCode::TopicAuthorizationFailed.code());
+        }
+        if with_operations && group.error_code == 0 {
+            group.authorized_operations =
+                self.services.authorizer.authorized_operations(&self.ctx.principal, Resource::group(id));
+        }
+        group
     }
 
     async fn join_group(&self, request: JoinGroupRequest) -> JoinGroupResponse {

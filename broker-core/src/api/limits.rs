@@ -58,6 +58,12 @@ fn named(request: &RequestKind) -> usize {
                 })
         }
         RequestKind::OffsetDelete(r) => sum(&r.topics, |topic| topic.partitions.len()),
+        RequestKind::ConsumerGroupHeartbeat(r) => {
+            r.subscribed_topic_names.as_ref().map_or(0, Vec::len)
+                + r.topic_partitions.as_deref().map_or(0, |all| sum(all, |topic| topic.partitions.len()))
+        }
+        RequestKind::ConsumerGroupDescribe(r) => r.group_ids.len(),
+        RequestKind::AlterClientQuotas(r) => sum(&r.entries, |entry| entry.entity.len() + entry.ops.len()),
         RequestKind::JoinGroup(r) => r.protocols.len(),
         RequestKind::SyncGroup(r) => r.assignments.len(),
         RequestKind::LeaveGroup(r) => r.members.len(),

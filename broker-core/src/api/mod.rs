@@ -2,6 +2,7 @@
 //! through [`begin`].
 
 mod acls;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_user_scram_credentials;
 mod answer_memory;
@@ -50,6 +51,7 @@ mod replication_tests;
 mod services;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod topic_creation;
 #[cfg(test)]
 mod transaction_tests;
@@ -63,6 +65,7 @@ pub use fetch::{FetchSessionCache, FileRecords};
 pub use metrics::{Counter, Metrics};
 pub use peers::Peers;
 pub use services::Services;
+pub use throttle::Mute;
 pub use topic_creation::TopicCreator;
 pub(crate) use transactions::markers::Leaders;
 pub use transactions::markers::PartitionMarkers;

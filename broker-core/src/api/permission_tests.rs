@@ -154,6 +154,15 @@ fn table(id: Uuid) -> Vec<Row> {
             [group(Read)],
         ),
         row(SyncGroupRequest { group_id: g(), ..Default::default() }, [group(Read)]),
+        row(
+            ConsumerGroupHeartbeatRequest {
+                group_id: g(),
+                subscribed_topic_names: Some(vec![t()]),
+                ..Default::default()
+            },
+            [group(Read), topic(Describe)],
+        ),
+        row(ConsumerGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, [group(Describe)]),
         row(HeartbeatRequest { group_id: g(), ..Default::default() }, [group(Read)]),
         row(LeaveGroupRequest { group_id: g(), ..Default::default() }, [group(Read)]),
         row(
@@ -260,6 +269,7 @@ fn table(id: Uuid) -> Vec<Row> {
         ),
         row(ListConfigResourcesRequest::default(), [cluster(DescribeConfigs)]),
         row(DescribeClientQuotasRequest::default(), [cluster(DescribeConfigs)]),
+        row(AlterClientQuotasRequest { entries: one(), validate_only: true }, [cluster(AlterConfigs)]),
         row(DescribeLogDirsRequest::default(), [cluster(Describe)]),
         row(
             DescribeAclsRequest {

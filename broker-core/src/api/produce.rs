@@ -13,6 +13,7 @@ use levada_wire::messages::produce::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
+use super::throttle;
 use super::transactions::admission::{self, Admitted};
 use super::{Answer, Begun, new_leader};
 use crate::log::{AppendInfo, AppendOrigin, FrameRoom, TransactionGuard, ValidationError};
@@ -81,7 +82,7 @@ pub(super) async fn begin(services: &Arc<Services>, ctx: &RequestContext, reques
         let answer = TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, ..Default::default() };
         topics.push(Topic { answer, slots });
     }
-    let throttle = services.quotas.record(QuotaKind::Produce, &ctx.principal, ctx.client_id.as_deref(), bytes);
+    let throttle = throttle::record_bytes(services, ctx, QuotaKind::Produce, bytes);
     services.metrics.produced_bytes.add(bytes);
     Begun::Pending(Box::pin(finish(services.clone(), ctx.clone(), topics, acks, throttle)))
 }

@@ -50,8 +50,8 @@ pub struct Services {
     pub logins: Logins,
     /// Asked per resource.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Told of use.
-    pub quotas: Arc<dyn QuotaManager>,
+    /// Counts what clients use.
+    pub quotas: QuotaManager,
     /// Incremental fetch sessions.
     pub sessions: FetchSessionCache,
     /// Memory that answers hold on their way out.

@@ -87,6 +87,12 @@ pub struct BrokerConfig {
     pub group_max_session_timeout: Duration,
     /// `group.max.size`.
     pub group_max_size: usize,
+    /// `group.consumer.heartbeat.interval.ms`.
+    pub group_consumer_heartbeat_interval: Duration,
+    /// `group.consumer.max.size`.
+    pub group_consumer_max_size: usize,
+    /// `group.consumer.session.timeout.ms`.
+    pub group_consumer_session_timeout: Duration,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`.
@@ -186,6 +192,9 @@ impl BrokerConfig {
             group_min_session_timeout: v.millis("group.min.session.timeout.ms"),
             group_max_session_timeout: v.millis("group.max.session.timeout.ms"),
             group_max_size: v.size("group.max.size"),
+            group_consumer_heartbeat_interval: v.millis("group.consumer.heartbeat.interval.ms"),
+            group_consumer_max_size: v.size("group.consumer.max.size"),
+            group_consumer_session_timeout: v.millis("group.consumer.session.timeout.ms"),
             offset_metadata_max_bytes: v.size("offset.metadata.max.bytes"),
             offsets_retention: v.millis("offsets.retention.minutes") * 60_000,
             offsets_retention_check_interval: v.millis("offsets.retention.check.interval.ms"),

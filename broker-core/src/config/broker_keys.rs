@@ -124,11 +124,25 @@ const LOG_KEYS: &[KeyDef] = &[
         "Memory for answers to fetches on their way out, over all connections; past it answers come from the files.",
     ),
     fixed(
+        "group.consumer.heartbeat.interval.ms",
+        KeyType::Int,
+        Some("5000"),
+        Allowed::Range(1, INT_MAX),
+        "Time between heartbeats with group.protocol=consumer; at most half the session timeout is used.",
+    ),
+    fixed(
         "group.consumer.max.size",
         KeyType::Int,
         Some("2147483647"),
         Allowed::Range(1, INT_MAX),
         "Most members of a consumer group.",
+    ),
+    fixed(
+        "group.consumer.session.timeout.ms",
+        KeyType::Int,
+        Some("45000"),
+        Allowed::Range(1, INT_MAX),
+        "A member with group.protocol=consumer is removed after this time without a heartbeat.",
     ),
     fixed(
         "group.initial.rebalance.delay.ms",

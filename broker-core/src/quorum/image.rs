@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::METADATA_TOPIC;
 use super::acl::AclSet;
+use super::client_quota::ClientQuotas;
 use super::record::MetadataRecord;
 use super::topic_name::metric_name;
 use crate::config::listeners::Endpoint;
@@ -173,6 +174,8 @@ pub struct MetadataImage {
     pub brokers: BTreeMap<i32, BrokerImage>,
     /// First producer id not handed out.
     pub next_producer_id: i64,
+    /// Quotas of users and client ids.
+    pub client_quotas: Arc<ClientQuotas>,
     topics: BTreeMap<Arc<str>, Arc<TopicImage>>,
     names: HashMap<Uuid, Arc<str>>,
     /// Topics that have a `.` or `_`, by what their names are in metrics.
@@ -354,6 +357,7 @@ impl MetadataImage {
                     }
                 }
             }
+            MetadataRecord::ClientQuota(change) => Arc::make_mut(&mut self.client_quotas).apply(change),
             MetadataRecord::Acl { binding } => Arc::make_mut(&mut self.acls).insert(binding.clone()),
             MetadataRecord::RemoveAcl { binding } => Arc::make_mut(&mut self.acls).remove(binding),
             MetadataRecord::RemoveTopic { id } => {
@@ -462,6 +466,7 @@ impl MetadataImage {
             user: user.to_owned(),
             credential: credential.clone(),
         }));
+        rest.extend(self.client_quotas.changes().map(MetadataRecord::ClientQuota));
         rest.extend(self.acls.iter().map(|binding| MetadataRecord::Acl { binding: binding.clone() }));
         for (resource, values) in &self.configs {
             rest.extend(values.iter().map(|(key, value)| MetadataRecord::Config {

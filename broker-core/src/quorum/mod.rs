@@ -5,6 +5,7 @@
 //! replicated quorum takes its place behind the same trait (`docs/adr/0001-metadata-quorum.md`).
 
 mod acl;
+mod client_quota;
 pub mod cluster;
 mod codec;
 mod handle;
@@ -29,6 +30,7 @@ use uuid::Uuid;
 use crate::config::{BrokerConfig, ConfigLayers, TopicConfig};
 
 pub use acl::{AclBinding, AclSet};
+pub use client_quota::{ClientQuotas, QuotaChange, QuotaEntity, QuotaName};
 pub use handle::QuorumHandle;
 pub use image::{
     BrokerImage, BrokerState, CLUSTER_LEVEL, ConfigResource, METADATA_FEATURE, MetadataImage, PartitionImage,

@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::acl::AclBinding;
+use super::client_quota::QuotaChange;
 use super::codec::{Input, put_bytes, put_list, put_optional, put_text};
 use super::image::{BrokerState, ConfigResource, PartitionImage};
 use crate::config::listeners::Endpoint;
@@ -134,6 +135,8 @@ pub enum MetadataRecord {
         /// The way.
         mechanism: ScramMechanism,
     },
+    /// A client quota is set or removed.
+    ClientQuota(QuotaChange),
     /// A permission.
     Acl {
         /// It.
@@ -197,6 +200,7 @@ impl MetadataRecord {
             Self::RemoveScramCredential { .. } => 14,
             Self::Acl { .. } => 15,
             Self::RemoveAcl { .. } => 16,
+            Self::ClientQuota(_) => 17,
             Self::DrainBroker { .. } => 20,
         }
     }
@@ -280,6 +284,7 @@ impl MetadataRecord {
                 put_text(&mut out, user);
                 out.put_i8(mechanism.code());
             }
+            Self::ClientQuota(change) => change.encode(&mut out),
             Self::Acl { binding } | Self::RemoveAcl { binding } => {
                 out.put_i8(binding.resource_type);
                 out.put_u8(u8::from(binding.is_prefix));
@@ -357,6 +362,7 @@ impl MetadataRecord {
             14 => Ok(Self::RemoveScramCredential { user: input.text()?, mechanism: decode_mechanism(&mut input)? }),
             15 => Ok(Self::Acl { binding: decode_acl(&mut input)? }),
             16 => Ok(Self::RemoveAcl { binding: decode_acl(&mut input)? }),
+            17 => QuotaChange::decode(&mut input).map(Self::ClientQuota),
             20 => Ok(Self::DrainBroker { broker_id: input.i32()?, drain: input.i8()? != 0 }),
             kind => Err(RecordError::Newer { kind, version }),
         }

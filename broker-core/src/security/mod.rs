@@ -24,7 +24,7 @@ pub use acls::AclAuthorizer;
 pub use authorizer::{AllowAll, Authorizer, Operation, Resource, ResourceType};
 pub use login::{Credentials, Logins, NoCredentials};
 pub use principal::{NODE_USER, Principal, is_reserved};
-pub use quotas::{QuotaKind, QuotaManager, Unlimited};
+pub use quotas::{Quota, QuotaKind, QuotaManager};
 
 /// How often certificates are looked at: a renewed one counts for connections made after that.
 pub const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -112,7 +112,9 @@ impl Connection {
     /// Serve until the client goes, breaks the protocol, or the broker stops.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Ended {
         loop {
-            let (may_read, patience_ends) = (self.may_read(), self.last_activity + self.services.config.max_idle);
+            let muted_until = self.ctx.mute.until(|| self.services.env.clock.now());
+            let may_read = muted_until.is_none() && self.may_read();
+            let wake_at = muted_until.unwrap_or(self.last_activity + self.services.config.max_idle);
             let step = tokio::select! {
                 biased;
                 outcome = self.pending.next() => self.answer(outcome).await,
@@ -129,7 +131,7 @@ impl Connection {
                     self.pending.give_up_head();
                     self.begin_held().await
                 }
-                () = sleep_until(patience_ends) => self.check_idle(),
+                () = sleep_until(wake_at) => self.check_idle(muted_until.is_some()),
             };
             if let Err(ended) = step {
                 return ended;
@@ -150,9 +152,9 @@ impl Connection {
         self.held.is_none() && self.pending.len() < self.services.config.max_in_flight
     }
 
-    fn check_idle(&mut self) -> Result<(), Ended> {
-        if !self.pending.is_empty() {
-            // Its request is still being worked on.
+    fn check_idle(&mut self, was_muted: bool) -> Result<(), Ended> {
+        if was_muted || !self.pending.is_empty() {
+            // The client was waiting for the broker.
             self.last_activity = self.services.env.clock.now();
             return Ok(());
         }

@@ -19,7 +19,7 @@ use super::frame_reader::ReadError;
 use super::log_limit::LogLimit;
 use super::stream::Stream;
 use super::tls::TlsListener;
-use crate::api::{Cancellation, RequestContext, Services};
+use crate::api::{Cancellation, Mute, RequestContext, Services};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::log::DescriptorShares;
@@ -211,6 +211,7 @@ impl Acceptor {
             deadline: None,
             cancellation: Cancellation::new(stop.clone()),
             answer_memory: services.answer_memory.clone(),
+            mute: Mute::default(),
         };
         let (budget, tls) = (self.budget.clone(), self.tls.clone());
         async move {

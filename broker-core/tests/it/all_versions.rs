@@ -154,6 +154,10 @@ fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
             vec![DeleteAclsRequest { filters: vec![delete_acls::DeleteAclsFilter::default()] }.into()]
         }
         ApiKey::DescribeClientQuotas => vec![DescribeClientQuotasRequest::default().into()],
+        ApiKey::AlterClientQuotas => {
+            let entries = vec![alter_client_quotas::AlterClientQuotasRequestEntryData::default()];
+            vec![AlterClientQuotasRequest { entries, validate_only: false }.into()]
+        }
         ApiKey::DescribeUserScramCredentials => vec![DescribeUserScramCredentialsRequest { users: None }.into()],
         ApiKey::AlterUserScramCredentials => {
             let deletion = alter_user_scram_credentials::ScramCredentialDeletion { name: "a".to_owned(), mechanism: 1 };
@@ -174,6 +178,21 @@ fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
                 }
                 .into(),
             ]
+        }
+        ApiKey::ConsumerGroupHeartbeat => vec![
+            ConsumerGroupHeartbeatRequest {
+                group_id: "new".to_owned(),
+                member_id: "m".repeat(version as usize),
+                rebalance_timeout_ms: 1000,
+                subscribed_topic_names: Some(vec![t()]),
+                topic_partitions: Some(Vec::new()),
+                ..Default::default()
+            }
+            .into(),
+        ],
+        ApiKey::ConsumerGroupDescribe => {
+            let group_ids = vec![group(), "new".to_owned()];
+            vec![ConsumerGroupDescribeRequest { group_ids, include_authorized_operations: true }.into()]
         }
         ApiKey::SyncGroup => vec![SyncGroupRequest { group_id: group(), ..Default::default() }.into()],
         ApiKey::Heartbeat => vec![HeartbeatRequest { group_id: group(), ..Default::default() }.into()],

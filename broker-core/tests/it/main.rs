@@ -13,6 +13,7 @@ mod idempotence;
 mod losses;
 mod metadata_log;
 mod produce_fetch;
+mod quotas;
 mod reader;
 mod restarts;
 mod simulation;

@@ -46,6 +46,7 @@ macro_rules! for_each_api {
         ListPartitionReassignments = 46, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
         OffsetDelete = 47, OffsetDeleteRequest, OffsetDeleteResponse;
         DescribeClientQuotas = 48, DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+        AlterClientQuotas = 49, AlterClientQuotasRequest, AlterClientQuotasResponse;
         DescribeUserScramCredentials = 50, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
         AlterUserScramCredentials = 51, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
         DescribeQuorum = 55, DescribeQuorumRequest, DescribeQuorumResponse;

@@ -81,7 +81,8 @@ all! {
         ListTransactionsResponse ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse
         ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse ListConfigResourcesRequest
         ListConfigResourcesResponse DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse EnvelopeRequest
-        EnvelopeResponse DescribeClientQuotasRequest DescribeClientQuotasResponse RequestHeader
+        EnvelopeResponse DescribeClientQuotasRequest DescribeClientQuotasResponse
+        AlterClientQuotasRequest AlterClientQuotasResponse RequestHeader
         ResponseHeader ConsumerProtocolSubscription ConsumerProtocolAssignment;
     schemas: ConsumerGroupCurrentMemberAssignmentKey ConsumerGroupCurrentMemberAssignmentValue
         ConsumerGroupMemberMetadataKey ConsumerGroupMemberMetadataValue ConsumerGroupMetadataKey

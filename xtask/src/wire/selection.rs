@@ -6,9 +6,9 @@ use super::definition::Definition;
 use super::names;
 
 /// API keys that Levada serves or will serve.
-const API_KEYS: [i16; 54] = [
+const API_KEYS: [i16; 55] = [
     0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33,
-    34, 35, 36, 37, 42, 43, 44, 45, 46, 47, 48, 50, 51, 55, 57, 58, 60, 61, 65, 66, 68, 69, 74, 75,
+    34, 35, 36, 37, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 55, 57, 58, 60, 61, 65, 66, 68, 69, 74, 75,
 ];
 
 /// Messages that belong to no API.

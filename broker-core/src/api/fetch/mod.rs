@@ -21,6 +21,7 @@ use self::session_cache::FetchContext;
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
+use super::throttle;
 use super::{Answer, Begun, new_leader};
 use crate::log::{FileRange, PartitionLog};
 use crate::replica::{FetchSignal, FollowerId, Reader, Watch};
@@ -61,6 +62,9 @@ pub(super) fn begin(services: &Arc<Services>, ctx: RequestContext, request: &Fet
         Err(error) => return refuse(error.error_code()),
     };
     let max_bytes = usize::try_from(request.max_bytes.min(services.config.fetch_max_bytes)).unwrap_or(0);
+    // Smaller answers keep the pauses of a consumer with a quota short.
+    let max_bytes =
+        throttle::quota(services, &ctx, QuotaKind::Fetch).map_or(max_bytes, |quota| max_bytes.min(quota.burst()));
     let fetch = Fetch {
         services: services.clone(),
         ctx,
@@ -127,12 +131,7 @@ impl Fetch {
         let (session_id, answers) = self.session.finish(&self.services.sessions, answers);
         let bytes: usize = answers.iter().filter_map(|(_, data)| data.records.as_ref()).map(|set| set.len()).sum();
         self.services.metrics.fetched_bytes.add(bytes as u64);
-        let throttle = self.services.quotas.record(
-            QuotaKind::Fetch,
-            &self.ctx.principal,
-            self.ctx.client_id.as_deref(),
-            bytes as u64,
-        );
+        let throttle = throttle::record_bytes(&self.services, &self.ctx, QuotaKind::Fetch, bytes as u64);
         let leaders = answers.iter().map(|(_, data)| data.current_leader.leader_id);
         let node_endpoints = if self.ctx.api_version >= 16 {
             let leaders = new_leader::endpoints(&self.services, &self.ctx, leaders);

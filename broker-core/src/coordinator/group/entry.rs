@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use levada_env::Instant;
 use tokio::sync::oneshot;
 
-use super::machine::{Group, GroupError, JoinAnswer, SyncGranted, Ticket};
+use super::any_group::AnyGroup;
+use super::journal::Journal;
+use super::machine::{GroupError, JoinAnswer, SyncGranted, Ticket};
 use super::offsets::GroupOffsets;
 
 /// The answer channel of a request that waits.
@@ -18,7 +20,8 @@ pub(super) enum Parked {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Entry {
-    pub group: Group,
+    pub group: AnyGroup,
+    pub journal: Journal,
     pub offsets: GroupOffsets,
     parked: HashMap<Ticket, Parked>,
     next_ticket: u64,
@@ -31,8 +34,17 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub fn new(group: Group, offsets: GroupOffsets) -> Self {
-        Self { group, offsets, parked: HashMap::new(), next_ticket: 0, armed: None, counted: 0, removed: false }
+    pub fn new(group: AnyGroup, offsets: GroupOffsets) -> Self {
+        Self {
+            group,
+            journal: Journal::default(),
+            offsets,
+            parked: HashMap::new(),
+            next_ticket: 0,
+            armed: None,
+            counted: 0,
+            removed: false,
+        }
     }
 
     /// Keeps the way back to a request while the machine decides.
@@ -59,11 +71,6 @@ impl Entry {
 
     /// True if forgetting the entry loses nothing.
     pub fn is_blank(&self) -> bool {
-        self.group.is_blank() && self.offsets.is_empty()
-    }
-
-    /// True if the log may hold a record of the group itself, beside those of its offsets.
-    pub fn has_group_record(&self) -> bool {
-        self.group.generation() > 0 || self.group.protocol_type().is_some()
+        self.group.is_blank() && self.offsets.is_empty() && self.journal.is_clean()
     }
 }

@@ -129,7 +129,7 @@ impl Inner {
         }
         self.group_count.fetch_add(1, Ordering::Relaxed);
         let blank = Group::new(group, Arc::clone(&self.machine_options));
-        let entry = Arc::new(Mutex::new(Entry::new(blank, GroupOffsets::default())));
+        let entry = Arc::new(Mutex::new(Entry::new(blank.into(), GroupOffsets::default())));
         groups.insert(group.to_owned(), Arc::clone(&entry));
         Ok(entry)
     }
@@ -141,6 +141,7 @@ impl Inner {
     ) -> R {
         let (result, outputs) = step(entry, self.now());
         self.carry_out(entry, outputs);
+        self.write_changes(entry);
         self.count_members(entry);
         if entry.is_blank() {
             self.remove(entry);

@@ -7,6 +7,8 @@ use levada_env::Instant;
 use levada_wire::records::Batch;
 use levada_wire::records::control::{ControlType, EndTxnMarker};
 
+use super::any_group::AnyGroup;
+use super::consumer::{RecordKey, StoredGroup};
 use super::entry::Entry;
 use super::groups::{Groups, OpenTransactions};
 use super::inner::{Inner, Shard};
@@ -22,8 +24,16 @@ const MAX_BATCH_BYTES: usize = 64 << 20;
 #[derive(Default)]
 pub(super) struct Replayed {
     /// Groups by id, each with its last state and its offsets.
-    groups: BTreeMap<String, (Option<GroupSnapshot>, GroupOffsets)>,
+    groups: BTreeMap<String, ReplayedGroup>,
     transactions: OpenTransactions,
+}
+
+/// What the log says of one group.
+#[derive(Default)]
+struct ReplayedGroup {
+    classic: Option<GroupSnapshot>,
+    consumer: StoredGroup,
+    offsets: GroupOffsets,
 }
 
 impl From<Fault> for GroupError {
@@ -92,7 +102,7 @@ fn replay_batch(index: i32, batch: &Batch, replayed: &mut Replayed) {
         if let Some(marker) = marker_of(batch) {
             let commits = marker.control_type == ControlType::Commit;
             for group in replayed.transactions.remove(&header.producer_id).unwrap_or_default() {
-                if let Some((_, offsets)) = replayed.groups.get_mut(&group) {
+                if let Some(ReplayedGroup { offsets, .. }) = replayed.groups.get_mut(&group) {
                     offsets.end_transaction(header.producer_id, commits);
                 }
             }
@@ -110,6 +120,10 @@ fn replay_batch(index: i32, batch: &Batch, replayed: &mut Replayed) {
     for record in records {
         let decoded = record.map_err(|error| error.to_string()).and_then(|record| {
             let Some(key) = record.key else { return Ok(None) };
+            if let Some((group, key)) = RecordKey::decode(key.clone()).map_err(|error| error.to_string())? {
+                replayed.groups.entry(group).or_default().consumer.apply(key, record.value.as_deref());
+                return Ok(None);
+            }
             decode(key, record.value).map_err(|error| error.to_string())
         });
         match decoded {
@@ -138,18 +152,18 @@ fn replay_record(record: OffsetsRecord, producer: Option<i64>, replayed: &mut Re
     match (record, producer) {
         (OffsetsRecord::Offset { group, topic, partition, value: Some(value) }, Some(producer_id)) => {
             replayed.transactions.entry(producer_id).or_default().insert(group.clone());
-            groups.entry(group).or_default().1.apply_pending(producer_id, &topic, partition, value);
+            groups.entry(group).or_default().offsets.apply_pending(producer_id, &topic, partition, value);
         }
         (OffsetsRecord::Offset { group, topic, partition, value }, _) => {
-            groups.entry(group).or_default().1.apply(&topic, partition, value);
+            groups.entry(group).or_default().offsets.apply(&topic, partition, value);
         }
-        (OffsetsRecord::Group { group, value }, _) => groups.entry(group).or_default().0 = value,
+        (OffsetsRecord::Group { group, value }, _) => groups.entry(group).or_default().classic = value,
     }
 }
 
-fn install(inner: &Arc<Inner>, index: i32, replayed: BTreeMap<String, (Option<GroupSnapshot>, GroupOffsets)>) {
+fn install(inner: &Arc<Inner>, index: i32, replayed: BTreeMap<String, ReplayedGroup>) {
     let now = inner.now();
-    for (id, (snapshot, offsets)) in replayed {
+    for (id, ReplayedGroup { classic, consumer, offsets }) in replayed {
         let own = inner.shard_of(&id);
         if let Some(found) = own.state.find(&id) {
             // The topic was given more partitions once, and the group has records in two of them. Those in its own are the newer ones.
@@ -159,12 +173,17 @@ fn install(inner: &Arc<Inner>, index: i32, replayed: BTreeMap<String, (Option<Gr
             inner.remove(&mut found.lock());
         }
         let options = Arc::clone(&inner.machine_options);
-        let group = match snapshot {
-            Some(snapshot) => Group::restore(id, snapshot, options, now),
-            None if offsets.is_empty() => continue,
-            None => Group::new(id, options),
+        let group: AnyGroup = match (classic, consumer.restore(&id, Arc::clone(&options), now)) {
+            (Some(snapshot), _) => Group::restore(id, snapshot, options, now).into(),
+            (None, Some(group)) => group.into(),
+            (None, None) if offsets.is_empty() => continue,
+            (None, None) => Group::new(id, options).into(),
         };
-        let loaded = inner.insert_loaded(Entry::new(group, offsets));
+        let used = group.record_keys();
+        let mut entry = Entry::new(group, offsets);
+        // A crash in the middle of a large write leaves records that belong to nothing. The group's next step deletes them.
+        entry.journal.unwritten.extend(consumer.into_keys().filter(|key| !used.contains(key)));
+        let loaded = inner.insert_loaded(entry);
         let mut entry = loaded.lock();
         let outputs = entry.group.after_restore(now);
         inner.carry_out(&mut entry, outputs);

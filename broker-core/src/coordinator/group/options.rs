@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_env::time::Duration;
 use uuid::Uuid;
 
+use super::ConsumerGroupOptions;
 use super::machine::GroupOptions;
 use crate::config::BrokerConfig;
 
@@ -55,6 +56,13 @@ impl GroupCoordinatorOptions {
             min_session_timeout: config.group_min_session_timeout,
             max_session_timeout: config.group_max_session_timeout,
             max_size: config.group_max_size,
+            consumer: ConsumerGroupOptions {
+                session_timeout: config.group_consumer_session_timeout,
+                heartbeat_interval: config
+                    .group_consumer_heartbeat_interval
+                    .min(config.group_consumer_session_timeout / 2),
+                max_size: config.group_consumer_max_size,
+            },
             ..GroupOptions::default()
         };
         Self {
@@ -76,6 +84,12 @@ pub trait TopicLookup: Send + Sync + 'static {
     fn name_of(&self, id: Uuid) -> Option<String>;
     /// Whether the topic has a partition of this number.
     fn has_partition(&self, name: &str, index: i32) -> bool;
+    /// The id of a topic and its number of partitions.
+    fn id_and_size(&self, name: &str) -> Option<(Uuid, i32)>;
+    /// The names of all topics.
+    fn names(&self) -> Vec<String>;
+    /// A number that changes whenever topics or permissions change.
+    fn version(&self) -> i64;
 }
 
 /// Says of a group id whether its offsets must outlive `offsets.retention.minutes`: those of existing connectors must.

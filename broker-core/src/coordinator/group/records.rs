@@ -96,7 +96,7 @@ fn group_value(snapshot: &GroupSnapshot) -> GroupMetadataValue {
     }
 }
 
-/// Reads a record. `None` for the types of other features, which this coordinator doesn't keep.
+/// Reads a record. `None` for other types, among them those of consumer groups.
 pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<OffsetsRecord>, DecodeError> {
     let record = match record_type(&key)? {
         LegacyOffsetCommitKey::RECORD_TYPE => {
@@ -163,11 +163,11 @@ fn snapshot(value: GroupMetadataValue) -> GroupSnapshot {
     }
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn duration(millis: i32) -> Duration {
+pub(super) fn duration(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or_default())
 }
 

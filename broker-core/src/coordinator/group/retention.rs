@@ -45,8 +45,10 @@ pub(super) fn judge(entry: &Entry, now_ms: i64, retention: Duration) -> Verdict 
     };
     let expired = entry.offsets.select(|topic, _, value| is_over(value) && !group.is_subscribed_to(topic));
     let left = entry.offsets.topics().map(|(_, partitions)| partitions.len()).sum::<usize>() - expired.len();
-    let removes_group =
-        left == 0 && !entry.offsets.has_pending() && group.state() == GroupState::Empty && entry.has_group_record();
+    let removes_group = left == 0
+        && !entry.offsets.has_pending()
+        && group.state() == GroupState::Empty
+        && !group.record_keys().is_empty();
     Verdict { expired, removes_group }
 }
 

@@ -7,10 +7,13 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::consumer::RecordKey;
+use super::entry::Entry;
 use super::inner::Inner;
+use super::journal::encode_records;
 use super::machine::{GroupError, PersistToken};
 use super::offsets::{OffsetAndMetadata, TopicPartition};
-use super::records::{encode_group, encode_offset};
+use super::records::encode_offset;
 use super::retention;
 use crate::coordinator::runtime::{EncodedRecord, Write};
 
@@ -110,12 +113,12 @@ impl Write<Inner> for DeleteGroupWrite {
             entry.group.validate_delete()?;
             // Nobody may join until the outcome is known. An empty group has nobody to answer.
             entry.group.kill(now);
-            Ok(entry.offsets.all())
+            Ok(group_tombstones(entry, &entry.offsets.all()))
         });
         match prepared {
-            Some(Ok(offsets)) => {
+            Some(Ok(tombstones)) => {
                 self.outcome = Ok(());
-                group_tombstones(&self.group, &offsets)
+                tombstones
             }
             Some(Err(error)) => {
                 self.outcome = Err(error);
@@ -159,7 +162,7 @@ impl Write<Inner> for DeleteOffsetsWrite {
 
     fn records(&mut self, inner: &Arc<Inner>) -> Vec<EncodedRecord> {
         let selection = std::mem::take(&mut self.selection);
-        let present = |entry: &mut super::entry::Entry, _now| {
+        let present = |entry: &mut Entry, _now| {
             let is_there = |(topic, partition): &TopicPartition| {
                 entry.offsets.get(topic, *partition).is_some() || entry.offsets.is_unstable(topic, *partition)
             };
@@ -249,7 +252,7 @@ impl Write<Inner> for RetentionWrite {
         let Some(verdict) = verdict else { return Vec::new() };
         (self.expired, self.removes_group) = (verdict.expired, verdict.removes_group);
         if self.removes_group {
-            group_tombstones(&self.group, &self.expired)
+            inner.look(&self.group, |entry, _now| group_tombstones(entry, &self.expired)).unwrap_or_default()
         } else {
             offset_tombstones(&self.group, &self.expired)
         }
@@ -303,9 +306,7 @@ impl Write<Inner> for RewriteWrite {
                 let offsets = partitions.iter().map(|(index, value)| encode_offset(group, topic, *index, Some(value)));
                 records.extend(offsets.flatten());
             }
-            if entry.has_group_record() {
-                records.extend(encode_group(group, Some(&entry.group.settled_snapshot())).ok());
-            }
+            records.extend(encode_records(&entry.group, &entry.group.record_keys()).unwrap_or_default());
         }
         records
     }
@@ -338,8 +339,14 @@ fn offset_tombstones(group: &str, offsets: &[TopicPartition]) -> Vec<EncodedReco
 }
 
 /// Tombstones of offsets and, last, of the group: what is cut off by a crash can be removed again.
-fn group_tombstones(group: &str, offsets: &[TopicPartition]) -> Vec<EncodedRecord> {
+fn group_tombstones(entry: &Entry, offsets: &[TopicPartition]) -> Vec<EncodedRecord> {
+    let group = entry.group.id();
+    let mut keys = entry.group.record_keys();
+    keys.extend(entry.journal.unwritten.iter().cloned());
+    if entry.group.as_consumer().is_none() {
+        keys.insert(RecordKey::Classic);
+    }
     let mut records = offset_tombstones(group, offsets);
-    records.extend(encode_group(group, None).ok());
+    records.extend(keys.iter().rev().flat_map(|key| key.encode(group)).map(|key| EncodedRecord { key, value: None }));
     records
 }

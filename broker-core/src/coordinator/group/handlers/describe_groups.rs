@@ -2,12 +2,14 @@
 
 use std::collections::HashSet;
 
-use levada_wire::ErrorCode;
+use levada_wire::messages::consumer_protocol::ConsumerProtocolSubscription;
 use levada_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use levada_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use levada_wire::{ErrorCode, Message};
 
-use super::super::entry::Entry;
-use super::super::machine::{GroupState, Member};
+use super::super::any_group::AnyGroup;
+use super::super::consumer::{self, ConsumerGroup};
+use super::super::machine::{CONSUMER_PROTOCOL_TYPE, Group, GroupState, Member};
 use super::{Caller, GroupCoordinator};
 
 /// First version that says that a group doesn't exist; before it is described as dead.
@@ -43,7 +45,37 @@ impl GroupCoordinator {
                 ..DescribedGroup::default()
             };
         }
-        self.inner.look(group, |entry, _now| described(entry)).unwrap_or_else(|| missing(group, caller.api_version))
+        let found = self.inner.look(group, |entry, _now| match &entry.group {
+            AnyGroup::Classic(group) => described(group),
+            AnyGroup::Consumer(group) => self.described_as_classic(group, entry.group.state()),
+        });
+        found.unwrap_or_else(|| missing(group, caller.api_version))
+    }
+
+    /// Kafka calls a consumer group dead here. Levada describes it, so that tools without ConsumerGroupDescribe see its members.
+    fn described_as_classic(&self, group: &ConsumerGroup, state: GroupState) -> DescribedGroup {
+        let member = |(id, member): (&String, &consumer::Member)| {
+            let subscription = ConsumerProtocolSubscription {
+                topics: group.topics_of(member).cloned().collect(),
+                ..Default::default()
+            };
+            DescribedGroupMember {
+                member_id: id.clone(),
+                group_instance_id: member.metadata.instance_id.clone(),
+                client_id: member.metadata.client_id.clone(),
+                client_host: member.metadata.client_host.clone(),
+                member_metadata: subscription.to_versioned_bytes(0).unwrap_or_default(),
+                member_assignment: member.classic_assignment(&*self.inner.topics),
+            }
+        };
+        DescribedGroup {
+            group_id: group.id().to_owned(),
+            group_state: state.name().to_owned(),
+            protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
+            protocol_data: group.assignor().name().to_owned(),
+            members: group.members().iter().map(member).collect(),
+            ..DescribedGroup::default()
+        }
     }
 }
 
@@ -60,8 +92,7 @@ fn missing(group: &str, version: i16) -> DescribedGroup {
     DescribedGroup { error_code: ErrorCode::GroupIdNotFound as i16, error_message, ..dead }
 }
 
-fn described(entry: &Entry) -> DescribedGroup {
-    let group = &entry.group;
+fn described(group: &Group) -> DescribedGroup {
     let stable = group.state() == GroupState::Stable;
     let protocol = group.protocol_name().filter(|_| stable);
     DescribedGroup {

@@ -21,6 +21,7 @@ impl GroupCoordinator {
             checked => checked?,
         }
         let instance = request.group_instance_id.as_deref();
+        // In a consumer group this may set a deadline for rejoining. The timer sees it within one session timeout.
         self.inner
             .look(&request.group_id, |entry, now| {
                 entry.group.heartbeat(&request.member_id, instance, request.generation_id, now)

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::super::entry::Parked;
 use super::super::inner::Inner;
-use super::super::machine::{GroupError, JoinAnswer, JoinGranted, JoinRequest, Protocol};
+use super::super::machine::{GroupError, GroupState, JoinAnswer, JoinGranted, JoinRequest, Protocol};
 use super::{Caller, GroupCoordinator, MAX_STRING, check_member_group_id};
 
 /// First version in which a new member must come back with its id (KIP-394).
@@ -38,13 +38,19 @@ impl GroupCoordinator {
         let (reply, answer) = oneshot::channel();
         let step = |entry: &mut super::Entry, now| {
             let ticket = entry.park(Parked::Join(reply));
-            ((), entry.group.join(request, ticket, now))
+            let topics = &*self.inner.topics;
+            if is_new && entry.group.state() == GroupState::Empty {
+                entry.journal.unwritten.extend(entry.group.downgrade(topics, now));
+            }
+            let outputs = entry.group.join(request, ticket, topics, now);
+            (self.inner.written(entry), outputs)
         };
-        if is_new {
-            self.inner.step_or_create(&group, true, step)?;
+        let written = if is_new {
+            self.inner.step_or_create(&group, true, step)?
         } else {
-            self.inner.step(&group, step).ok_or(GroupError::UnknownMemberId)?;
-        }
+            self.inner.step(&group, step).ok_or(GroupError::UnknownMemberId)?
+        };
+        written.wait().await?;
         answer.await.map_err(|_| GroupError::CoordinatorNotAvailable)
     }
 }

@@ -38,10 +38,12 @@ impl GroupCoordinator {
         check_member_group_id(group)?;
         self.inner.ready(group).await?;
         let left = self.inner.step(group, |entry, now| match entry.group.leave(leaving, now) {
-            Ok((results, outputs)) => (Ok(results), outputs),
+            Ok((results, outputs)) => (Ok((results, self.inner.written(entry))), outputs),
             Err(error) => (Err(error), Vec::new()),
         });
-        left.unwrap_or(Err(GroupError::UnknownMemberId))
+        let (results, written) = left.unwrap_or(Err(GroupError::UnknownMemberId))?;
+        written.wait().await?;
+        Ok(results)
     }
 }
 

@@ -1,15 +1,14 @@
 //! ListGroups (16), versions 0 to 5: 4 filter by state, 5 filter by type.
 
+use std::collections::HashSet;
+
 use levada_wire::messages::list_groups::ListedGroup;
 use levada_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 
-use super::super::entry::Entry;
-use super::super::machine::{GroupError, GroupState};
+use super::super::any_group::AnyGroup;
+use super::super::machine::{CONSUMER_PROTOCOL_TYPE, GroupError};
 use super::{Caller, GroupCoordinator};
 use crate::coordinator::runtime::loaded;
-
-/// The type of all groups here, as Kafka names it.
-const CLASSIC: &str = "Classic";
 
 impl GroupCoordinator {
     /// Lists all groups that fit the filters; the caller leaves out those it may not show.
@@ -24,12 +23,7 @@ impl GroupCoordinator {
         if !self.inner.runtime.is_active() {
             return Err(GroupError::CoordinatorNotAvailable);
         }
-        if !fits(&request.types_filter, CLASSIC) {
-            return Ok(Vec::new());
-        }
-        // The filter is looked through once per state, not per group: it is as long as the client likes.
-        let fitting: Vec<GroupState> =
-            GroupState::ALL.into_iter().filter(|state| fits(&request.states_filter, state.name())).collect();
+        let (types, states) = (Filter::new(&request.types_filter), Filter::new(&request.states_filter));
         let mut groups = Vec::new();
         for shard in self.inner.runtime.shards().iter() {
             match loaded(&self.inner, shard).await {
@@ -39,8 +33,9 @@ impl GroupCoordinator {
             }
             for entry in shard.state.entries() {
                 let entry = entry.lock();
-                if !entry.removed && fitting.contains(&entry.group.state()) {
-                    groups.push(listed(&entry));
+                let group = listed(&entry.group);
+                if !entry.removed && types.fits(&group.group_type) && states.fits(&group.group_state) {
+                    groups.push(group);
                 }
             }
         }
@@ -50,15 +45,27 @@ impl GroupCoordinator {
 }
 
 /// An empty filter fits all. Kafka's tools write the names in any case.
-fn fits(filter: &[String], name: &str) -> bool {
-    filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+struct Filter(HashSet<String>);
+
+impl Filter {
+    fn new(names: &[String]) -> Self {
+        Self(names.iter().map(|name| name.to_ascii_lowercase()).collect())
+    }
+
+    fn fits(&self, name: &str) -> bool {
+        self.0.is_empty() || self.0.contains(&name.to_ascii_lowercase())
+    }
 }
 
-fn listed(entry: &Entry) -> ListedGroup {
+fn listed(group: &AnyGroup) -> ListedGroup {
+    let (group_type, protocol_type, state) = match group {
+        AnyGroup::Classic(group) => ("Classic", group.protocol_type().unwrap_or_default(), group.state().name()),
+        AnyGroup::Consumer(group) => ("Consumer", CONSUMER_PROTOCOL_TYPE, group.state().name()),
+    };
     ListedGroup {
-        group_id: entry.group.id().to_owned(),
-        protocol_type: entry.group.protocol_type().unwrap_or_default().to_owned(),
-        group_state: entry.group.state().name().to_owned(),
-        group_type: CLASSIC.to_owned(),
+        group_id: group.id().to_owned(),
+        protocol_type: protocol_type.to_owned(),
+        group_state: state.to_owned(),
+        group_type: group_type.to_owned(),
     }
 }

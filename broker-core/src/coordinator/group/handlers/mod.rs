@@ -1,5 +1,7 @@
 //! One file per request: read it, ask the group, answer. What the answer's version lacks is left at its default.
 
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod delete_groups;
 mod describe_groups;
 mod heartbeat;

@@ -138,7 +138,11 @@ impl GroupCoordinator {
             }
         };
         let step = |entry: &mut super::Entry, now: Now| {
-            let valid = entry.group.validate_commit(&commit, now);
+            let partitions = request.topics.iter().flat_map(|topic| {
+                let id = self.inner.topics.id_of(&topic.name).unwrap_or(topic.topic_id);
+                topic.partitions.iter().map(move |partition| (id, partition.partition_index))
+            });
+            let valid = entry.group.validate_commit(&commit, partitions, now);
             if valid.is_ok() {
                 // Under the entry's lock, so that nothing decided later about the group can come before it in the log.
                 enqueue(&self.inner, &self.inner.shard_of(group), write);

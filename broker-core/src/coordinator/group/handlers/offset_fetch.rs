@@ -1,4 +1,4 @@
-//! OffsetFetch (9), versions 1 to 10: 2 all topics, 5 leader epoch, 7 require stable, 8 several groups, 10 topic ids.
+//! OffsetFetch (9), versions 1 to 10: 2 all topics, 5 leader epoch, 7 require stable, 8 several groups, 9 member epoch, 10 topic ids.
 //!
 //! `require_stable` asks to hold back offsets that an undecided transaction is about to change (UNSTABLE_OFFSET_COMMIT).
 
@@ -67,7 +67,7 @@ impl GroupCoordinator {
     ) -> OffsetFetchResponseGroup {
         let group_id = request.group_id.clone();
         request.topics.iter_mut().for_each(keep_each_once);
-        if let Err(error) = self.fetchable(&group_id).await {
+        if let Err(error) = self.fetchable(&request).await {
             return failed(request, error, caller.api_version);
         }
         let wish = Wish { by_id: caller.api_version >= TOPIC_IDS, stable, may_see };
@@ -80,9 +80,14 @@ impl GroupCoordinator {
         OffsetFetchResponseGroup { group_id, topics, ..OffsetFetchResponseGroup::default() }
     }
 
-    async fn fetchable(&self, group: &str) -> Result<(), GroupError> {
+    async fn fetchable(&self, request: &OffsetFetchRequestGroup) -> Result<(), GroupError> {
+        let (group, epoch) = (&request.group_id, request.member_epoch);
         check_group_id(group)?;
-        self.inner.ready(group).await
+        self.inner.ready(group).await?;
+        let Some(member) = request.member_id.as_ref().filter(|_| epoch >= 0) else { return Ok(()) };
+        let checked =
+            self.inner.look(group, |entry, _now| Some(entry.group.as_consumer()?.validate_fetch(member, epoch)));
+        checked.flatten().unwrap_or(Ok(()))
     }
 
     fn answer_all(&self, offsets: &GroupOffsets, wish: &Wish<'_>) -> Vec<OffsetFetchResponseTopics> {

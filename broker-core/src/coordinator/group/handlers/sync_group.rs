@@ -42,9 +42,10 @@ impl GroupCoordinator {
         let (reply, answer) = oneshot::channel();
         let step = |entry: &mut super::Entry, now| {
             let ticket = entry.park(Parked::Sync(reply));
-            ((), entry.group.sync(request, ticket, now))
+            let outputs = entry.group.sync(request, ticket, &*self.inner.topics, now);
+            (self.inner.written(entry), outputs)
         };
-        self.inner.step(&group, step).ok_or(GroupError::UnknownMemberId)?;
+        self.inner.step(&group, step).ok_or(GroupError::UnknownMemberId)?.wait().await?;
         answer.await.map_err(|_| GroupError::CoordinatorNotAvailable)?
     }
 }

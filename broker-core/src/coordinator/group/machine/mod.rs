@@ -60,10 +60,6 @@ pub enum GroupState {
 }
 
 impl GroupState {
-    /// All of them.
-    pub const ALL: [Self; 5] =
-        [Self::Empty, Self::PreparingRebalance, Self::CompletingRebalance, Self::Stable, Self::Dead];
-
     /// Kafka's name of the state.
     pub fn name(self) -> &'static str {
         match self {
@@ -209,6 +205,16 @@ impl Group {
             && self.protocol_type.is_none()
             && self.pending_members.is_empty()
             && self.persisting.is_empty()
+    }
+
+    /// True if no rebalance and no write is under way, so that no request waits.
+    pub fn is_at_rest(&self) -> bool {
+        matches!(self.state, GroupState::Empty | GroupState::Stable) && self.persisting.is_empty()
+    }
+
+    /// The limits and delays that the group was made with.
+    pub fn options(&self) -> &Arc<GroupOptions> {
+        &self.options
     }
 
     fn is_leader(&self, member_id: &str) -> bool {

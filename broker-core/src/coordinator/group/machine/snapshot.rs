@@ -60,6 +60,15 @@ impl Group {
         group
     }
 
+    /// A group with the classic members of a former consumer group. They must rejoin, because none of them knows that it leads.
+    pub fn downgraded(id: &str, snapshot: GroupSnapshot, options: Arc<GroupOptions>, now: Now) -> Self {
+        let mut group = Self::restore(id, snapshot, options, now);
+        if !group.members.is_empty() {
+            group.prepare_rebalance("the last member of the consumer protocol left", now);
+        }
+        group
+    }
+
     /// To be called once after [`Group::restore`]: a group above a limit that was lowered meanwhile must rejoin.
     pub fn after_restore(&mut self, now: Now) -> Vec<Output> {
         if self.members.len() > self.options.max_size {

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use levada_env::time::{Duration, Instant};
 use thiserror::Error;
 
+use crate::coordinator::group::ConsumerGroupOptions;
+
 /// The time of a step. Deadlines use `instant` only; `wall_ms` goes into records, for retention.
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
@@ -42,6 +44,8 @@ pub struct GroupOptions {
     pub max_member_metadata_bytes: usize,
     /// Memory that all members of a group take (invariant 9).
     pub max_group_metadata_bytes: usize,
+    /// Settings for groups of the consumer protocol.
+    pub consumer: ConsumerGroupOptions,
 }
 
 impl Default for GroupOptions {
@@ -55,6 +59,7 @@ impl Default for GroupOptions {
             max_pending_members: 1000,
             max_member_metadata_bytes: 1 << 20,
             max_group_metadata_bytes: 32 << 20,
+            consumer: ConsumerGroupOptions::default(),
         }
     }
 }
@@ -262,6 +267,18 @@ pub enum GroupError {
     /// Not the group's generation.
     #[error("the generation is not the group's current one")]
     IllegalGeneration,
+    /// A heartbeat has an epoch that is not the member's (KIP-848).
+    #[error("the member epoch is out of date; give up all partitions and join again")]
+    FencedMemberEpoch,
+    /// A request about offsets has an epoch that is not the member's.
+    #[error("the member epoch is out of date; try again after the next heartbeat")]
+    StaleMemberEpoch,
+    /// A member joins with the `group.instance.id` of a member that has not left.
+    #[error("another member still uses this group.instance.id; stop that member or choose another id")]
+    UnreleasedInstanceId,
+    /// The broker can't assign for the members of this classic group.
+    #[error("the group's classic members use their own protocol or assignor; stop them, or set group.protocol=classic")]
+    NotUpgradable,
     /// Members must rejoin.
     #[error("the group is rebalancing")]
     RebalanceInProgress,

@@ -12,6 +12,7 @@ use levada_wire::messages::metadata::{MetadataResponsePartition, MetadataRespons
 use levada_wire::{RequestKind, ResponseKind};
 use tokio::sync::watch;
 
+use super::super::any_group::AnyGroup;
 use super::*;
 
 const PARTITIONS: i32 = 6;
@@ -35,7 +36,11 @@ impl Broker {
     /// A network may deliver a request late. Once the group has moved on, nothing of it may be taken.
     async fn deliver_delayed(&self) {
         let groups = self.coordinator.lock().clone();
-        let Some(now) = groups.inner.look("g", |entry, _now| entry.group.generation()) else { return };
+        let current = groups.inner.look("g", |entry, _now| match &entry.group {
+            AnyGroup::Classic(group) => group.generation(),
+            AnyGroup::Consumer(group) => group.epoch(),
+        });
+        let Some(now) = current else { return };
         let late = std::mem::take(&mut *self.delayed.lock());
         for request in late {
             if request.generation_id_or_member_epoch == now {

@@ -1,6 +1,7 @@
 //! The coordinator as its callers see it, over a log in memory and a paused clock.
 
 mod clients;
+mod consumer_groups;
 mod crashes;
 mod groups;
 mod leadership;
@@ -53,6 +54,18 @@ impl TopicLookup for Topics {
         self.0.lock().iter().find(|(_, found)| **found == id).map(|(name, _)| name.clone())
     }
 
+    fn id_and_size(&self, name: &str) -> Option<(Uuid, i32)> {
+        Some((self.id_of(name)?, ASSIGNED_PARTITIONS))
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.0.lock().keys().cloned().collect()
+    }
+
+    fn version(&self) -> i64 {
+        self.0.lock().len() as i64
+    }
+
     fn has_partition(&self, name: &str, index: i32) -> bool {
         self.id_of(name).is_some() && (0..PARTITIONS).contains(&index)
     }
@@ -60,6 +73,8 @@ impl TopicLookup for Topics {
 
 /// Of every topic.
 const PARTITIONS: i32 = 1_000_000;
+/// How many of them the assignors see.
+const ASSIGNED_PARTITIONS: i32 = 6;
 
 /// A coordinator with everything around it.
 pub(super) struct Fixture {
