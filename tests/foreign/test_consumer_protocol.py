@@ -7,8 +7,10 @@ from confluent_kafka.admin import NewPartitions
 
 import admin
 import levada
+from cluster import Cluster
 from drivers.registry import java_command
 from test_console_tools import TOOLS, rows, run
+from test_transactions import producer as transactional_producer
 
 NEW = {"group.protocol": "consumer"}
 
@@ -143,3 +145,37 @@ def test_apache_tools_read_the_group_and_its_records(group):
     text = run("kafka-dump-log", "--offsets-decoder", "--files", files)
     for field in ['"epoch":1', '"subscribedTopicRegex"', '"topics":["orders"]', '"assignmentEpoch":1', '"topicPartitions"', '"memberEpoch":1']:
         assert field in text
+
+
+def test_a_member_commits_offsets_in_a_transaction(group):
+    member = group.join({**NEW, "enable.auto.commit": False})
+    group.produce("read")
+    group.poll_until(lambda: len(group.values) == 6)
+    producer = transactional_producer(group.node.bootstrap, "copier")
+    producer.begin_transaction()
+    producer.send_offsets_to_transaction(member.position(member.assignment()), member.consumer_group_metadata(), 60)
+    producer.commit_transaction(60)
+    group.poll_until(lambda: admin.committed(group.node.bootstrap, "g", "orders") == dict.fromkeys(range(6), 1))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_members_keep_their_partitions_when_the_coordinator_is_killed(external, tmp_path):
+    if external:
+        pytest.skip("needs nodes of its own to kill")
+    cluster = Cluster.of_three(tmp_path)
+    group = Group(levada.External(cluster.bootstrap, None))
+    try:
+        cluster.wait_until_whole()
+        cluster.create("orders", 6)
+        group.join(NEW)
+        group.settle("CONSUMER", [6])
+        cluster.wait_until_whole()
+        cluster.kill(admin.client(cluster.bootstrap).describe_consumer_groups(["g"])["g"].result(60).coordinator.id)
+        group.join(NEW)
+        group.poll_until(lambda: [len(own) for own in group.owned.values()] == [3, 3])
+        assert group.revoked == 3
+    finally:
+        for member in list(group.owned):
+            group.leave(member)
+        cluster.end()
