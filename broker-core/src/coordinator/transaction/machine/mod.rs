@@ -175,7 +175,10 @@ impl Transaction {
     }
 
     fn check(&self, producer: Producer) -> Result<(), TransactionError> {
-        if producer.id != self.producer.id {
+        if self.state.is_ending() && self.next_id != NO_ID && producer.id == self.next_id {
+            // The epochs were used up. The producer has its next id already, which counts once the markers are written.
+            Err(TransactionError::Concurrent)
+        } else if producer.id != self.producer.id {
             Err(TransactionError::UnknownProducer)
         } else if producer.epoch != self.producer.epoch {
             Err(TransactionError::Fenced)
