@@ -90,6 +90,9 @@ pub enum ClientError {
         /// The limit.
         limit: usize,
     },
+    /// The call does not fit the state of the transaction, or the cluster has no transactions for this client.
+    #[error("{0}")]
+    Transaction(&'static str),
     /// The owner of this handle lost its right to write.
     #[error("the owner of this handle was revoked")]
     Revoked,
@@ -111,6 +114,21 @@ impl ClientError {
             Self::Refused { code, .. } => Some(*code),
             _ => None,
         }
+    }
+
+    /// Whether the coordinator no longer accepts the producer's transaction: it timed out, or another producer has taken the
+    /// transactional id. [`crate::Producer::abort_transaction`] succeeds in the first case only.
+    pub fn is_fenced(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::ProducerFenced
+                    | ErrorCode::InvalidProducerEpoch
+                    | ErrorCode::InvalidProducerIdMapping
+                    | ErrorCode::InvalidTxnState
+                    | ErrorCode::TransactionAbortable
+            )
+        )
     }
 
     /// Whether the coordinator is moving, loading or out of reach: the same call works as soon as there is one.

@@ -49,15 +49,17 @@ pub async fn fetch(
     names: &[TopicName],
     deadline: Duration,
 ) -> Result<Vec<CommittedOffset>, ClientError> {
-    let attempt = || fetch_once(transport, group, partitions, names, deadline);
+    let attempt = || fetch_once(transport, group, partitions, names, false, deadline);
     retrying_if(ClientError::is_coordinator_moving, deadline, attempt).await
 }
 
-async fn fetch_once(
+/// With `require_stable`, fails with a retriable error while an open transaction holds an offset of one of the partitions (KIP-447).
+pub(crate) async fn fetch_once(
     transport: &dyn Transport,
     group: &str,
     partitions: Option<&[(TopicName, i32)]>,
     names: &[TopicName],
+    require_stable: bool,
     deadline: Duration,
 ) -> Result<Vec<CommittedOffset>, ClientError> {
     let asked = |(topic, partition_indexes): (TopicName, Vec<i32>)| OffsetFetchRequestTopics {
@@ -67,7 +69,7 @@ async fn fetch_once(
     };
     let topics = partitions.map(|partitions| by_topic(partitions.iter().cloned()).into_iter().map(asked).collect());
     let asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
-    let request = OffsetFetchRequest { groups: vec![asked], require_stable: true, ..Default::default() };
+    let request = OffsetFetchRequest { groups: vec![asked], require_stable, ..Default::default() };
     let answer = call(transport, request, deadline).await?;
     let found = answer.groups.into_iter().next().ok_or(ClientError::WrongAnswer { api: ApiKey::OffsetFetch })?;
     check(|| format!("group {group}"), found.error_code, None)?;

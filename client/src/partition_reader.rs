@@ -104,6 +104,13 @@ impl PartitionReader {
         self.admin.list_offsets(&partitions, LATEST, self.options.read_committed).await
     }
 
+    /// As [`PartitionReader::end_offsets`], but open transactions count. A `read_committed` reader that gets there has every record that was
+    /// committed before this call, also those behind another producer's open transaction.
+    pub async fn high_watermarks(&self) -> Result<Vec<i64>, ClientError> {
+        let partitions: Vec<TopicPartition> = self.fetcher.positions().iter().map(Position::key).collect();
+        self.admin.list_offsets(&partitions, LATEST, false).await
+    }
+
     /// Takes the ranges that were deleted before they were read, since the last call.
     pub fn take_lost(&mut self) -> Vec<Lost> {
         self.fetcher.take_lost()

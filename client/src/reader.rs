@@ -1,4 +1,4 @@
-//! Reads every partition of one topic from its start, outside of any group.
+//! Reads the committed records of every partition of one topic from its start, outside of any group.
 
 use crate::{
     ClientError, TopicName, Transport,
@@ -28,7 +28,7 @@ impl Reader {
         let admin = Admin::new(transport.clone(), deadline);
         let Some(found) = admin.topic(topic).await? else { return Ok(None) };
         let topic = TopicName { name: found.name, id: found.id };
-        let mut fetcher = Fetcher::new(transport, FETCH_BYTES, false);
+        let mut fetcher = Fetcher::new(transport, FETCH_BYTES, true);
         let positions = (0..found.partitions).map(|partition| Position::new(topic.clone(), partition, None));
         fetcher.assign(positions.collect());
         fetcher.look_up(&admin, EARLIEST).await?;
@@ -41,7 +41,7 @@ impl Reader {
         positions.map(|position| (position.partition, position.offset.unwrap_or(0))).collect()
     }
 
-    /// End offset (exclusive) of each partition, in order.
+    /// End offset (exclusive) of each partition, in order. Open transactions count: the reader gets there when they have ended.
     pub async fn end_offsets(&self) -> Result<Vec<i64>, ClientError> {
         let partitions: Vec<_> = self.fetcher.positions().iter().map(Position::key).collect();
         self.admin.list_offsets(&partitions, LATEST, false).await

@@ -19,4 +19,5 @@ mod restarts;
 mod simulation;
 mod socket;
 mod support;
+mod transactional_client;
 mod waits;

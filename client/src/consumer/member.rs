@@ -1,7 +1,7 @@
 //! The consumer.
 
 use super::{
-    Added, ConsumerOptions, Event, Lost, OffsetReset, Taken, assignor::TopicPartition, commit::commit,
+    Added, ConsumerOptions, Event, GroupMetadata, Lost, OffsetReset, Taken, assignor::TopicPartition, commit::commit,
     heartbeat::Verdict, membership::Membership, topics::Topics,
 };
 use crate::{
@@ -33,6 +33,8 @@ pub struct Consumer {
     membership: Membership,
     waker: Arc<Notify>,
     joined: bool,
+    /// Partitions that the group has assigned, while their committed offsets are not known yet.
+    pending: Option<Vec<TopicPartition>>,
     /// Whether the owner wants the group to divide its partitions again.
     rejoins: bool,
     topics: Topics,
@@ -65,6 +67,7 @@ impl Consumer {
             options,
             waker,
             joined: false,
+            pending: None,
             rejoins: false,
             paused: false,
             replaced: Vec::new(),
@@ -153,6 +156,11 @@ impl Consumer {
     }
 
     async fn join(&mut self) -> Result<Event, ClientError> {
+        // Offsets may have to wait for the former owner's transaction. Joining again meanwhile would make the whole group rebalance.
+        if let Some(partitions) = self.pending.take().filter(|_| self.membership.verdict().is_none()) {
+            return self.assigned(partitions).await;
+        }
+        self.rejoins = false;
         self.load_topics().await?;
         let topics = self.topics.subscribed();
         let waker = self.waker.clone();
@@ -167,6 +175,7 @@ impl Consumer {
     }
 
     async fn assigned(&mut self, partitions: Vec<TopicPartition>) -> Result<Event, ClientError> {
+        self.pending = Some(partitions.clone());
         self.topics.learn(partitions.iter().map(|(topic, _)| topic)).await?;
         let named: Vec<(TopicName, i32)> =
             partitions.iter().map(|(topic, partition)| (self.topics.name(topic), *partition)).collect();
@@ -174,7 +183,7 @@ impl Consumer {
             Vec::new()
         } else {
             let (transport, group) = (&*self.transport, &self.options.group);
-            offsets::fetch(transport, group, Some(&named), &[], self.options.request_timeout).await?
+            offsets::fetch_once(transport, group, Some(&named), &[], true, self.options.request_timeout).await?
         };
         let committed: HashMap<TopicPartition, CommittedOffset> =
             committed.into_iter().map(|found| ((found.topic.clone(), found.partition), found)).collect();
@@ -192,6 +201,7 @@ impl Consumer {
         self.fetcher.assign(positions);
         self.replaced.clear();
         self.joined = true;
+        self.pending = None;
         Ok(Event::Assigned(added))
     }
 
@@ -279,6 +289,16 @@ impl Consumer {
         commit(&*self.transport, &*self.gate, &committer, &named, self.options.request_timeout).await
     }
 
+    /// The consumer's place in its group, for [`crate::Producer::send_offsets_to_transaction`].
+    pub fn group_metadata(&self) -> GroupMetadata {
+        GroupMetadata {
+            group: self.options.group.clone(),
+            member: self.membership.member.clone(),
+            generation: self.membership.generation,
+            instance_id: self.options.instance_id.clone(),
+        }
+    }
+
     /// Moves the position of an owned partition; what was fetched for it is dropped.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         self.fetcher.seek(topic, partition, offset)
@@ -348,6 +368,7 @@ impl Consumer {
 
     /// Leaves the group.
     pub async fn close(&mut self) {
+        self.pending = None;
         self.joined = false;
         self.fetcher.assign(Vec::new());
         self.membership.leave(&self.options).await;

@@ -14,4 +14,4 @@ mod protocol;
 mod topics;
 
 pub use member::Consumer;
-pub use options::{Added, ConsumerOptions, Event, Lost, OffsetReset, Subscription, Taken};
+pub use options::{Added, ConsumerOptions, Event, GroupMetadata, Lost, OffsetReset, Subscription, Taken};

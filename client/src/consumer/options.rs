@@ -74,6 +74,19 @@ impl ConsumerOptions {
     }
 }
 
+/// A consumer's place in its group. The group refuses a transaction's offsets when the consumer has lost that place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupMetadata {
+    /// `group.id`.
+    pub group: String,
+    /// Member id; empty outside of a membership.
+    pub member: String,
+    /// Generation; -1 outside of a membership.
+    pub generation: i32,
+    /// `group.instance.id`.
+    pub instance_id: Option<String>,
+}
+
 /// A partition that came, with its last commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Added {

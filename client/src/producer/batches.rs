@@ -9,14 +9,16 @@
 //! - Every submission runs inside the owner's [`Gate`], which can be shut for good. A batch may have an
 //!   owner of its own, whose gate is passed too ([`BatchProducer::send_owned`]).
 //! - `acks=all` always.
+//! - In a transaction, one refused batch fails all batches that are not submitted yet.
 
 use super::{
     Gate, ProducerOptions,
     partition::{self, Outcome, PartitionQueue},
     producer_id::ProducerId,
     stamp, submit,
+    transaction::Transaction,
 };
-use crate::{BoxFuture, ClientError, Transport, metadata::Topic};
+use crate::{BoxFuture, ClientError, Transport, consumer::GroupMetadata, metadata::Topic, offsets::CommittedOffset};
 use bytes::Bytes;
 use levada_env::Instant;
 use levada_wire::{ErrorCode, records::RecordBatchBuilder};
@@ -29,6 +31,9 @@ use std::{
 
 /// Bytes that a batch may leave unused of its buffer, besides as many as it uses.
 const MOST_UNUSED: usize = 4096;
+
+const NOT_TRANSACTIONAL: ClientError =
+    ClientError::Transaction("the producer has no transactions: set transactional.id");
 
 /// A partition that a producer has opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -80,6 +85,8 @@ pub struct BatchProducer {
     runtime: tokio::runtime::Handle,
     options: ProducerOptions,
     id: ProducerId,
+    /// `None` without `transactional.id`.
+    pub(super) transaction: Option<Transaction>,
     partitions: Vec<Partition>,
     in_flight: Vec<InFlight>,
     in_flight_bytes: usize,
@@ -104,13 +111,21 @@ impl BatchProducer {
         options: ProducerOptions,
         deadline: Duration,
     ) -> Result<Self, ClientError> {
-        let id = ProducerId::init(&*transport, deadline).await?;
+        let (transaction, id) = match options.transactional_id.clone() {
+            Some(name) => {
+                let init = Transaction::init(transport.clone(), gate.clone(), name, &options);
+                let (transaction, id) = Box::pin(init).await?;
+                (Some(transaction), ProducerId::new(id))
+            }
+            None => (None, ProducerId::init(&*transport, deadline).await?),
+        };
         Ok(Self {
             transport,
             gate,
             runtime,
             options,
             id,
+            transaction,
             partitions: Vec::new(),
             in_flight: Vec::new(),
             in_flight_bytes: 0,
@@ -159,6 +174,7 @@ impl BatchProducer {
         let records = builder.count().max(0) as usize;
         let sequence = partition.queue.reserve(records);
         builder.set_producer(self.id.id, self.id.epoch, stamp::wire_sequence(sequence));
+        builder.set_transactional(self.transaction.is_some());
         let bytes = builder.finish_with(self.options.compression, None, &mut self.scratch).map_err(|error| {
             ClientError::CorruptRecords {
                 topic: partition.topic.to_string(),
@@ -166,7 +182,11 @@ impl BatchProducer {
                 offset: -1,
                 cause: error.to_string(),
             }
-        })?;
+        });
+        if let (Err(error), Some(transaction)) = (&bytes, &mut self.transaction) {
+            transaction.fail(error.clone());
+        }
+        let bytes = bytes?;
         let (bytes, spare) = if bytes.capacity() > 2 * bytes.len() + MOST_UNUSED {
             (Bytes::copy_from_slice(&bytes), Some(bytes))
         } else {
@@ -188,6 +208,31 @@ impl BatchProducer {
         });
         self.submit_all();
         Ok(spare)
+    }
+
+    /// Adds a group's offsets to the transaction.
+    pub(super) async fn send_offsets(
+        &mut self,
+        offsets: &[CommittedOffset],
+        group: &GroupMetadata,
+    ) -> Result<(), ClientError> {
+        let transaction = self.transaction.as_mut().ok_or(NOT_TRANSACTIONAL)?;
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        transaction.send_offsets((self.id.id, self.id.epoch), offsets, group).await
+    }
+
+    /// Commits or aborts, once all batches are completed. Sequences start at 0 again in the next epoch.
+    pub(super) async fn end_transaction(&mut self, commits: bool) -> Result<(), ClientError> {
+        let transaction = self.transaction.as_mut().ok_or(NOT_TRANSACTIONAL)?;
+        if transaction.is_open() {
+            self.id = ProducerId::new(transaction.end((self.id.id, self.id.epoch), commits).await?);
+            for partition in &mut self.partitions {
+                partition.queue.restart();
+            }
+        }
+        Ok(())
     }
 
     /// Bytes sent and not completed.
@@ -324,8 +369,14 @@ impl BatchProducer {
             }
             partition.retry_at = Some(Instant::now() + submit::backoff(attempts));
         }
+        let error = outcome.error().cloned();
         let answer = partition.queue.answered(batch, outcome);
-        if answer.needs_new_producer {
+        if let Some(transaction) = &mut self.transaction {
+            // A transaction can't go on under a new producer id, or without one of its batches.
+            if let Some(error) = error.filter(|_| answer.needs_new_producer || answer.finished.is_some()) {
+                transaction.fail(error);
+            }
+        } else if answer.needs_new_producer {
             self.id.renew();
         }
         if let Some((batch, result)) = answer.finished {
@@ -371,8 +422,15 @@ impl BatchProducer {
         let (topic, id, number) = (partition.topic.clone(), partition.topic_id, partition.index);
         let stamp = |bytes: &Bytes, sequence| stamp::restamped(bytes, self.id.id, self.id.epoch, sequence);
         let Some(batch) = partition.queue.next(now, stamp) else { return false };
-        let request = submit::request(&topic, id, number, batch.bytes.clone(), self.options.request_timeout);
+        let mut request = submit::request(&topic, id, number, batch.bytes.clone(), self.options.request_timeout);
         let (batch, timeout) = (batch.id, self.options.request_timeout);
+        if let Some(transaction) = &self.transaction {
+            if let Some(error) = transaction.failure().cloned() {
+                self.answered(index, batch, Outcome::Refused { error, ambiguous: false });
+                return true;
+            }
+            request.transactional_id = Some(transaction.id.clone());
+        }
         let runtime = self.runtime.clone();
         let _entered = runtime.enter();
         let mut answer = submit::submit(self.transport.clone(), request, topic, number, timeout);

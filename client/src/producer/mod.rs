@@ -12,6 +12,7 @@ mod producer_id;
 mod records;
 mod stamp;
 mod submit;
+mod transaction;
 
 pub use batches::{BatchProducer, Completion, Slot};
 pub(crate) use gate::gated;

@@ -27,6 +27,11 @@ pub struct ProducerOptions {
     /// Whether [`super::Producer::take_deliveries`] is called. Where it is not, a refusal is logged, and told by
     /// [`super::Producer::finish`].
     pub deliveries: bool,
+    /// `transactional.id`. With one, every record belongs to a transaction: see [`super::Producer::commit_transaction`]. A new producer
+    /// fences earlier producers with the same id, and their open transaction is aborted.
+    pub transactional_id: Option<String>,
+    /// `transaction.timeout.ms`: the coordinator aborts a transaction that is open for longer.
+    pub transaction_timeout: Duration,
 }
 
 impl Default for ProducerOptions {
@@ -41,6 +46,8 @@ impl Default for ProducerOptions {
             buffer_bytes: 32 * 1024 * 1024,
             linger: Duration::ZERO,
             deliveries: false,
+            transactional_id: None,
+            transaction_timeout: Duration::from_secs(60),
         }
     }
 }

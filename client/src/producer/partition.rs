@@ -42,6 +42,16 @@ pub(super) enum Outcome {
     Refused { error: ClientError, ambiguous: bool },
 }
 
+impl Outcome {
+    /// Why the batch was not acknowledged.
+    pub(super) fn error(&self) -> Option<&ClientError> {
+        match self {
+            Self::Acked(_) => None,
+            Self::Retry { error, .. } | Self::OutOfOrder(error) | Self::Refused { error, .. } => Some(error),
+        }
+    }
+}
+
 /// What an answer leads to.
 #[derive(Debug, Default)]
 pub(super) struct Answer {

@@ -22,8 +22,11 @@ pub(super) struct ProducerId {
 
 impl ProducerId {
     pub(super) async fn init(transport: &dyn Transport, deadline: Duration) -> Result<Self, ClientError> {
-        let (id, epoch) = retrying(deadline, || ask(transport, deadline)).await?;
-        Ok(Self { id, epoch, renewing: false, attempts: 0, answer: None })
+        retrying(deadline, || ask(transport, deadline)).await.map(Self::new)
+    }
+
+    pub(super) fn new((id, epoch): (i64, i16)) -> Self {
+        Self { id, epoch, renewing: false, attempts: 0, answer: None }
     }
 
     /// Replaces the id once nothing is in flight.

@@ -7,7 +7,9 @@ use super::{
     BatchProducer, Gate, OpenGate, ProducerOptions,
     open_batches::{OpenBatch, Place, TopicState},
 };
-use crate::{Admin, ClientError, Transport, call::retrying, metadata};
+use crate::{
+    Admin, ClientError, Transport, call::retrying, consumer::GroupMetadata, metadata, offsets::CommittedOffset,
+};
 use levada_env::{Clock, Instant};
 use levada_wire::records::RecordBatchBuilder;
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -189,6 +191,9 @@ impl Producer {
         H: IntoIterator<Item = (&'h [u8], Option<&'h [u8]>)>,
         H::IntoIter: Clone,
     {
+        if let Some(transaction) = &self.batches.transaction {
+            transaction.check_not_committing()?;
+        }
         let headers = headers.into_iter();
         let topic = self.topic_index(record.topic).ok_or_else(|| unknown_topic(record.topic))?;
         let state = self.topics.get(topic).ok_or_else(|| unknown_topic(record.topic))?;
@@ -223,6 +228,9 @@ impl Producer {
         }
         self.open_bytes += open.builder.size() - before;
         self.next += 1;
+        if let Some(transaction) = &mut self.batches.transaction {
+            transaction.open();
+        }
         Ok(open.first)
     }
 
@@ -279,6 +287,43 @@ impl Producer {
         }
         self.collect();
         self.refused.take().map_or(Ok(()), Err)
+    }
+
+    /// Whether a transaction is open. The first record or offset after a commit or an abort opens one.
+    pub fn in_transaction(&self) -> bool {
+        self.batches.transaction.as_ref().is_some_and(|transaction| transaction.is_open())
+    }
+
+    /// Adds a consumer's offsets to the transaction: the group gets them if the transaction is committed. `group` comes from
+    /// [`crate::Consumer::group_metadata`]. After an error the transaction can only be aborted.
+    pub async fn send_offsets_to_transaction(
+        &mut self,
+        offsets: &[CommittedOffset],
+        group: &GroupMetadata,
+    ) -> Result<(), ClientError> {
+        self.finish().await?;
+        self.batches.send_offsets(offsets, group).await
+    }
+
+    /// Sends all records and commits the transaction: `read_committed` readers get all of its records and offsets (invariant 6). Fails if
+    /// one of them was refused; abort then.
+    ///
+    /// If the coordinator did not answer, or the call was dropped, the outcome is unknown: call this again, or make a new producer with the
+    /// same `transactional.id` and read what was committed.
+    pub async fn commit_transaction(&mut self) -> Result<(), ClientError> {
+        self.finish().await?;
+        self.batches.end_transaction(true).await
+    }
+
+    /// Aborts the transaction: `read_committed` readers get none of its records and offsets. If this succeeds, the producer can go on,
+    /// also after a transaction that timed out.
+    pub async fn abort_transaction(&mut self) -> Result<(), ClientError> {
+        if let Some(transaction) = self.batches.transaction.as_mut().filter(|transaction| transaction.is_open()) {
+            transaction.fail(ClientError::Transaction("the transaction was aborted"));
+            // Batches that wait fail with that error, which is no news to the caller.
+            let _ = self.finish().await;
+        }
+        self.batches.end_transaction(false).await
     }
 
     /// Takes what has become of batches since the last call, without waiting. Only with `deliveries` in the options.
@@ -368,7 +413,7 @@ impl Producer {
             }
             if self.options.deliveries {
                 self.deliveries.push(Delivery { first, records, topic, partition, result });
-            } else if let Err(error) = result {
+            } else if let (Err(error), None) = (result, &self.batches.transaction) {
                 tracing::error!(%topic, partition, records, %error, "records were refused and are not written");
             }
         }

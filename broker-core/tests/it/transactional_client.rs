@@ -1,0 +1,158 @@
+//! The client's transactional producer and its readers of committed records, on a broker.
+
+use std::time::Duration;
+
+use levada_client::consumer::Event;
+use levada_client::offsets::CommittedOffset;
+use levada_client::reader::Reader;
+use levada_client::{Consumer, ConsumerOptions, Producer, ProducerOptions, ProducerRecord};
+use levada_env::time::timeout;
+use levada_wire::messages::init_producer_id::InitProducerIdRequest;
+
+use crate::support::*;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT: Duration = Duration::from_millis(20);
+
+async fn broker(topic_configs: &[(&str, &str)]) -> TestBroker {
+    let t = TestBroker::with(&[("group.initial.rebalance.delay.ms", "0")]).await;
+    t.create("t", 1, topic_configs).await;
+    t
+}
+
+async fn producer(t: &TestBroker, transaction_timeout: Duration) -> Producer {
+    let options =
+        ProducerOptions { transactional_id: Some("id".to_owned()), transaction_timeout, ..Default::default() };
+    Producer::new(t.transport.clone(), options).await.unwrap()
+}
+
+fn record(value: &str) -> ProducerRecord<'_> {
+    ProducerRecord { topic: "t", key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() }
+}
+
+async fn write(producer: &mut Producer, value: &str) {
+    producer.send(record(value)).await.unwrap();
+    producer.finish().await.unwrap();
+}
+
+/// The committed values, once the open transaction has ended.
+async fn committed(t: &TestBroker) -> Vec<String> {
+    let mut reader = Reader::open(t.transport.clone(), "t", PATIENCE).await.unwrap().unwrap();
+    let (end, mut values) = (reader.end_offsets().await.unwrap()[0], Vec::new());
+    let read = async {
+        while reader.positions()[0].1 < end {
+            reader.next(WAIT, |_, record| values.push(record.value.unwrap())).await.unwrap();
+        }
+    };
+    timeout(PATIENCE, read).await.unwrap();
+    values.iter().map(|value| String::from_utf8_lossy(value).into_owned()).collect()
+}
+
+/// Polls until the consumer has its partition, and returns the committed offset.
+async fn assigned(consumer: &mut Consumer) -> Option<i64> {
+    let poll = async {
+        loop {
+            if let Event::Assigned(added) = consumer.poll(WAIT).await.unwrap() {
+                return added[0].committed;
+            }
+        }
+    };
+    timeout(PATIENCE, poll).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_transaction_with_a_refused_batch_can_only_be_aborted() {
+    let t = broker(&[("cleanup.policy", "compact")]).await;
+    let mut producer = producer(&t, PATIENCE).await;
+    producer.commit_transaction().await.unwrap();
+    write(&mut producer, "first").await;
+    producer.commit_transaction().await.unwrap();
+    write(&mut producer, "aborted").await;
+    producer.send(ProducerRecord { key: None, ..record("a compacted topic needs keys") }).await.unwrap();
+    producer.commit_transaction().await.unwrap_err();
+    producer.commit_transaction().await.unwrap_err();
+    producer.send(record("never sent")).await.unwrap();
+    producer.abort_transaction().await.unwrap();
+    write(&mut producer, "last").await;
+    producer.commit_transaction().await.unwrap();
+    assert_eq!(committed(&t).await, ["first", "last"]);
+    t.broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_new_producer_fences_the_old_one() {
+    let t = broker(&[]).await;
+    let mut old = producer(&t, PATIENCE).await;
+    write(&mut old, "old").await;
+    let mut new = producer(&t, PATIENCE).await;
+    write(&mut new, "new").await;
+    old.send(record("late")).await.unwrap();
+    assert!(old.commit_transaction().await.unwrap_err().is_fenced());
+    assert!(old.abort_transaction().await.unwrap_err().is_fenced());
+    new.commit_transaction().await.unwrap();
+    assert_eq!(committed(&t).await, ["new"]);
+    t.broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_timed_out_can_be_aborted_but_not_committed() {
+    let t = broker(&[]).await;
+    let mut producer = producer(&t, Duration::from_millis(300)).await;
+    producer.send(record("slow")).await.unwrap();
+    // On a slow machine the timeout comes before the append.
+    let _ = producer.finish().await;
+    assert!(committed(&t).await.is_empty());
+    assert!(producer.commit_transaction().await.unwrap_err().is_fenced());
+    producer.abort_transaction().await.unwrap();
+    t.broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_next_owner_of_a_partition_waits_for_offsets_in_an_open_transaction() {
+    let t = broker(&[]).await;
+    let subscribe = || Consumer::subscribe(t.transport.clone(), ConsumerOptions::new("g", ["t"]));
+    let offsets = [CommittedOffset { topic: "t".into(), partition: 0, offset: 7, metadata: String::new() }];
+    let (mut producer, mut first) = (producer(&t, PATIENCE).await, subscribe());
+    assert_eq!(assigned(&mut first).await, None);
+    let former = first.group_metadata();
+    producer.send_offsets_to_transaction(&offsets, &former).await.unwrap();
+    first.close().await;
+
+    let mut second = subscribe();
+    while second.group_metadata().generation < 0 {
+        assert!(matches!(second.poll(WAIT).await.unwrap(), Event::Idle));
+    }
+    let joined = second.group_metadata();
+    assert!(matches!(second.poll(WAIT).await.unwrap(), Event::Idle));
+    producer.commit_transaction().await.unwrap();
+    assert_eq!(assigned(&mut second).await, Some(7));
+    assert_eq!(second.group_metadata(), joined, "the wait caused no rebalance");
+
+    producer.send_offsets_to_transaction(&offsets, &former).await.unwrap_err();
+    producer.commit_transaction().await.unwrap_err();
+    t.broker.shutdown().await;
+}
+
+#[tokio::test]
+#[ignore = "waits for the disk 32,760 times"]
+async fn a_producer_goes_on_when_its_epochs_are_used_up() {
+    let t = broker(&[]).await;
+    producer(&t, PATIENCE).await;
+    let init = InitProducerIdRequest {
+        transactional_id: Some("id".to_owned()),
+        transaction_timeout_ms: 60_000,
+        producer_id: -1,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    for _ in 0..32_760 {
+        assert_eq!(t.ask(init.clone()).await.error_code, 0);
+    }
+    let mut producer = producer(&t, PATIENCE).await;
+    for _ in 0..20 {
+        write(&mut producer, "x").await;
+        producer.commit_transaction().await.unwrap();
+    }
+    assert_eq!(committed(&t).await.len(), 20);
+    t.broker.shutdown().await;
+}
