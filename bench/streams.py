@@ -57,7 +57,7 @@ def run(who, command, bootstrap, brokers, guarantee, lines):
 
 
 def main(options):
-    guarantees = ["at_least_once"]
+    guarantees = ["at_least_once", "exactly_once_v2"]
     for number in range(options.runs):
         for guarantee in guarantees:
             home = daemon(f"streams-{number}")

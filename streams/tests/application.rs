@@ -230,8 +230,9 @@ fn what_keeps_an_application_from_starting_is_said() {
     builder.stream::<String, String>("lines").group_by_key().count(levada_streams::Materialized::default());
     let error = start(builder.build().unwrap(), config());
     assert!(error.contains("KSTREAM-AGGREGATE-STATE-STORE-0000000001"), "{error}");
-    let error = start(word_count(), config().set("processing.guarantee", "exactly_once_v2"));
-    assert!(error.contains("transactions"), "{error}");
+    let error =
+        start(word_count(), config().set("processing.guarantee", "exactly_once_v2").set("transaction.timeout.ms", 200));
+    assert!(error.contains("transaction.timeout.ms=200: use a longer time than commit.interval.ms"), "{error}");
 }
 
 #[test]

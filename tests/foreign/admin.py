@@ -3,7 +3,7 @@ import functools
 import os
 import time
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 
 TIMEOUT = 30
@@ -67,6 +67,25 @@ def read_all(bootstrap, topic):
                 wanted.pop(message.partition(), None)
     consumer.close()
     return sorted((m for m in found if m.offset() < end[m.partition()]), key=lambda m: (m.partition(), m.offset()))
+
+
+def read_committed(bootstrap, topic):
+    """The committed records of a topic that transactions write, up to the first open transaction; in offset order per partition."""
+    left = set(client(bootstrap).list_topics(topic, timeout=TIMEOUT).topics[topic].partitions)
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "none", "enable.auto.commit": False, "log_level": 0,
+                         "isolation.level": "read_committed", "enable.partition.eof": True, "fetch.wait.max.ms": 10})
+    consumer.assign([TopicPartition(topic, p, 0) for p in left])
+    found, end = [], time.monotonic() + 4 * TIMEOUT
+    while left:
+        assert time.monotonic() < end, f"{topic}: partitions {left} have no end"
+        for message in consumer.consume(1000, timeout=0.1):
+            if message.error() is None:
+                found.append(message)
+            else:
+                assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+                left.discard(message.partition())
+    consumer.close()
+    return found
 
 
 def topic_config(bootstrap, topic):

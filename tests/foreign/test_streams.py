@@ -3,6 +3,7 @@ import collections
 import os
 import pathlib
 import random
+import signal
 import struct
 import subprocess
 import sys
@@ -18,6 +19,7 @@ import levada
 EXAMPLES = pathlib.Path(os.environ.get("LEVADA_EXAMPLES", levada.ROOT / "target/debug/examples"))
 WORDS = 500
 SETTINGS = ["commit.interval.ms=200", "linger.ms=5", "session.timeout.ms=6000", "heartbeat.interval.ms=300"]
+EXACTLY_ONCE = "processing.guarantee=exactly_once_v2"
 
 
 class Application:
@@ -86,7 +88,7 @@ def words(daemons):
 
 def counts(bootstrap):
     """The last count of each word."""
-    return {m.key().decode(): struct.unpack(">q", m.value())[0] for m in admin.read_all(bootstrap, "word-counts")}
+    return {m.key().decode(): struct.unpack(">q", m.value())[0] for m in admin.read_committed(bootstrap, "word-counts")}
 
 
 def wait_until_processed(bootstrap, instances):
@@ -125,9 +127,72 @@ def test_nothing_is_lost_when_instances_are_killed(words, scratch, rounds):
         instance.stop()
 
 
+def wait_for_results(bootstrap, instances):
+    """Until more results are written than now, committed or not."""
+    def end():
+        return sum(admin.end_offsets(bootstrap, "word-counts").values())
+
+    before = end()
+    levada.wait_for(lambda: end() > before + 10, 120, lambda: "there are new results\n" + "\n".join(one.log() for one in instances))
+
+
+def assert_exact(bootstrap, instances, written):
+    """The committed counts of each word are 1, 2, 3 and so on, up to how often the word was written."""
+    wait_until_processed(bootstrap, instances)
+    levada.wait_for(lambda: counts(bootstrap) == written, 60,
+                    lambda: f"{written['every']} lines are counted as {counts(bootstrap).get('every')}\n" + "\n".join(one.log() for one in instances))
+    seen = collections.Counter()
+    for message in admin.read_committed(bootstrap, "word-counts"):
+        seen[message.key().decode()] += 1
+        assert struct.unpack(">q", message.value())[0] == seen[message.key().decode()], message.key()
+    assert seen == written
+    print(f"{written['every']} lines, counted exactly")
+    for instance in instances:
+        instance.stop()
+
+
+@pytest.mark.timeout(1200)
+def test_exactly_once_counts_are_exact_when_instances_and_broker_are_killed(words, scratch, rounds):
+    seed = random.randrange(1 << 32)
+    print(f"seed {seed}")
+    source = random.Random(seed)
+    instances = [Application("word_count", words.bootstrap, scratch, store, EXACTLY_ONCE, f"group.instance.id={store}",
+                             f"default.dsl.store={store}").start() for store in ("rocksDB", "in_memory")]
+    writer = Writer(words.bootstrap, per_second=500)
+    writer.start()
+    for victim in [*instances, words, *instances] * rounds:
+        wait_for_results(words.bootstrap, instances)
+        time.sleep(source.uniform(0, 0.6))
+        victim.kill9()
+        victim.start()
+    assert_exact(words.bootstrap, instances, writer.finish())
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1200)
+def test_exactly_once_an_instance_that_was_frozen_commits_nothing_stale(words, scratch, rounds):
+    instances = [Application("word_count", words.bootstrap, scratch, name, EXACTLY_ONCE).start() for name in ("one", "two")]
+    writer = Writer(words.bootstrap, per_second=500)
+    writer.start()
+
+    def wait_for_tasks(*tasks):
+        levada.wait_for(lambda: admin.members(words.bootstrap, "word-count") == list(tasks), 120, f"the instances have {tasks} tasks")
+        wait_for_results(words.bootstrap, instances)
+
+    for victim in instances * rounds:
+        wait_for_tasks(4, 4)
+        victim.process.send_signal(signal.SIGSTOP)
+        wait_for_tasks(8)
+        victim.process.send_signal(signal.SIGCONT)
+    wait_for_tasks(4, 4)
+    assert_exact(words.bootstrap, instances, writer.finish())
+
+
 @pytest.mark.timeout(300)
-def test_scaling_from_one_instance_to_three_and_back_counts_every_word_once(words, scratch):
-    one, two, three = instances = [Application("word_count", words.bootstrap, scratch, name) for name in ("one", "two", "three")]
+@pytest.mark.parametrize("guarantee", ["at_least_once", pytest.param("exactly_once_v2", marks=pytest.mark.long)])
+def test_scaling_from_one_instance_to_three_and_back_counts_every_word_once(words, scratch, guarantee):
+    one, two, three = instances = [Application("word_count", words.bootstrap, scratch, name, f"processing.guarantee={guarantee}")
+                                   for name in ("one", "two", "three")]
     writer = Writer(words.bootstrap)
     writer.start()
 
@@ -146,9 +211,7 @@ def test_scaling_from_one_instance_to_three_and_back_counts_every_word_once(word
     three.stop()
     wait_for_members(1)
     written = writer.finish()
-    wait_until_processed(words.bootstrap, [one])
-    assert counts(words.bootstrap) == written, "\n".join(instance.log() for instance in instances)
-    one.stop()
+    assert_exact(words.bootstrap, [one], written)
 
 
 @pytest.mark.timeout(200)

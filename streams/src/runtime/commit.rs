@@ -1,10 +1,10 @@
 //! A commit: results are acknowledged first, then the offsets of the input, then the stores on disk.
 //!
-//! A crash between two of these steps repeats records and loses none.
+//! A crash between two of these steps repeats records and loses none. With `exactly_once_v2` the first two steps are one transaction.
 
 use super::{StreamsError, thread::StreamThread};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use levada_client::ClientError;
+use levada_client::{ClientError, offsets::CommittedOffset};
 use levada_env::Instant;
 use levada_wire::ErrorCode;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
@@ -32,12 +32,15 @@ impl StreamThread {
     pub fn is_commit_due(&self) -> bool {
         let held: usize = self.tasks.values().map(|running| running.task.uncommitted_bytes()).sum();
         let most = self.shared.config.state_memory as usize / 4 / self.shared.config.threads.max(1);
-        self.committed_at.elapsed() >= self.shared.config.commit_interval || held > most
+        self.committed_at.elapsed() >= self.shared.config.commit_interval() || held > most
     }
 
     /// See the module's documentation.
     pub async fn commit(&mut self) -> Result<(), StreamsError> {
         self.committed_at = Instant::now();
+        if !self.owns {
+            return Ok(());
+        }
         let ids: Vec<_> = self.tasks.keys().copied().collect();
         for id in &ids {
             if let Some(running) = self.tasks.get_mut(id) {
@@ -45,26 +48,15 @@ impl StreamThread {
             }
             self.send(*id).await?;
         }
-        self.producer.finish().await?;
+        let offsets = self.offsets();
+        let is_committed = if self.shared.config.exactly_once {
+            self.commit_transaction(offsets).await?
+        } else {
+            self.commit_offsets(offsets).await?
+        };
         self.note_deliveries();
-        let mut offsets = Vec::new();
-        for running in self.tasks.values() {
-            for input in running.task.inputs() {
-                let position =
-                    input.position.map(|at| (input.topic.clone(), input.partition, at, metadata(input.processed_time)));
-                offsets.extend(position);
-            }
-        }
-        if !offsets.is_empty() {
-            match self.consumer.commit(offsets).await {
-                Ok(()) => {}
-                // The group divides its partitions anew: what follows from it comes with the next poll.
-                Err(error) if is_rebalance(&error) => {
-                    tracing::info!(thread = self.number + 1, %error, "offsets were not committed; their records are processed again");
-                    return Ok(());
-                }
-                Err(error) => return Err(error.into()),
-            }
+        if !is_committed {
+            return Ok(());
         }
         for running in self.tasks.values_mut() {
             running.task.commit_stores(&running.changelogs)?;
@@ -72,6 +64,31 @@ impl StreamThread {
         self.tell_metrics();
         self.purge().await;
         Ok(())
+    }
+
+    /// How far the tasks have processed their partitions.
+    fn offsets(&self) -> Vec<CommittedOffset> {
+        let inputs = self.tasks.values().flat_map(|running| running.task.inputs());
+        let offsets = inputs.filter_map(|input| {
+            let (topic, metadata) = (input.topic.clone(), metadata(input.processed_time));
+            Some(CommittedOffset { topic, partition: input.partition, offset: input.position?, metadata })
+        });
+        offsets.collect()
+    }
+
+    /// Commits the offsets once the results are acknowledged. Returns false when the group did not take them.
+    async fn commit_offsets(&mut self, offsets: Vec<CommittedOffset>) -> Result<bool, StreamsError> {
+        self.producer.finish().await?;
+        let entries = offsets.into_iter().map(|entry| (entry.topic, entry.partition, entry.offset, entry.metadata));
+        match self.consumer.commit(entries.collect()).await {
+            Ok(()) => Ok(true),
+            // The group divides its partitions anew: what follows from it comes with the next poll.
+            Err(error) if is_rebalance(&error) => {
+                tracing::info!(thread = self.number + 1, %error, "offsets were not committed; their records are processed again");
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Notes how far the changelogs are.
@@ -124,7 +141,7 @@ impl StreamThread {
     }
 }
 
-fn is_rebalance(error: &ClientError) -> bool {
+pub(super) fn is_rebalance(error: &ClientError) -> bool {
     let code = error.code();
     error.is_retriable()
         || matches!(

@@ -29,7 +29,9 @@ pub enum ConfigError {
 /// |---|---|---|
 /// | `num.stream.threads` | 1 | threads of this instance |
 /// | `num.standby.replicas` | 0 | copies of each store on other instances, which take over with little to restore |
-/// | `commit.interval.ms` | 30000 | results reach `read_uncommitted` readers at once, offsets are committed this often |
+/// | `processing.guarantee` | `at_least_once` | `exactly_once_v2` commits results, state and offsets in one transaction, and reads committed records only |
+/// | `transaction.timeout.ms` | 10000 | with `exactly_once_v2`: the broker aborts a transaction that is open for longer |
+/// | `commit.interval.ms` | 30000; 100 with `exactly_once_v2` | results reach `read_uncommitted` readers at once, offsets are committed this often |
 /// | `state.dir` | `levada-streams` in the system's temporary directory | stores on disk are in `STATE_DIR/APPLICATION_ID` |
 /// | `default.dsl.store` | `rocksDB` | stores on disk; `in_memory` for stores in memory |
 /// | `state.memory.bytes` | 268435456 | memory for all stores on disk together; not in Kafka Streams |
@@ -49,7 +51,9 @@ pub struct StreamsConfig {
     pub(crate) bootstrap: Vec<String>,
     pub(crate) threads: usize,
     pub(crate) standbys: usize,
-    pub(crate) commit_interval: Duration,
+    pub(crate) exactly_once: bool,
+    pub(crate) transaction_timeout: Duration,
+    commit_interval: Option<Duration>,
     pub(crate) state_dir: PathBuf,
     pub(crate) is_persistent: bool,
     pub(crate) state_memory: u64,
@@ -88,7 +92,9 @@ impl StreamsConfig {
             bootstrap: servers.map(str::to_owned).collect(),
             threads: 1,
             standbys: 0,
-            commit_interval: Duration::from_secs(30),
+            exactly_once: false,
+            transaction_timeout: Duration::from_secs(10),
+            commit_interval: None,
             state_dir: std::env::temp_dir().join("levada-streams"),
             is_persistent: true,
             state_memory: 256 << 20,
@@ -144,6 +150,11 @@ impl StreamsConfig {
         ClientSecurity::from_keys(&get, &RealDisk::new()).map_err(ConfigError::Security)
     }
 
+    /// `commit.interval.ms`, whose default depends on `processing.guarantee`.
+    pub(crate) fn commit_interval(&self) -> Duration {
+        self.commit_interval.unwrap_or(Duration::from_millis(if self.exactly_once { 100 } else { 30_000 }))
+    }
+
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         if let Some(mistake) = &self.mistake {
             return Err(mistake.clone());
@@ -155,6 +166,10 @@ impl StreamsConfig {
         if self.application_id.is_empty() || !self.application_id.bytes().all(allowed) {
             return mistake("application.id", &self.application_id, "use the characters a-z A-Z 0-9 . _ -");
         }
+        if self.exactly_once && self.commit_interval() >= self.transaction_timeout {
+            let timeout = self.transaction_timeout.as_millis().to_string();
+            return mistake("transaction.timeout.ms", &timeout, "use a longer time than commit.interval.ms");
+        }
         Ok(())
     }
 
@@ -165,7 +180,7 @@ impl StreamsConfig {
                 self.bootstrap = value.split(',').map(|server| server.trim().to_owned()).collect();
             }
             "num.stream.threads" => self.threads = number(value, 1)? as usize,
-            "commit.interval.ms" => self.commit_interval = millis(value)?,
+            "commit.interval.ms" => self.commit_interval = Some(millis(value)?),
             "state.dir" => self.state_dir = value.into(),
             "default.dsl.store" | "dsl.store.suppliers.class" => {
                 let kinds = BTreeMap::from([("rocksdb", true), ("persistent", true), ("in_memory", false)]);
@@ -208,15 +223,14 @@ impl StreamsConfig {
             key if is_security_key(key) => {
                 self.security.insert(key.to_owned(), Secret(value.to_owned()));
             }
-            "processing.guarantee" => match value {
-                "at_least_once" => {}
-                "exactly_once_v2" => {
-                    let mend =
-                        "exactly-once needs transactions, which this library does not use yet: use `at_least_once`";
-                    return Err(mend.to_owned());
+            "processing.guarantee" => {
+                self.exactly_once = match value {
+                    "at_least_once" => false,
+                    "exactly_once_v2" => true,
+                    _ => return Err("use `at_least_once` or `exactly_once_v2`".to_owned()),
                 }
-                _ => return Err("use `at_least_once`".to_owned()),
-            },
+            }
+            "transaction.timeout.ms" | "producer.transaction.timeout.ms" => self.transaction_timeout = millis(value)?,
             "num.standby.replicas" => self.standbys = number(value, 0)? as usize,
             _ => return Err("there is no such key; `StreamsConfig` in the documentation lists them all".to_owned()),
         }
@@ -260,7 +274,7 @@ mod tests {
             |key: &str, value: &str| StreamsConfig::new("app", "x:1").set(key, value).check().unwrap_err().to_string();
         assert_eq!(error("num.stream.threads", "0"), "num.stream.threads=0: use a whole number from 1");
         assert!(error("num.threads", "1").contains("no such key"));
-        assert!(error("processing.guarantee", "exactly_once_v2").contains("at_least_once"));
+        assert!(error("processing.guarantee", "exactly_once").contains("exactly_once_v2"));
         assert!(StreamsConfig::new("my app", "x:1").check().is_err());
     }
 

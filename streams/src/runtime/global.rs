@@ -61,10 +61,11 @@ impl GlobalTables {
                 }
             }
         }
-        let mut reader = cluster.reader(&format!("{}-global", config.application_id), ReaderOptions::default());
+        let options = ReaderOptions { read_committed: config.exactly_once, ..ReaderOptions::default() };
+        let mut reader = cluster.reader(&format!("{}-global", config.application_id), options);
         reader.assign(&partitions).await?;
         let mut tables = Self { task, reader, inputs, stores, env: Env::real() };
-        let ends = tables.reader.end_offsets().await?;
+        let ends = tables.reader.high_watermarks().await?;
         while tables.reader.positions().iter().zip(&ends).any(|((_, _, position), end)| position.unwrap_or(0) < *end) {
             tables.follow().await?;
         }

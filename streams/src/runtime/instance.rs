@@ -14,7 +14,7 @@ use crate::{
     store::{DiskStores, StateStore},
     topology::Topology,
 };
-use levada_client::{Admin, ClientSecurity, Cluster, TcpOptions, Transport};
+use levada_client::{Admin, ClientError, ClientSecurity, Cluster, Producer, ProducerOptions, TcpOptions, Transport};
 use levada_env::{Env, signal::StopSignal, thread};
 use parking_lot::{Mutex, RwLock};
 use std::{sync::Arc, thread::JoinHandle};
@@ -65,6 +65,22 @@ impl Shared {
     /// A way to the brokers with connections of its own: one that waits for records must not hold up others.
     pub fn connection(&self, name: &str) -> Arc<dyn Transport> {
         Arc::new(self.cluster.for_client(&format!("{}-{name}", self.config.application_id)))
+    }
+
+    /// The producer of a thread. With `group.instance.id` its transactional id is the same after a restart, so the transaction that a crash
+    /// left open is aborted at once.
+    pub async fn producer(&self, thread: usize) -> Result<Producer, ClientError> {
+        let (config, number) = (&self.config, thread + 1);
+        let instance = config.instance_id.clone().unwrap_or_else(|| format!("{:016x}", self.instance));
+        let options = ProducerOptions {
+            request_timeout: config.request_timeout,
+            linger: config.linger,
+            deliveries: true,
+            transactional_id: config.exactly_once.then(|| format!("{}-{instance}-{number}", config.application_id)),
+            transaction_timeout: config.transaction_timeout,
+            ..Default::default()
+        };
+        Producer::new(self.connection(&format!("producer-{number}")), options).await
     }
 
     /// Stops all threads. The first failure is kept.

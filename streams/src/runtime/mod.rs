@@ -4,8 +4,8 @@
 //! over all threads of all instances ([`assign`]). What a thread does is in [`thread`]; how many partitions internal topics have is in
 //! [`plan`].
 //!
-//! Results are at least once: after a crash, records since the last commit are processed again, on state that is as old as the commit of its
-//! store or newer.
+//! By default results are at least once: after a crash, records since the last commit are processed again, on state that is as old as the commit of its
+//! store or newer. [`transaction`] makes them exactly once.
 
 mod assign;
 mod assignor;
@@ -25,6 +25,7 @@ mod standby;
 mod stores;
 mod thread;
 mod topics;
+mod transaction;
 
 pub use config::{ConfigError, StreamsConfig};
 pub use error::StreamsError;

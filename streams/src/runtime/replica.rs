@@ -33,7 +33,9 @@ impl Replica {
                 changelogs.push((store, topic));
             }
         }
-        let reader = PartitionReader::new(shared.connection("restore"), ReaderOptions::default());
+        // Whatever the guarantee is now, an earlier run may have left aborted records.
+        let options = ReaderOptions { read_committed: true, ..ReaderOptions::default() };
+        let reader = PartitionReader::new(shared.connection("restore"), options);
         let mut replica = Self { id, slots, reader, changelogs };
         replica.begin(shared, &partitions).await?;
         Ok(replica)
@@ -65,7 +67,7 @@ impl Replica {
     /// Where the changelogs end now, by topic. A store that is ahead of its changelog follows another one, and is emptied.
     pub async fn ends(&mut self) -> Result<BTreeMap<Arc<str>, i64>, StreamsError> {
         let positions = self.reader.positions();
-        let ends = self.reader.end_offsets().await?;
+        let ends = self.reader.high_watermarks().await?;
         for ((topic, _, position), end) in positions.iter().zip(&ends) {
             if position.is_some_and(|position| position > *end) {
                 tracing::warn!(task = %self.id, %topic, "the changelog was made anew, and so is the store");

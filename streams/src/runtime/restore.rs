@@ -25,9 +25,10 @@ impl StreamThread {
         let topology = &self.shared.topology;
         let nodes = &topology.sub_topologies[id.0].nodes;
         let mut task = Task::new(topology, nodes, stores, id.1, self.shared.config.policy.clone());
-        task.init()?;
         // What was restored is kept, so that the next start needs not read it again.
         task.commit_stores(&changelogs)?;
+        // Only now: what processors write when they start belongs to the next commit.
+        task.init()?;
         Ok(Running { task, changelogs, readiness: Readiness::default() })
     }
 

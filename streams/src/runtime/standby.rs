@@ -83,7 +83,7 @@ pub(super) async fn run(shared: &Shared) -> Result<(), StreamsError> {
             }
         }
         let copies: Vec<Slot> = shared.standbys.copies.lock().values().cloned().collect();
-        let is_due = committed_at.elapsed() >= shared.config.commit_interval;
+        let is_due = committed_at.elapsed() >= shared.config.commit_interval();
         let mut applied = 0;
         for copy in copies {
             if let Some(replica) = &mut *copy.lock().await {

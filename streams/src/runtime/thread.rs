@@ -9,8 +9,9 @@ use crate::{
     topology::{Body, SinkTopic, Topics},
 };
 use levada_client::{
-    ClientError, Consumer, ConsumerOptions, Producer, ProducerOptions, ProducerRecord,
-    consumer::{Added, Event, OffsetReset, assignor::Assignor},
+    ClientError, Consumer, ConsumerOptions, Producer, ProducerRecord,
+    consumer::{Added, Event, GroupMetadata, OffsetReset, assignor::Assignor},
+    offsets::CommittedOffset,
 };
 use levada_env::{Env, Instant};
 use parking_lot::Mutex;
@@ -54,7 +55,11 @@ pub(super) struct StreamThread {
     /// The changelog of each store.
     pub changelogs: Vec<Arc<str>>,
     /// Whether the thread has its partitions. Between two assignments its tasks rest.
-    owns: bool,
+    pub owns: bool,
+    /// With `exactly_once_v2`: the thread's place in the group at its last assignment.
+    pub assigned_as: Option<GroupMetadata>,
+    /// With `exactly_once_v2`: the offsets of the last transaction.
+    pub committed_offsets: Vec<CommittedOffset>,
     pub committed_at: Instant,
     pub purged_at: Instant,
     /// Partitions that are not read because their tasks have enough.
@@ -72,6 +77,11 @@ impl StreamThread {
         let mut result = thread.work(questions).await;
         if result.is_ok() {
             result = thread.commit().await;
+        }
+        if thread.producer.in_transaction()
+            && let Err(error) = thread.producer.abort_transaction().await
+        {
+            tracing::warn!(thread = number + 1, %error, "the open transaction could not be aborted; it ends at its timeout");
         }
         thread.consumer.close().await;
         result
@@ -109,6 +119,9 @@ impl StreamThread {
                 Event::Idle => {}
             }
             self.process().await?;
+            for running in self.tasks.values_mut() {
+                running.task.advance_inputs(|input| self.consumer.position(&input.topic, input.partition));
+            }
             self.hold_back();
             if self.is_commit_due() {
                 self.commit().await?;
@@ -134,25 +147,22 @@ impl StreamThread {
         options.rebalance_timeout = config.poll_interval;
         options.request_timeout = config.request_timeout;
         options.assignors = vec![Arc::new(assignor) as Arc<dyn Assignor>];
-        let producer = ProducerOptions {
-            request_timeout: config.request_timeout,
-            linger: config.linger,
-            deliveries: true,
-            ..Default::default()
-        };
+        options.read_committed = config.exactly_once;
         let sinks = shared.topology.nodes.iter().map(|node| match &node.body {
             Body::Sink { topic: SinkTopic::Topic(topic), .. } => Some(shared.topic_name(topic)),
             _ => None,
         });
         Ok(Self {
             consumer: Consumer::subscribe(shared.connection(&format!("consumer-{}", number + 1)), options),
-            producer: Producer::new(shared.connection(&format!("producer-{}", number + 1)), producer).await?,
+            producer: shared.producer(number).await?,
             tasks: BTreeMap::new(),
             routes: HashMap::new(),
             running,
             sinks: sinks.collect(),
             changelogs: (0..shared.topology.stores.len()).map(|store| shared.changelog(store)).collect(),
             owns: false,
+            assigned_as: None,
+            committed_offsets: Vec::new(),
             committed_at: Instant::now(),
             purged_at: Instant::now(),
             paused: BTreeSet::new(),
@@ -172,7 +182,7 @@ impl StreamThread {
         let now = self.now();
         let until_tick = self.tasks.values().filter_map(|running| running.task.next_tick()).min();
         let until_tick = until_tick.map_or(MAX_WAIT, |tick| Duration::from_millis((tick - now).max(0) as u64));
-        let until_commit = self.shared.config.commit_interval.saturating_sub(self.committed_at.elapsed());
+        let until_commit = self.shared.config.commit_interval().saturating_sub(self.committed_at.elapsed());
         until_tick.min(until_commit).min(MAX_WAIT)
     }
 
@@ -189,6 +199,9 @@ impl StreamThread {
                 }
             }
         }
+        if self.shared.config.exactly_once {
+            self.drop_stale_tasks();
+        }
         self.tasks.retain(|task, _| wanted.contains_key(task));
         self.routes.clear();
         self.paused.clear();
@@ -202,7 +215,8 @@ impl StreamThread {
         *self.running.lock() = wanted.keys().copied().collect();
         tracing::info!(thread = self.number + 1, tasks = ?wanted.keys().map(ToString::to_string).collect::<Vec<_>>(), "tasks assigned");
         self.committed_at = Instant::now();
-        self.owns = true;
+        // A stop cuts a restore short, and a task must not run on a part of its state.
+        self.owns = !*self.shared.stopped.borrow();
         if let Some(metrics) = self.shared.metrics.thread(self.number) {
             metrics.tasks.store(wanted.len() as u64, Relaxed);
             metrics.is_running.store(true, Relaxed);
@@ -247,9 +261,10 @@ impl StreamThread {
         }
         if lost {
             tracing::warn!(thread = self.number + 1, "the thread has lost its partitions; its tasks begin anew");
-            self.tasks.clear();
-            self.routes.clear();
-            self.owns = false;
+            if self.shared.config.exactly_once {
+                return self.roll_back().await;
+            }
+            self.drop_tasks();
             return Ok(());
         }
         self.commit().await?;
@@ -259,6 +274,13 @@ impl StreamThread {
         }
         self.owns = false;
         Ok(())
+    }
+
+    /// Drops all tasks with the changes that they have not committed.
+    pub fn drop_tasks(&mut self) {
+        self.tasks.clear();
+        self.routes.clear();
+        self.owns = false;
     }
 
     /// Hands fetched records to their tasks.

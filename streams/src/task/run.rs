@@ -73,6 +73,15 @@ impl Task {
         self.graph.stream_time.set(self.graph.stream_time.get().max(time));
     }
 
+    /// Moves each partition's position to its next record; `fetched` gives the consumer's position. Commits then pass transaction markers
+    /// and aborted records, which would count as lag for ever.
+    pub fn advance_inputs(&mut self, fetched: impl Fn(&Input) -> Option<i64>) {
+        for input in &mut self.inputs {
+            let next = input.queue.front().map(|waiting| waiting.offset).or_else(|| fetched(input));
+            input.position = next.or(input.position);
+        }
+    }
+
     /// Queues a record of a partition.
     pub fn add(&mut self, input: usize, record: Record) -> Result<(), ProcessError> {
         let Some(partition) = self.inputs.get_mut(input) else { return Ok(()) };
