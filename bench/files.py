@@ -1,6 +1,7 @@
 """file -> topic -> file: 1,000,000 lines of 100 bytes from the first POST to the last byte fsynced in the output.
 
-Levada's classes, Apache's classes on Levada, and Apache Connect with its own broker; one task, default durability."""
+Levada's classes, Apache's classes on Levada, and Apache Connect with its own broker; one task, default durability. Levada's
+classes run with an exactly-once source too."""
 import os
 import time
 
@@ -8,6 +9,7 @@ from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, memory_mb
 
 LINES = 1_000_000
 LIMIT = 300.0
+SOURCES = {"at-least-once": [], "exactly-once": ["exactly.once.source.support=enabled"]}
 CONVERTERS = {"StringConverter": {"key.converter": connect.STRING, "value.converter": connect.STRING},
               "JsonConverter": {"key.converter": connect.JSON, "value.converter": connect.JSON,
                                 "value.converter.schemas.enable": "false"}}
@@ -39,20 +41,20 @@ def move(url, source, sink, out, size):
     return time.monotonic() - start
 
 
-def report(who, classes, converter, lines, seconds, pids, cpu):
-    figure("files", who=who, classes=classes, converter=converter, lines=lines, seconds=seconds, lines_per_s=int(lines / seconds),
-           peak_rss_mb=memory_mb("VmHWM", *pids), cpu_s=cpu)
+def report(who, classes, converter, lines, seconds, pids, cpu, source="at-least-once"):
+    figure("files", who=who, classes=classes, converter=converter, source=source, lines=lines, seconds=seconds,
+           lines_per_s=int(lines / seconds), peak_rss_mb=memory_mb("VmHWM", *pids), cpu_s=cpu)
 
 
-def levada_run(classes, converter, lines, path):
-    home = daemon(f"files-{classes}")
+def levada_run(classes, converter, lines, path, source="at-least-once"):
+    home = daemon(f"files-{classes}", *SOURCES[source])
     try:
         out = home.directory / "out"
         make_source, make_sink = {"levada": (connect.levada_source, connect.levada_sink),
                                   "apache": (connect.file_source, connect.file_sink)}[classes]
         settings = CONVERTERS[converter]
         seconds = move(home.rest_url, make_source(path, "bench", **settings), make_sink(out, "bench", **settings), out, lines * 100)
-        report("Levada", classes, converter, lines, seconds, [home.pid], cpu_seconds(home.pid))
+        report("Levada", classes, converter, lines, seconds, [home.pid], cpu_seconds(home.pid), source)
         assert out.read_bytes() == path.read_bytes(), "the copy differs"
         assert home.stop() == 0
     finally:
@@ -78,7 +80,8 @@ def main(options):
     make_input(path, options.lines)
     for converter in CONVERTERS:
         for _ in range(options.runs):
-            levada_run("levada", converter, options.lines, path)
+            for source in SOURCES:
+                levada_run("levada", converter, options.lines, path, source)
         levada_run("apache", converter, options.lines, path)
         if options.peer:
             peer_run(converter, options.lines, path)

@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
 # make demo: the package index of this machine goes file -> topic -> file through connectors posted with curl.
 # Run 1 has no accident: the copy must be byte-identical. In run 2 the daemon gets kill -9 half-way and is started
-# again: no line may be missing and order is kept; lines the source read twice are counted. Then PostgreSQL (demo_postgres.sh),
+# again: the copy must be byte-identical too, because source and sink are exactly-once. Then PostgreSQL (demo_postgres.sh),
 # S3 and HTTP (demo_objects.sh), and a stream application (demo_streams.py).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
 LEVADA=$PWD/target/release/levada
 EXAMPLES=$PWD/examples
-VERIFY=$PWD/scripts/verify_copy.py
 DEMO=$PWD/target/demo
 PID=
 trap '[ -z "$PID" ] || kill -KILL "$PID" 2>/dev/null || true' EXIT
@@ -41,7 +40,7 @@ make_input() {
 
 start() { # start DATA-DIR
   "$LEVADA" serve --data-dir "$1" --kafka-listen "$KAFKA" --rest-listen "$REST" --set offset.flush.interval.ms=100 \
-    >>levada.log 2>&1 </dev/null &
+    --set exactly.once.source.support=enabled >>levada.log 2>&1 </dev/null &
   PID=$!
   for _ in $(seq 600); do
     curl -sf -o /dev/null "http://$REST/connectors" && return
@@ -116,8 +115,10 @@ start run2
 wait_for_size "$BYTES"
 T1=$(now)
 settled
-DOUBLED=$(python3 "$VERIFY" packages.txt packages.copy.txt) || fail "the copy is wrong"
-printf 'no line missing, order kept; %s lines doubled by the source (it is at-least-once across a crash)\n' "$DOUBLED"
+COPY=$(sha256sum <packages.copy.txt | cut -d' ' -f1)
+printf 'sha256 %s (copy)\n' "$COPY"
+[ "$COPY" = "$SUM" ] || fail "the copy differs from the original: $(cmp packages.txt packages.copy.txt 2>&1)"
+printf 'byte-identical across kill -9: no line lost, none doubled (exactly.once.source.support=enabled)\n'
 printf '%s records in %s s with the crash, peak memory after it %s MB\n' "$RECORDS" \
   "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" "$(peak_memory)"
 stop

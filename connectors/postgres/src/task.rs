@@ -29,6 +29,9 @@ struct Running {
     /// Behind the last record that was handed over.
     begin: Begin,
     pump: Option<Pump>,
+    /// Checkpoints of table shapes, which wait for the next position. An exactly-once worker may commit at any checkpoint, and rows that no
+    /// position covers would be sent again.
+    shapes: Vec<Checkpoint>,
     failures: i32,
 }
 
@@ -53,7 +56,7 @@ impl SourceTask for PostgresSourceTask {
         let settings = Settings { config: typed, raw: config, context, run_id, inbox: Arc::default(), problems };
         let partition = Arc::new(partition);
         let begin = Begin { position, ..Begin::default() };
-        self.running = Some(Running { settings, partition, begin, pump: None, failures: 0 });
+        self.running = Some(Running { settings, partition, begin, pump: None, shapes: Vec::new(), failures: 0 });
         Ok(())
     }
 
@@ -137,7 +140,7 @@ impl Running {
         for (relation, offset) in chunk.shapes {
             let partition = shape::partition(&self.settings.config.capture.topic_prefix, relation);
             self.begin.shapes.insert(relation, offset.clone());
-            checkpoints.push(Checkpoint { after, partition: Arc::new(partition), offset, reach: Reach::All });
+            self.shapes.push(Checkpoint { after, partition: Arc::new(partition), offset, reach: Reach::All });
         }
         if let Some(offset) = chunk.offset {
             let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;
@@ -147,6 +150,7 @@ impl Running {
             }
             self.begin.again |= !position.in_snapshot();
             self.begin.position = Some(position);
+            checkpoints.extend(self.shapes.drain(..).map(|shape| Checkpoint { after, ..shape }));
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }
         Ok(SourceBatch { records: chunk.records, checkpoints })

@@ -118,7 +118,6 @@ fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken
         ("process.roles=controller", "process.roles", "broker"),
         ("key.converter=X\nrest.extension.classes=Login", "rest.extension.classes", ""),
         ("key.converter=X\nbootstrap.servers=kafka.example:9092", "bootstrap.servers", ""),
-        ("key.converter=X\nexactly.once.source.support=ENABLED", "exactly.once.source.support", "disabled"),
     ];
     for (file, key, mend) in cases {
         let error = resolve(&[file], &[]).unwrap_err();

@@ -228,7 +228,7 @@ const WORKER: &[Row] = &[
         "exactly.once.source.support",
         Kind::OneOf(&["disabled", "preparing", "enabled"]),
         "disabled",
-        "Exactly-once sources; not available yet.",
+        "With enabled, sources write records and offsets in one transaction.",
     ),
     (
         "scheduled.rebalance.max.delay.ms",

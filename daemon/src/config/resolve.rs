@@ -57,7 +57,6 @@ impl Settings {
             resolver.give(key, value, &Source::Flag(flag.clone()));
         }
         resolver.judge_unused();
-        resolver.judge_exactly_once();
         resolver.judge_extension();
         resolver.judge_replicas();
         kafka_addresses::check_bootstrap_servers(&mut resolver.settings, &mut resolver.errors);
@@ -188,17 +187,6 @@ impl<'a> Resolver<'a> {
         if !unknown.is_empty() {
             let text = "these keys have no effect, neither Kafka nor Levada knows them";
             self.settings.warn(format!("{text}: {}", list(unknown)));
-        }
-    }
-
-    /// Who asks for exactly-once sources must not get others in silence.
-    fn judge_exactly_once(&mut self) {
-        let name = "exactly.once.source.support";
-        if self.settings.text(Table::Worker, name) == "enabled" {
-            let source = self.settings.source(Table::Worker, name);
-            let reason =
-                "can't be kept yet: after a crash a source may write records twice. Set it to disabled to accept that";
-            self.errors.push(wrong(Table::Worker, name, "enabled", &source, reason));
         }
     }
 

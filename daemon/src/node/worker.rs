@@ -50,6 +50,7 @@ pub(super) fn options(
         policy: Policy {
             client_override: settings.text(WORKER, "connector.client.config.override.policy").to_owned(),
             topic_creation: settings.boolean(WORKER, "topic.creation.enable"),
+            exactly_once_sources: settings.text(WORKER, "exactly.once.source.support") == "enabled",
             worker_group: settings.text(WORKER, "group.id").to_owned(),
         },
         restart: restart_policy(settings),

@@ -60,6 +60,14 @@ impl OffsetStore for Nothing {
         Box::pin(async { Ok(vec![None; partitions.len()]) })
     }
 
+    fn records<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a [(Arc<SourcePartition>, SourceOffset)],
+    ) -> BoxFuture<'a, bus::Result<(Arc<str>, Vec<bus::WriteRecord>)>> {
+        Box::pin(async { Ok(("offsets".into(), Vec::new())) })
+    }
+
     fn write<'a>(
         &'a self,
         _: &'a str,

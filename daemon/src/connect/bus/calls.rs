@@ -19,6 +19,10 @@ pub struct ProducerOptions {
     pub max_in_flight_bytes: usize,
     /// `linger.ms`: how long an open batch that is not full waits for more records.
     pub linger: Duration,
+    /// `transactional.id`. With one, every record belongs to a transaction, and earlier producers with the same id are fenced.
+    pub transactional_id: Option<String>,
+    /// `transaction.timeout.ms`: the log aborts a transaction that is open for longer.
+    pub transaction_timeout: Duration,
 }
 
 impl Default for ProducerOptions {
@@ -29,6 +33,8 @@ impl Default for ProducerOptions {
             batch_bytes: 512 * 1024,
             max_in_flight_bytes: 8 * 1024 * 1024,
             linger: Duration::ZERO,
+            transactional_id: None,
+            transaction_timeout: Duration::from_secs(60),
         }
     }
 }
@@ -136,7 +142,7 @@ impl Default for ConsumerOptions {
             topics: Vec::new(),
             topics_regex: None,
             offset_reset: OffsetReset::default(),
-            read_committed: false,
+            read_committed: true,
             fetch_bytes: 1024 * 1024,
             max_poll_records: 10_000,
             session_timeout: Duration::from_secs(45),

@@ -66,6 +66,14 @@ pub enum BusError {
         /// Kafka's name of the error.
         cause: &'static str,
     },
+    /// The transaction timed out, or another producer has taken the transactional id.
+    #[error("{cause}")]
+    Fenced {
+        /// The log's answer.
+        cause: String,
+        /// Whether the log has forgotten the producer, as it does after `transactional.id.expiration.ms` without a transaction.
+        expired: bool,
+    },
     /// The bus is shut down.
     #[error("the log is shut down")]
     Closed,

@@ -129,6 +129,13 @@ pub trait BusProducer: Send {
     /// that tolerates the loss (`errors.tolerance=all`).
     fn accept_failure(&mut self, first: u64);
 
+    /// Waits until all records are acknowledged and commits their transaction. May be called again after a retriable error, or after its
+    /// future was dropped. Needs [`ProducerOptions::transactional_id`].
+    fn commit_transaction(&mut self) -> BoxFuture<'_, Result<()>>;
+
+    /// Aborts the open transaction, if there is one. Works for a revoked owner too.
+    fn abort_transaction(&mut self) -> BoxFuture<'_, Result<()>>;
+
     /// Bytes open or in flight.
     fn bytes_in_flight(&self) -> usize;
 
@@ -179,7 +186,7 @@ pub trait BusConsumer: Send {
     fn close(&mut self) -> BoxFuture<'_, Result<()>>;
 }
 
-/// Reads a whole topic, then follows it. For the config, offset and status stores.
+/// Reads the committed records of a whole topic, then follows it. For the config, offset and status stores.
 pub trait TopicReader: Send {
     /// Records in order per partition; empty when none came within `max_wait`.
     fn next(&mut self, max_wait: Duration) -> BoxFuture<'_, Result<Vec<TopicRecord>>>;
@@ -187,6 +194,6 @@ pub trait TopicReader: Send {
     /// Position (next offset to read) of each partition.
     fn positions(&self) -> Vec<(i32, i64)>;
 
-    /// Reads until every partition is at the end it had when this was called.
+    /// Reads until every partition is at the end it had when this was called. Waits for transactions that are open then.
     fn read_to_end<'a>(&'a mut self, each: &'a mut (dyn FnMut(TopicRecord) + Send)) -> BoxFuture<'a, Result<()>>;
 }

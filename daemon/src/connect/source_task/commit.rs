@@ -3,7 +3,7 @@
 use super::SourceTaskSpec;
 use crate::connect::{
     bus::BusError,
-    submitted_records::SubmittedRecords,
+    submitted_records::{Committable, SubmittedRecords},
     task::{Shared, TaskFailure, TaskMetrics},
 };
 use levada_connector_api::SourceTask;
@@ -27,15 +27,7 @@ pub(super) fn commit(
     let metrics = &shared.metrics;
     let error = match written {
         Ok(Ok(())) => {
-            TaskMetrics::add(&metrics.offset_commit_success, 1);
-            shared.call_succeeded("offset commit");
-            let told = {
-                let _call = shared.calling("committed");
-                task.committed(&offsets)
-            };
-            if let Err(error) = told {
-                tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "the task's own commit failed");
-            }
+            committed(shared, &offsets, task);
             return Ok(());
         }
         Ok(Err(error @ BusError::Revoked)) => return Err(TaskFailure::bus("could not commit offsets", &error)),
@@ -47,4 +39,14 @@ pub(super) fn commit(
     tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed and is tried again");
     submitted.give_back(offsets);
     Ok(())
+}
+
+/// Counts a commit that succeeded, and passes its offsets to the task.
+pub(super) fn committed(shared: &Shared, offsets: &[Committable], task: &mut dyn SourceTask) {
+    TaskMetrics::add(&shared.metrics.offset_commit_success, 1);
+    shared.call_succeeded("offset commit");
+    let _call = shared.calling("committed");
+    if let Err(error) = task.committed(offsets) {
+        tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "the task's own commit failed");
+    }
 }

@@ -22,6 +22,8 @@ pub(super) struct Context {
     pub(super) wakes: AtomicBool,
     /// Whether the task wants to know what is acknowledged.
     pub(super) tells: AtomicBool,
+    /// Whether the task writes in transactions.
+    pub(super) exactly_once: bool,
 }
 
 impl SourceTaskContext for Context {
@@ -48,8 +50,9 @@ impl SourceTaskContext for Context {
     }
 
     fn tell_acknowledged(&self) -> bool {
-        self.tells.store(true, Ordering::Release);
-        true
+        // An acknowledged record of a transaction may still be aborted, so the task must wait for the commit.
+        self.tells.store(!self.exactly_once, Ordering::Release);
+        !self.exactly_once
     }
 
     fn set_progress(&self, progress: Progress) {

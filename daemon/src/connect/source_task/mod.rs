@@ -2,8 +2,10 @@
 //!
 //! Called by the herder through [`SourceTaskSpec::spawn`]. One named thread for each task; waits
 //! for the log run on the worker's runtime. Offsets are committed only up to the longest
-//! acknowledged prefix of their source partition's records (invariant 7).
+//! acknowledged prefix of their source partition's records (invariant 7). An exactly-once task commits
+//! records and offsets in one transaction instead.
 
+mod boundary;
 mod commit;
 mod context;
 mod options;
@@ -12,6 +14,7 @@ mod runner;
 mod signals;
 mod topics;
 
+pub use boundary::TransactionBoundary;
 pub use options::{SourceTaskOptions, TopicCreation, TopicCreationRule};
 
 use crate::connect::{
@@ -41,6 +44,13 @@ pub trait OffsetStore: Send + Sync {
         offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
         owner: &'a OwnerToken,
     ) -> BoxFuture<'a, bus::Result<()>>;
+
+    /// The topic and the records by which an exactly-once task commits offsets in its own transaction.
+    fn records<'a>(
+        &'a self,
+        connector: &'a str,
+        offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
+    ) -> BoxFuture<'a, bus::Result<(Arc<str>, Vec<bus::WriteRecord>)>>;
 }
 
 /// Everything that makes a source task.

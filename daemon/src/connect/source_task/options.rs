@@ -1,5 +1,6 @@
 //! What a source task's runner reads from the connector's and the worker's configuration.
 
+use super::TransactionBoundary;
 use crate::connect::transform::JavaRegex;
 use crate::connect::{
     bus::{NewTopic, ProducerOptions},
@@ -17,6 +18,8 @@ pub struct SourceTaskOptions {
     pub errors: ErrorPolicy,
     /// Client defaults with `producer.override.*` applied.
     pub producer: ProducerOptions,
+    /// Where transactions end, if the producer has a transactional id.
+    pub boundary: TransactionBoundary,
     /// How missing topics are made; `None` without `topic.creation.*`, or with `topic.creation.enable=false`: then the log's own
     /// automatic creation decides, and without it the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,
@@ -37,8 +40,12 @@ impl SourceTaskOptions {
             times,
             errors: ErrorPolicy::from_config(config)?,
             producer: ProducerOptions { client_id, ..ProducerOptions::default() },
+            boundary: TransactionBoundary::from_config(config, times.offset_flush_interval)?,
             ..Self::default()
         };
+        if let TransactionBoundary::Interval(interval) = options.boundary {
+            options.producer.transaction_timeout += interval;
+        }
         for (key, value) in config {
             if let Some(key) = key.strip_prefix("producer.override.") {
                 options.producer_override(key, value)?;
@@ -74,6 +81,10 @@ impl SourceTaskOptions {
             "linger.ms" => {
                 let millis = value.trim().parse().map_err(|_| wrong("a number of milliseconds"))?;
                 self.producer.linger = Duration::from_millis(millis);
+            }
+            "transaction.timeout.ms" => {
+                let millis = value.trim().parse().map_err(|_| wrong("a number of milliseconds"))?;
+                self.producer.transaction_timeout = Duration::from_millis(millis);
             }
             "enable.idempotence" | "max.in.flight.requests.per.connection" => {}
             _ => self.ignored.push(format!("producer.override.{key}")),

@@ -1,7 +1,10 @@
 //! The loop of a source task's thread.
 
+mod exactly_once;
+
 use super::{
     SourceTaskSpec,
+    boundary::{Place, Transaction},
     commit::commit,
     context::Context,
     record::{RecordSender, Sent},
@@ -14,7 +17,7 @@ use crate::connect::{
         TaskRuntime, TaskStatus, ThreadKind, start_thread,
     },
 };
-use levada_connector_api::{ConnectorError, ErrorKind, SourceBatch, SourceTask};
+use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceBatch, SourceTask};
 use levada_env::{Instant, memory, time};
 use std::{
     sync::{
@@ -50,11 +53,13 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     let open = || shared.runtime.bus.producer(spec.options.producer.clone(), shared.owner.clone());
     let Some(producer) = shared.open_bus("producer", open)? else { return Ok(()) };
     let offsets = spec.offsets.clone();
+    let exactly_once = spec.options.producer.transactional_id.is_some();
     let context = Arc::new(Context {
         shared: shared.clone(),
         offsets,
         wakes: AtomicBool::new(false),
         tells: AtomicBool::new(false),
+        exactly_once,
     });
     let started = {
         let _call = shared.calling("start");
@@ -65,6 +70,7 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     let mut runner = Runner {
         shared,
         timer: CommitTimer::new(spec.options.times, now),
+        transaction: exactly_once.then(|| Transaction::new(spec.options.boundary, now)),
         spec,
         task,
         producer,
@@ -97,6 +103,8 @@ struct Runner<'a> {
     sender: RecordSender,
     submitted: SubmittedRecords,
     timer: CommitTimer,
+    /// `None` for an at-least-once task.
+    transaction: Option<Transaction>,
     /// Records handed to the producer.
     appended: u64,
     /// How many of them are acknowledged or given up.
@@ -110,7 +118,8 @@ struct Runner<'a> {
 impl Runner<'_> {
     fn work(&mut self) -> Result<(), TaskFailure> {
         while !self.shared.stopping() {
-            if self.shared.target() == TargetState::Paused {
+            // A transaction must not stay open over a pause, so the task goes on to its next checkpoint first.
+            if self.shared.target() == TargetState::Paused && self.is_covered() {
                 self.pause()?;
                 continue;
             }
@@ -121,7 +130,10 @@ impl Runner<'_> {
                     Some(Ok(())) => {}
                 }
             }
-            let Some(batch) = self.poll()? else { continue };
+            let Some(batch) = self.poll()? else {
+                self.commit_at(Place::Idle)?;
+                continue;
+            };
             let (records, checkpoints) = (batch.records.len(), batch.checkpoints.len());
             if records > 0 || checkpoints > 0 {
                 self.timer.touch(Instant::now());
@@ -132,7 +144,9 @@ impl Runner<'_> {
             submitted.map_err(|error| TaskFailure::bus("could not produce", &error))?;
             self.take_acks()?;
             self.tell_acknowledged();
-            if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
+            if self.transaction.is_some() {
+                self.commit_at(if records == 0 { Place::Idle } else { Place::EndOfPoll })?;
+            } else if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
                 self.commit()?;
             }
             self.rest();
@@ -167,6 +181,8 @@ impl Runner<'_> {
     fn poll(&mut self) -> Result<Option<SourceBatch>, TaskFailure> {
         // The first polls of a rest are short, so that memory is given back soon.
         let wait = match self.idle_polls {
+            // The commit waits only for records that the source has at hand.
+            _ if self.is_boundary(Place::Idle) => Duration::ZERO,
             _ if !self.is_settled() => self.busy_wait(),
             0..=4 => IDLE_POLL,
             _ if self.context.wakes.load(Ordering::Acquire) => LONG_IDLE_POLL,
@@ -231,12 +247,22 @@ impl Runner<'_> {
         let (mut checkpoints, records) = (batch.checkpoints.into_iter().peekable(), batch.records.len() as u64);
         for (index, record) in batch.records.into_iter().enumerate() {
             while let Some(checkpoint) = checkpoints.next_if(|checkpoint| checkpoint.after <= index) {
-                self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
+                self.checkpoint(checkpoint);
+                match checkpoints.peek() {
+                    // Checkpoints at the same place are committed together.
+                    Some(next) if next.after <= index => {}
+                    Some(_) => self.commit_at(Place::InsidePoll)?,
+                    None => self.commit_at(Place::EndOfPoll)?,
+                }
             }
             match self.sender.send(self.shared, &mut self.spec, &mut *self.producer, record, now)? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
-                    self.submitted.appended(batch);
+                    match &mut self.transaction {
+                        // Offsets need not wait for single records: the commit waits for all of them.
+                        Some(transaction) => transaction.is_covered = false,
+                        None => self.submitted.appended(batch),
+                    }
                 }
                 Sent::Skipped => {}
                 // The rest of the batch is not handed over, so its checkpoints must not count.
@@ -244,11 +270,16 @@ impl Runner<'_> {
             }
         }
         for checkpoint in checkpoints {
-            self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
+            self.checkpoint(checkpoint);
         }
         self.shared.metrics.handled(records);
         self.sender.count_topics(self.shared);
         Ok(())
+    }
+
+    fn checkpoint(&mut self, checkpoint: Checkpoint) {
+        self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
+        self.set_covered(true);
     }
 
     fn take_acks(&mut self) -> Result<(), TaskFailure> {
@@ -261,8 +292,9 @@ impl Runner<'_> {
             if self.submitted.acknowledged(acknowledged, &done) {
                 self.shared.progressed();
             }
-            if failures.is_empty() {
-                break;
+            let Some(first) = failures.first() else { break };
+            if self.transaction.is_some() {
+                return Err(self.transaction_failed(&first.error));
             }
             // What is accepted as lost here is told as done by the next report.
             failures.into_iter().map(|failure| self.refused(failure)).fold(Ok(()), Result::and)?;
@@ -325,8 +357,12 @@ impl Runner<'_> {
     }
 
     fn pause(&mut self) -> Result<(), TaskFailure> {
-        self.drain()?;
-        self.commit()?;
+        if self.transaction.is_some() {
+            self.end_transaction()?;
+        } else {
+            self.drain()?;
+            self.commit()?;
+        }
         self.shared.report(TaskStatus::Paused);
         self.shared.wait_unpaused();
         if !self.shared.stopping() {
@@ -337,6 +373,9 @@ impl Runner<'_> {
 
     /// The end, also after a failure: what was acknowledged is true and is committed.
     fn finish(&mut self) -> Result<(), TaskFailure> {
+        if self.transaction.is_some() {
+            return self.end_transaction();
+        }
         if self.shared.owner.is_revoked() {
             return Ok(());
         }

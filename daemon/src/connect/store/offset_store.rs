@@ -97,6 +97,20 @@ impl OffsetStore {
         write.await.unwrap_or(Err(bus::BusError::Closed))
     }
 
+    /// The topic's name and the records that set these offsets, for a task that writes them in its own transaction. Makes the topic.
+    pub async fn transaction_records(
+        &self,
+        connector: &str,
+        offsets: &[(Arc<SourcePartition>, SourceOffset)],
+    ) -> bus::Result<(Arc<str>, Vec<WriteRecord>)> {
+        self.topic.ensure().await?;
+        let offsets: Vec<_> =
+            offsets.iter().map(|(partition, offset)| ((**partition).clone(), Some(offset.clone()))).collect();
+        let (mut records, former) = self.records(connector, &offsets).await?;
+        records.extend(former);
+        Ok((self.topic.name().into(), records))
+    }
+
     /// The records to write, and the tombstones of other forms of their keys, which would survive compaction beside them.
     async fn records(
         &self,

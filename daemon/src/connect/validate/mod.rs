@@ -5,6 +5,7 @@
 //! does not yet is an error, so that nothing is ignored in silence.
 
 mod base_keys;
+mod exactly_once;
 mod items;
 mod rules;
 mod transforms;
@@ -42,6 +43,8 @@ pub struct Policy {
     pub client_override: String,
     /// `topic.creation.enable`.
     pub topic_creation: bool,
+    /// `exactly.once.source.support=enabled`.
+    pub exactly_once_sources: bool,
     /// `group.id` of the worker, which no sink may use.
     pub worker_group: String,
 }
@@ -158,6 +161,7 @@ pub fn validate(
         rules::sink_topics(&mut items, config, policy);
     }
     rules::not_yet(&mut items, config);
+    exactly_once::check(&mut items, plugin, config, policy);
     rules::client_overrides(&mut items, config, &policy.client_override);
     for (key, _) in raw.iter().filter(|(_, value)| value.is_none()) {
         items.error(key, None, "Null value can not be supplied as the configuration value.");

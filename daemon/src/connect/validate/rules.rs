@@ -120,19 +120,6 @@ pub fn not_yet(items: &mut Items, config: &Config) {
             items.error(key, Some(value), format!("Invalid value {value} for configuration {key}: {mend}"));
         }
     }
-    if given(config, "exactly.once.support").is_some_and(|value| value.eq_ignore_ascii_case("required")) {
-        items.error(
-            "exactly.once.support",
-            Some("required"),
-            "This worker does not have exactly-once source support enabled.",
-        );
-    }
-    if let Some(boundary) = given(config, "transaction.boundary").filter(|value| !value.eq_ignore_ascii_case("poll")) {
-        let message = format!(
-            "Invalid value {boundary} for configuration transaction.boundary: transactions are not supported yet; remove the key"
-        );
-        items.error("transaction.boundary", Some(boundary), message);
-    }
 }
 
 /// Client settings that the worker's policy does not let connectors override, and those that would send records

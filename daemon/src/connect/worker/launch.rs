@@ -35,7 +35,7 @@ pub struct ConnectWorker {
 
 /// A new task of either kind.
 enum NewTask {
-    Source(Box<dyn SourceTask>),
+    Source { task: Box<dyn SourceTask>, exactly_once: bool },
     Sink(Box<dyn SinkTask>),
 }
 
@@ -67,25 +67,38 @@ impl ConnectWorker {
         launch.connector = self.options.clients.under(self.resolve(launch.connector).await?.config);
         launch.config = self.resolve(launch.config).await?.config;
         let factory = launch.plugin.factory.clone();
+        let (policy, config) = (self.options.policy.clone(), launch.connector.clone());
         let make = move || {
             Ok(match Instance::make(&factory)? {
-                Instance::Source(connector) => NewTask::Source(connector.task()),
+                Instance::Source(connector) => {
+                    let exactly_once =
+                        policy.uses_transactions(&*connector, &config).map_err(ConnectorError::config)?;
+                    NewTask::Source { task: connector.task(), exactly_once }
+                }
                 Instance::Sink(connector) => NewTask::Sink(connector.task()),
             })
         };
         let handle = match self.calls.call("task", make).await? {
-            NewTask::Source(task) => self.source(task, &launch)?,
+            NewTask::Source { task, exactly_once } => self.source(task, exactly_once, &launch)?,
             NewTask::Sink(task) => self.sink(task, &launch)?,
         };
         Ok(Arc::new(handle))
     }
 
-    fn source(&self, task: Box<dyn SourceTask>, launch: &TaskLaunch) -> Result<TaskHandle, Failure> {
+    fn source(
+        &self,
+        task: Box<dyn SourceTask>,
+        exactly_once: bool,
+        launch: &TaskLaunch,
+    ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
         let creation = self.options.policy.topic_creation;
-        let options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
+        let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
         warn_ignored(launch, &options.ignored);
+        // The same id as in Kafka Connect: GROUP-CONNECTOR-TASK.
+        options.producer.transactional_id =
+            exactly_once.then(|| format!("{}-{}", self.options.policy.worker_group, launch.id));
         let spec = SourceTaskSpec {
             id: launch.id.clone(),
             config: launch.config.clone(),
@@ -222,6 +235,14 @@ impl source_task::OffsetStore for Offsets {
         partitions: &'a [SourcePartition],
     ) -> BoxFuture<'a, bus::Result<Vec<Option<SourceOffset>>>> {
         Box::pin(self.0.get(connector, partitions))
+    }
+
+    fn records<'a>(
+        &'a self,
+        connector: &'a str,
+        offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
+    ) -> BoxFuture<'a, bus::Result<(Arc<str>, Vec<bus::WriteRecord>)>> {
+        Box::pin(self.0.transaction_records(connector, offsets))
     }
 
     fn write<'a>(

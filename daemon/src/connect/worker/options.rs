@@ -86,6 +86,7 @@ impl Default for WorkerOptions {
             policy: Policy {
                 client_override: "All".to_owned(),
                 topic_creation: true,
+                exactly_once_sources: false,
                 worker_group: "levada-connect".to_owned(),
             },
             clients: ClientDefaults::default(),

@@ -36,6 +36,8 @@ impl EmbeddedProducer {
             buffer_bytes: options.max_in_flight_bytes,
             linger: options.linger,
             deliveries: true,
+            transactional_id: options.transactional_id,
+            transaction_timeout: options.transaction_timeout,
             ..Default::default()
         };
         let producer = Producer::connect(transport, Arc::new(owner), runtime, clock, options).await;
@@ -121,6 +123,16 @@ impl BusProducer for EmbeddedProducer {
     fn accept_failure(&mut self, first: u64) {
         self.tracker.done(first);
         self.report.done.push(first);
+    }
+
+    fn commit_transaction(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(
+            async move { self.producer.commit_transaction().await.map_err(|error| bus_error("the commit", error)) },
+        )
+    }
+
+    fn abort_transaction(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.producer.abort_transaction().await.map_err(|error| bus_error("the abort", error)) })
     }
 
     fn bytes_in_flight(&self) -> usize {

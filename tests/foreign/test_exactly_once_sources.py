@@ -1,0 +1,137 @@
+"""Source connectors with exactly.once.source.support=enabled: readers of committed records get each record once, whatever is killed."""
+import json
+import time
+
+import pytest
+from confluent_kafka import Producer
+
+import admin
+import connect
+import levada
+import lines
+from test_connect_kill9 import count_lines, seeded
+from test_postgres import server, source as postgres_source  # noqa: F401 (`server` is a fixture)
+
+ENABLED = ["exactly.once.source.support=enabled"]
+REQUIRED = {"exactly.once.support": "required"}
+# The transaction stays open until the task is paused or stopped.
+HELD_OPEN = {"transaction.boundary": "interval", "transaction.boundary.interval.ms": "600000"}
+
+
+def values(daemon, topic):
+    return [message.value().decode() for message in admin.read_committed(daemon.bootstrap, topic)]
+
+
+def end(daemon, topic):
+    """Offsets in use: by committed, open and aborted records, and by markers."""
+    return sum(admin.end_offsets(daemon.bootstrap, topic).values())
+
+
+def wait_for(daemon, condition, what):
+    levada.wait_for(condition, 120, lambda: f"{what}; {connect.Connect(daemon.rest_url).get('/connectors?expand=status').text}\n{daemon.log_tail()}")
+
+
+def kill_while_it_writes(daemon, topic, chance, give_work):
+    before = end(daemon, topic)
+    give_work()
+    wait_for(daemon, lambda: end(daemon, topic) > before + 10, "the source writes")
+    time.sleep(chance.uniform(0, 0.1))
+    daemon.kill9()
+    daemon.start()
+    admin.client.cache_clear()  # the old client would wait before it connects again
+
+
+@pytest.mark.timeout(1200)
+def test_files_are_copied_byte_for_byte_across_kill9_with_each_boundary(daemons, scratch, rounds):
+    chance, daemon, path = seeded(), daemons(ENABLED), scratch / "in"
+    boundaries, step, kills = ("poll", "interval", "connector"), 20_000, 4 * rounds
+    worker = connect.Connect(daemon.rest_url)
+    path.touch()
+    for name in boundaries:
+        admin.create_topic(daemon.bootstrap, name, 1)
+        keys = {**REQUIRED, "transaction.boundary": name, "batch.size": "500"}
+        assert worker.create(f"{name}-in", connect.levada_source(path, name, **keys)).status == 201
+        assert worker.create(f"{name}-out", connect.levada_sink(scratch / name, name)).status == 201
+    for number in range(kills):
+        kill_while_it_writes(daemon, "poll", chance, lambda: lines.write_lines(path, number * step, (number + 1) * step))
+    # The last line comes after the last kill, so that every repeated line would stand before it.
+    count = kills * step + 1
+    lines.write_lines(path, count - 1, count)
+    for name in boundaries:
+        wait_for(daemon, lambda: (scratch / name).exists() and (scratch / name).read_text().endswith(lines.line(count - 1) + "\n"), f"{name} is copied")
+        assert count_lines(scratch / name) == count and (scratch / name).read_bytes() == path.read_bytes(), name
+        assert lines.numbers(values(daemon, name)) == list(range(count)), name
+        print(f"{name}: {kills} kills, {count} lines, {end(daemon, name) - count} aborted records and markers")
+    assert daemon.stop() == 0
+
+
+@pytest.mark.timeout(1200)
+def test_postgresql_rows_and_changes_come_once_across_kill9(daemons, server, rounds):  # noqa: F811
+    chance, daemon, topic, step = seeded(), daemons(ENABLED), "shop.public.items", 10_000
+
+    def insert(rows):
+        server.sql(f"INSERT INTO items (name) SELECT 'item ' || n FROM generate_series(1, {rows}) n", "shop")
+
+    def ids():
+        return [json.loads(value)["after"]["id"] for value in values(daemon, topic)]
+
+    server.sql("CREATE TABLE items (id serial PRIMARY KEY, name text)", "shop")
+    insert(step)
+    admin.create_topic(daemon.bootstrap, topic, 3)
+    config = {**postgres_source(server), **REQUIRED, "value.converter.schemas.enable": "false", "slot.retry.delay.ms": "100",
+              "slot.max.retries": "600", "include.schema.changes": "true"}
+    kill_while_it_writes(daemon, topic, chance, lambda: connect.Connect(daemon.rest_url).create("shop", config))
+    wait_for(daemon, lambda: step in ids(), "the snapshot is committed")
+    for _ in range(3 * rounds):
+        kill_while_it_writes(daemon, topic, chance, lambda: insert(step))
+    insert(1)
+    count = step * (1 + 3 * rounds) + 1
+    wait_for(daemon, lambda: len(set(ids())) == count, "all rows are there")
+    assert sorted(ids()) == list(range(1, count + 1))
+    print(f"{1 + 3 * rounds} kills, {count} rows, {end(daemon, topic) - count} aborted records and markers")
+    assert daemon.stop() == 0
+
+
+@pytest.mark.timeout(400)
+def test_an_open_transaction_is_lost_to_a_crash_a_timeout_or_a_newer_producer_and_committed_by_a_pause(daemons, scratch):
+    daemon, path = daemons(ENABLED), scratch / "in"
+    worker = connect.Connect(daemon.rest_url)
+    lines.write_lines(path, 0, 100)
+    admin.create_topic(daemon.bootstrap, "t", 1)
+    assert worker.create("in", connect.levada_source(path, "t", **HELD_OPEN)).status == 201
+    wait_for(daemon, lambda: end(daemon, "t") == 100, "the lines are written")
+    assert values(daemon, "t") == [] and worker.get("/connectors/in/offsets").body == {"offsets": []}
+
+    daemon.kill9()
+    daemon.start()
+    wait_for(daemon, lambda: end(daemon, "t") == 201, "the lines are aborted and written again")
+
+    Producer({"bootstrap.servers": daemon.bootstrap, "transactional.id": "levada-connect-in-0", "log_level": 0}).init_transactions(60)
+    lines.write_lines(path, 100, 110)
+    assert "another producer has taken the task's transactional id levada-connect-in-0" in worker.wait_for_failure("in")
+
+    assert worker.call("POST", "/connectors/in/tasks/0/restart").status == 204
+    wait_for(daemon, lambda: end(daemon, "t") == 312, "the lines are written a third time")
+    worker.put("/connectors/in/pause")
+    wait_for(daemon, lambda: values(daemon, "t"), "the pause commits")
+    assert lines.numbers(values(daemon, "t")) == list(range(110))
+    assert worker.get("/connectors/in/offsets").body["offsets"][0]["offset"]["position"] == path.stat().st_size
+
+    admin.create_topic(daemon.bootstrap, "late", 1)
+    short = {**HELD_OPEN, "producer.override.transaction.timeout.ms": "300"}
+    assert worker.create("late", connect.levada_source(path, "late", **short)).status == 201
+    wait_for(daemon, lambda: end(daemon, "late") not in (0, 110), "the broker aborts the transaction")
+    lines.write_lines(path, 110, 111)
+    trace = worker.wait_for_failure("late")
+    assert "RetriableException" in trace and "raise producer.override.transaction.timeout.ms" in trace
+    assert values(daemon, "late") == []
+
+
+def test_a_connector_that_demands_transactions_is_refused_where_it_cannot_have_them(daemons, scratch):
+    worker = connect.Connect(daemons().rest_url)
+    for keys in (REQUIRED, HELD_OPEN):
+        answer = worker.create("in", connect.levada_source(scratch / "in", "t", **keys))
+        assert answer.status == 400 and "exactly.once.source.support=enabled" in answer.text
+    standard_input = {"connector.class": "FileStreamSource", "topic": "t", **REQUIRED}
+    answer = connect.Connect(daemons(ENABLED).rest_url).create("in", standard_input)
+    assert answer.status == 400 and "does not support exactly-once" in answer.text
