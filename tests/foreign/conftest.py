@@ -9,6 +9,7 @@ import pytest
 
 import levada
 from drivers.registry import DRIVERS
+from workers import ApacheKafka, Worker
 
 # The defaults (3 s for further members, 60 s between offset commits) would only make every test slower.
 SETTINGS = ["group.initial.rebalance.delay.ms=0", "offset.flush.interval.ms=500"]
@@ -76,6 +77,39 @@ def daemons(external, tmp_path):
     for daemon in made:
         if daemon.process is not None:
             daemon.kill9()
+
+
+@pytest.fixture(scope="module")
+def apache_kafka(tmp_path_factory):
+    """A broker of Apache Kafka, for long tests."""
+    kafka = ApacheKafka(tmp_path_factory.mktemp("apache-kafka"))
+    try:
+        kafka.run("start", "broker")
+        yield kafka
+    finally:
+        kafka.run("stop")
+
+
+@pytest.fixture(params=["levada", pytest.param("apache-kafka", marks=pytest.mark.long)])
+def servers(request):
+    """The address of a cluster for workers without a broker."""
+    return request.getfixturevalue("broker" if request.param == "levada" else "apache_kafka").bootstrap
+
+
+@pytest.fixture
+def workers(tmp_path, unique):
+    """A factory of workers without a broker, not started yet, with a group and topics of this test's own."""
+    group, made = unique("workers"), []
+    own = [f"worker.group.id={group}", *(f"{store}.storage.topic={group}-{store}" for store in ("config", "offset", "status"))]
+
+    def make(servers, settings=(), group=own):
+        made.append(Worker(tmp_path / f"worker-{len(made)}", servers, [*group, *settings]))
+        return made[-1]
+
+    yield make
+    for worker in made:
+        if worker.process is not None:
+            worker.kill9()
 
 
 @pytest.fixture

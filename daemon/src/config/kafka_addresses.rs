@@ -33,32 +33,45 @@ pub(super) fn forget_advertised(settings: &mut Settings, listeners: &str, source
     }
 }
 
-/// `bootstrap.servers` of the worker must be the broker of this process: there is no other that it can use.
+/// Refuses a `bootstrap.servers` of the worker that is no list of addresses, and warns of the value from Kafka's sample file.
 pub(super) fn check_bootstrap_servers(settings: &mut Settings, errors: &mut Vec<String>) {
     let Some(servers) = settings.get(Table::Worker, "bootstrap.servers").map(str::to_owned) else { return };
-    let listeners = endpoints(settings.text(Table::Broker, "listeners"));
-    let advertised = endpoints(settings.text(Table::Broker, ADVERTISED));
-    let own = |server: &str| {
-        let address = server.rsplit_once("://").map_or(server, |(_, address)| address);
-        let Some((host, port)) = address.rsplit_once(':') else { return false };
-        let (host, Ok(port)) = (host.trim_matches(['[', ']']), port.parse::<u16>()) else { return false };
-        let named = |endpoint: &Endpoint| endpoint.port == port && endpoint.host.eq_ignore_ascii_case(host);
-        let here = is_loopback(host) && listeners.iter().any(|listener| listener.port == port);
-        here || listeners.iter().chain(&advertised).any(named)
-    };
-    if split_list(&servers).all(own) {
-        return;
-    }
     let source = settings.source(Table::Worker, "bootstrap.servers");
-    let here = settings.text(Table::Broker, "listeners").to_owned();
     let text = format!("worker.bootstrap.servers = `{servers}` (from {source})");
-    if servers == SAMPLE_SERVERS {
-        settings.warn(format!("{text} has no effect: the worker uses the broker of this process, {here}"));
-    } else {
-        errors.push(format!(
-            "{text} is not this node: the worker uses the broker of its own process only, {here}. Leave the key empty to accept that, or name the node's address in broker.{ADVERTISED}"
+    if split_list(&servers).any(|server| host_and_port(server).is_none()) {
+        errors.push(format!("{text} must be a list of HOST:PORT, or empty for the broker of this process"));
+    } else if servers == SAMPLE_SERVERS && !is_own(settings, &servers) {
+        let here = settings.text(Table::Broker, "listeners").to_owned();
+        settings.warn(format!(
+            "{text} has no effect: the worker uses the broker of this process, {here}. Write 127.0.0.1:9092 for another broker on this machine"
         ));
     }
+}
+
+/// The worker's `bootstrap.servers` as `HOST:PORT`, where they name a cluster that this node is no part of.
+pub fn external_servers(settings: &Settings) -> Option<Vec<String>> {
+    let given = settings.get(Table::Worker, "bootstrap.servers").filter(|servers| *servers != SAMPLE_SERVERS)?;
+    let servers: Vec<String> = split_list(given).map(|server| without_protocol(server).to_owned()).collect();
+    (!servers.is_empty() && !servers.iter().any(|server| is_own(settings, server))).then_some(servers)
+}
+
+/// Whether `server` is an address of this node's own Kafka listeners.
+fn is_own(settings: &Settings, server: &str) -> bool {
+    let Some((host, port)) = host_and_port(server) else { return false };
+    let listeners = endpoints(settings.text(Table::Broker, "listeners"));
+    let advertised = endpoints(settings.text(Table::Broker, ADVERTISED));
+    let named = |endpoint: &Endpoint| endpoint.port == port && endpoint.host.eq_ignore_ascii_case(host);
+    let here = is_loopback(host) && listeners.iter().any(|listener| listener.port == port);
+    here || listeners.iter().chain(&advertised).any(named)
+}
+
+fn without_protocol(server: &str) -> &str {
+    server.rsplit_once("://").map_or(server, |(_, address)| address)
+}
+
+fn host_and_port(server: &str) -> Option<(&str, u16)> {
+    let (host, port) = without_protocol(server).rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
 }
 
 fn endpoints(list: &str) -> Vec<Endpoint> {

@@ -117,7 +117,7 @@ fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken
         ("principal.builder.class=com.example.Own", "principal.builder.class", ""),
         ("process.roles=controller", "process.roles", "broker"),
         ("key.converter=X\nrest.extension.classes=Login", "rest.extension.classes", ""),
-        ("key.converter=X\nbootstrap.servers=kafka.example:9092", "bootstrap.servers", ""),
+        ("key.converter=X\nbootstrap.servers=kafka.example", "bootstrap.servers", ""),
     ];
     for (file, key, mend) in cases {
         let error = resolve(&[file], &[]).unwrap_err();
@@ -144,7 +144,14 @@ fn the_workers_servers_may_be_this_node_by_any_of_its_names() {
     for servers in ["127.0.0.1:9092", "localhost:9092", "kafka.example:9092", "PLAINTEXT://kafka.example:9092"] {
         let settings = resolve(&[advertised, &format!("key.converter=X\nbootstrap.servers={servers}")], &[]).unwrap();
         assert_eq!(settings.warnings(), [""; 0], "{servers}");
+        assert_eq!(super::external_servers(&settings), None, "{servers}");
     }
+}
+
+#[test]
+fn other_servers_are_an_external_cluster() {
+    let settings = resolve(&["key.converter=X\nbootstrap.servers=SSL://a.example:9092, b.example:9093"], &[]).unwrap();
+    assert_eq!(super::external_servers(&settings).unwrap(), ["a.example:9092", "b.example:9093"]);
 }
 
 #[test]

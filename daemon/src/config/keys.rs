@@ -83,7 +83,12 @@ const WORKER: &[Row] = &[
         "",
         "Certificates of an https listener, as listeners.https.ssl.keystore.location.",
     ),
-    ("ssl.", Kind::Prefix, "", "The same where there is no key listeners.https.ssl.*."),
+    (
+        "ssl.",
+        Kind::Prefix,
+        "",
+        "Certificates for the external cluster, and of an https listener without listeners.https.ssl.*.",
+    ),
     (
         "schema.registry.listen",
         Kind::Text,
@@ -121,8 +126,17 @@ const WORKER: &[Row] = &[
         "bootstrap.servers",
         Kind::Text,
         "",
-        "Unset: the broker of this process. An external cluster is not supported yet.",
+        "Brokers of an external Kafka cluster, as HOST:PORT,...; the node then runs no broker. Unset: the broker of this process.",
     ),
+    (
+        "security.protocol",
+        Kind::Text,
+        "",
+        "Protocol of the external cluster: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.",
+    ),
+    ("sasl.mechanism", Kind::Text, "", "Login at the external cluster: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512."),
+    // A prefix, so that `sasl.jaas.config` without a table stays the broker's key.
+    ("sasl.jaas.", Kind::Prefix, "", "worker.sasl.jaas.config has the user and password for the external cluster."),
     ("group.id", Kind::NonEmpty, "levada-connect", "Name of the worker group."),
     (
         "key.converter",

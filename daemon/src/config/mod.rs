@@ -23,6 +23,7 @@ mod kafka_files_tests;
 mod tests;
 
 pub use broker::broker_keys;
+pub use kafka_addresses::external_servers;
 pub use key::{KeyDef, Kind, Table};
 pub use keys::own_keys;
 pub use resolve::{ConfigError, ConfigFile, Inputs, secret};

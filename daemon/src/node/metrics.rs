@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Makes the page each time it is asked for.
 pub(super) fn page(
-    broker: Broker,
+    broker: Option<Broker>,
     herder: HerderHandle,
     abandoned: Arc<AbandonedThreads>,
 ) -> Arc<dyn Fn() -> String + Send + Sync> {
@@ -18,7 +18,9 @@ pub(super) fn page(
         ProcessStats::now().write(&mut page);
         page.gauge("levada_build_info", "1, with the version.", &[("version", env!("CARGO_PKG_VERSION"))], 1);
         connect::metrics::write(herder.view(), abandoned.count(), &mut page);
-        write_broker(&broker, &mut page);
+        if let Some(broker) = &broker {
+            write_broker(broker, &mut page);
+        }
         page.finish()
     })
 }

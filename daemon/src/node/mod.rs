@@ -6,7 +6,9 @@
 mod address;
 mod cluster;
 mod doctor;
+mod external;
 mod jaas_file;
+mod log;
 mod metrics;
 mod plugins;
 mod security;
@@ -31,6 +33,7 @@ use address::RestAddress;
 pub use doctor::Doctor;
 use levada_broker::{Broker, BrokerConfig, StartError};
 use levada_env::Env;
+use log::Log;
 pub use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -50,7 +53,8 @@ pub enum NodeError {
 
 /// A running node.
 pub struct Node {
-    broker: Broker,
+    /// `None` for a worker on an external cluster.
+    broker: Option<Broker>,
     herder: HerderHandle,
     rest: ServerStop,
     /// The schema registry's own listener.
@@ -67,7 +71,11 @@ impl Node {
             .map_err(|cause| environment(&format!("the REST address {} can't be used", address.socket), &cause))?;
         let server = server.with_tls(security::rest_tls(&env, &settings, &address)?);
         let users = security::rest_users(&env, &settings)?;
-        let config = broker_config(&settings, &settings.given(Table::Broker))?;
+        let mut config = broker_config(&settings, &settings.given(Table::Broker))?;
+        let external = external::servers(&env, &settings);
+        if external.is_some() {
+            config.listeners.clear();
+        }
         let own = RestAddress::of_registry(&settings)?;
         let addresses: Vec<&RestAddress> = own.iter().chain([&address]).collect();
         for word in security::open_listeners(&config, &addresses, users.is_some()) {
@@ -85,15 +93,24 @@ impl Node {
         let bound = server.local_addr().map_err(|cause| environment("the REST address is unknown", &cause))?;
         let advertised = address.advertised(bound, &settings);
 
-        let broker = start_broker(&env, &settings, config).await?;
+        let log = match external {
+            Some(servers) => external::connect(&env, &settings, &servers).await?,
+            None => Log::embedded(start_broker(&env, &settings, config).await?),
+        };
+        let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
-        let options = worker::options(&settings, advertised.clone(), providers)?;
+        let mut options = worker::options(&settings, advertised.clone(), providers)?;
+        if let Some(factor) = log.replication_factor {
+            worker::default_replication_factor(&mut options, &settings, factor);
+        }
         let runtime = tokio::runtime::Handle::current();
-        let (transports, dial) = cluster::transports(&broker, &runtime);
+        let (transports, dial) = (log.transports.clone(), log.dial.clone());
         let ways = transports.clone();
         let bus: Arc<dyn Bus> = Arc::new(EmbeddedBus::new(transports, runtime.clone(), env.clock.clone()));
         let converters = Arc::new(worker::ConverterCatalog);
-        let duty = Duty::as_told(broker.worker_duty(&options.config_topic.name));
+        let duty = broker
+            .as_ref()
+            .map_or_else(Duty::always, |broker| Duty::as_told(broker.worker_duty(&options.config_topic.name)));
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
         let herder = herder.on_duty(duty);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
@@ -102,7 +119,7 @@ impl Node {
         let admin = LogAdmin::new(LogAdminOptions {
             ways,
             dial,
-            node: broker.node_id(),
+            node: log.node_id(&advertised),
             clock: env.clock.clone(),
             own: OwnTopics { config: options.config_topic.name.clone(), others: worker::topics(&settings) },
             schemas: Some(BuiltinRegistry::new(schemas.clone(), runtime.clone())),
@@ -122,12 +139,14 @@ impl Node {
         let herder = herder.start(Arc::new(worker));
 
         // Offsets of a sink that exists must not expire while it is stopped or paused.
-        let view = herder.clone();
-        broker.protect_groups(Arc::new(move |group: &str| view.view().owns_group(group)));
+        if let Some(broker) = &broker {
+            let view = herder.clone();
+            broker.protect_groups(Arc::new(move |group: &str| view.view().owns_group(group)));
+        }
 
         let health = broker.clone();
         let log_health = Arc::new(move || {
-            let health = health.log_health();
+            let Some(health) = health.as_ref().map(Broker::log_health) else { return LogHealth::default() };
             LogHealth { failed: health.offline, refusing: health.refusing }
         });
         let page = metrics::page(broker.clone(), herder.clone(), abandoned);
@@ -143,7 +162,7 @@ impl Node {
             metrics: page,
             version: CONNECT_VERSION.to_owned(),
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
-            cluster_id: broker.cluster_id().to_string(),
+            cluster_id: log.cluster_id,
             advertised_url: format!("{}://{advertised}", address.scheme()),
             topic_tracking: settings.boolean(Table::Worker, "topic.tracking.enable"),
             topic_reset: settings.boolean(Table::Worker, "topic.tracking.allow.reset"),
@@ -155,11 +174,10 @@ impl Node {
         };
         let registry = own.map(|server| server.serve(rest::registry_router(state.clone())));
         let rest = server.serve(rest::router(state));
-        let kafka: Vec<String> = broker.listeners().iter().map(ToString::to_string).collect();
         tracing::info!(
             data_dir = settings.text(Table::Node, "data.dir"),
             "ready: Kafka on {}, REST on {}://{advertised}",
-            kafka.join(", "),
+            log.addresses,
             address.scheme()
         );
         Ok(Self { broker, herder, rest, registry })
@@ -167,7 +185,10 @@ impl Node {
 
     /// Resolves, with a text for the operator, when the node must not go on.
     pub async fn misplaced(&self) -> String {
-        self.broker.misplaced().await
+        match &self.broker {
+            Some(broker) => broker.misplaced().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Stops in order: no more requests, tasks flushed with their offsets committed, log synced.
@@ -177,7 +198,9 @@ impl Node {
             registry.stop().await;
         }
         self.herder.shutdown().await;
-        self.broker.shutdown().await;
+        if let Some(broker) = self.broker {
+            broker.shutdown().await;
+        }
     }
 }
 

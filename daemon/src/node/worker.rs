@@ -113,6 +113,17 @@ fn topic(settings: &Settings, store: &str, partitions: i32, exact_partitions: bo
     }
 }
 
+/// Gives `factor` to each of the worker's topics whose replication factor the user has not set.
+pub(super) fn default_replication_factor(options: &mut WorkerOptions, settings: &Settings, factor: i16) {
+    let given = settings.given(WORKER);
+    let WorkerOptions { config_topic, offset_topic, status_topic, .. } = options;
+    for (store, topic) in [("config", config_topic), ("offset", offset_topic), ("status", status_topic)] {
+        if !given.contains_key(&format!("{store}.storage.replication.factor")) {
+            topic.replication_factor = factor;
+        }
+    }
+}
+
 fn restart_policy(settings: &Settings) -> RestartPolicy {
     if settings.text(WORKER, "restart.policy") == "none" {
         return RestartPolicy::Never;

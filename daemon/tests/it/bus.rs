@@ -60,6 +60,21 @@ async fn the_embedded_bus_conforms_over_a_socket() {
     broker.shutdown().await;
 }
 
+/// `LEVADA_TEST_BOOTSTRAP` names another cluster to check, such as Apache Kafka.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_bus_conforms_on_an_external_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = broker(&dir).await;
+    let own = format!("127.0.0.1:{}", broker.listeners()[0].port);
+    let address = std::env::var("LEVADA_TEST_BOOTSTRAP").unwrap_or(own);
+    let runtime = tokio::runtime::Handle::current();
+    let cluster = levada_client::Cluster::connect(&runtime, &[address], TcpOptions::default());
+    let transports = move |client_id: &str| Arc::new(cluster.for_client(client_id)) as Arc<dyn Transport>;
+    let bus = EmbeddedBus::new(Arc::new(transports), runtime, Env::real().clock);
+    assert_eq!(conformance::failures(&bus, &uuid::Uuid::new_v4().to_string()).await, []);
+    broker.shutdown().await;
+}
+
 /// Passes everything on, and gives an answer to a produce request for each permit.
 struct HeldAnswers {
     inner: Arc<dyn Transport>,

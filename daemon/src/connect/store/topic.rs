@@ -12,6 +12,9 @@ use tokio::sync::Notify;
 const FOLLOW_WAIT: Duration = Duration::from_secs(30);
 /// Wait before a topic that is not there is looked for again.
 const FOLLOW_RETRY: Duration = Duration::from_secs(1);
+/// How often, and at what interval, a topic that was just made is looked for.
+const NEW_TOPIC_TRIES: u32 = 300;
+const NEW_TOPIC_RETRY: Duration = Duration::from_millis(50);
 
 /// Name and shape of an internal topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,11 +87,16 @@ impl InternalTopic {
         let made = self.bus.create_topic(topic).await?;
         if made {
             tracing::info!(topic = self.spec.name, partitions = self.spec.partitions, "internal topic made");
-            self.checked.store(true, Ordering::Release);
-        } else {
-            self.exists().await?;
         }
-        Ok(())
+        // The brokers of a cluster learn of a new topic a moment after its controller has answered.
+        for _ in 0..NEW_TOPIC_TRIES {
+            if self.exists().await? {
+                return Ok(());
+            }
+            time::sleep(NEW_TOPIC_RETRY).await;
+        }
+        let action = format!("creation of topic {}", self.spec.name);
+        Err(BusError::Timeout { action, after: NEW_TOPIC_RETRY * NEW_TOPIC_TRIES })
     }
 
     /// Appends records; done when all are acknowledged.

@@ -1,0 +1,82 @@
+//! An external Kafka cluster as the worker's log: whether the settings ask for one, and the first contact with it.
+
+use super::{NodeError, log::Log};
+use crate::config::{Settings, Table, external_servers};
+use levada_client::{ClientSecurity, Cluster, TcpOptions, TcpTransport, call, cluster::Dial};
+use levada_env::{
+    Env,
+    time::{self, Duration, Instant},
+};
+use levada_wire::messages::metadata::{MetadataRequest, MetadataResponse};
+use std::{io::ErrorKind, path::Path, sync::Arc};
+
+/// How long a starting worker waits for the cluster, which may be starting too.
+const START_PATIENCE: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_secs(2);
+
+/// The `HOST:PORT` addresses of the external cluster; `None` where this node runs a broker.
+pub(super) fn servers(env: &Env, settings: &Settings) -> Option<Vec<String>> {
+    let servers = external_servers(settings)?;
+    let Some(reason) = reason_for_a_broker(env, settings) else { return Some(servers) };
+    tracing::warn!("worker.bootstrap.servers has no effect, and the worker uses the broker of this process: {reason}");
+    None
+}
+
+/// A key of the worker must not take a node's topics off the network.
+fn reason_for_a_broker(env: &Env, settings: &Settings) -> Option<&'static str> {
+    let holds_log = match env.disk.read_dir(&Path::new(settings.text(Table::Node, "data.dir")).join("log")) {
+        Ok(entries) => !entries.is_empty(),
+        Err(error) => error.kind() != ErrorKind::NotFound,
+    };
+    if holds_log {
+        Some("node.data.dir already holds a log. Name an empty directory to run a worker without a broker")
+    } else if settings.get(Table::Node, "join").is_some() {
+        Some("node.join is set")
+    } else {
+        settings.boolean(Table::Node, "require.data").then_some("node.require.data is set")
+    }
+}
+
+/// Connects with the worker's `security.protocol`, `sasl.*` and `ssl.*`.
+pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) -> Result<Log, NodeError> {
+    let get = |key: &str| settings.get(Table::Worker, key).map(str::to_owned);
+    let ClientSecurity { tls, login } =
+        ClientSecurity::from_keys(&get, &*env.disk).map_err(|error| NodeError::Config(format!("worker.{error}")))?;
+    let options = TcpOptions { tls, login, ..TcpOptions::default() };
+    let runtime = tokio::runtime::Handle::current();
+    let dial: Dial = Arc::new(move |node, client_id| {
+        let options = TcpOptions { client_id: client_id.to_owned(), ..options.clone() };
+        Arc::new(TcpTransport::new(&runtime, format!("{}:{}", node.host, node.port), options))
+    });
+    let cluster = Cluster::dialling(servers, Arc::clone(&dial), "connect-worker");
+    let addresses = servers.join(",");
+    let metadata = first_answer(&cluster, &addresses).await?;
+    Ok(Log {
+        broker: None,
+        transports: Arc::new(move |client_id: &str| Arc::new(cluster.for_client(client_id))),
+        dial,
+        cluster_id: metadata.cluster_id.unwrap_or_default(),
+        replication_factor: Some(metadata.brokers.len().clamp(1, 3) as i16),
+        addresses: format!("{addresses} (external)"),
+    })
+}
+
+async fn first_answer(cluster: &Cluster, addresses: &str) -> Result<MetadataResponse, NodeError> {
+    let deadline = Instant::now() + START_PATIENCE;
+    loop {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        match call(cluster, request, START_PATIENCE).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                tracing::warn!(%error, "no broker of worker.bootstrap.servers answers, will try again");
+                time::sleep(RETRY).await;
+            }
+            Err(error) => {
+                return Err(NodeError::Environment(format!(
+                    "worker.bootstrap.servers = `{addresses}` can't be used: {error}. Check the addresses, \
+                     worker.security.protocol and worker.sasl.jaas.config"
+                )));
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The log that a node's worker uses: the broker of this process, or an external Kafka cluster.
+
+use super::cluster;
+use crate::connect::bus::embedded::Transports;
+use levada_broker::Broker;
+use levada_client::{cluster::Dial, producer::partitioner};
+
+/// What the rest of the node needs to know of the log.
+pub(super) struct Log {
+    /// `None` on an external cluster.
+    pub broker: Option<Broker>,
+    /// Transports to the whole cluster.
+    pub transports: Transports,
+    /// Transports to single brokers.
+    pub dial: Dial,
+    pub cluster_id: String,
+    /// Replaces the default of the worker's `*.storage.replication.factor`.
+    pub replication_factor: Option<i16>,
+    /// Where the brokers listen, for the log line at the start.
+    pub addresses: String,
+}
+
+impl Log {
+    /// The log of the broker in this process.
+    pub(super) fn embedded(broker: Broker) -> Self {
+        let (transports, dial) = cluster::transports(&broker, &tokio::runtime::Handle::current());
+        let listeners: Vec<String> = broker.listeners().iter().map(ToString::to_string).collect();
+        Self {
+            transports,
+            dial,
+            cluster_id: broker.cluster_id().to_string(),
+            replication_factor: None,
+            addresses: listeners.join(", "),
+            broker: Some(broker),
+        }
+    }
+
+    /// A number for this node that survives restarts. Without a broker it is a hash of `worker_id`, negative so that no
+    /// broker has it.
+    pub(super) fn node_id(&self, worker_id: &str) -> i32 {
+        let hashed = || -1 - partitioner::partition_of(worker_id.as_bytes(), i32::MAX);
+        self.broker.as_ref().map_or_else(hashed, Broker::node_id)
+    }
+}

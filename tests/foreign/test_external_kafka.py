@@ -1,0 +1,69 @@
+"""A worker with `worker.bootstrap.servers`: it runs no broker and keeps everything in the cluster that the key names."""
+import socket
+
+import pytest
+
+import admin
+import connect
+import levada
+import lines
+from certificates import authority, certificate
+from workers import lines_of
+
+PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+
+
+def start_copy(worker, scratch, topic):
+    for name, config in {"in": connect.file_source(scratch / "in", topic), "out": connect.file_sink(scratch / "out", topic)}.items():
+        assert worker.rest.create(f"{topic}-{name}", config).status == 201
+
+
+def wait_for_copy(worker, scratch, count):
+    levada.wait_for(lambda: len(lines_of(scratch / "out")) >= count, 60, worker.log_tail)
+    assert lines.numbers(lines_of(scratch / "out")) == list(range(count))
+
+
+def test_a_worker_keeps_nothing_and_another_goes_on_where_it_stopped(servers, workers, scratch, unique):
+    first, topic = workers(servers).start(), unique("t")
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", first.kafka_port), 5)
+    assert first.rest.get("/").body["kafka_cluster_id"] == admin.client(servers).list_topics(timeout=30).cluster_id
+    lines.write_lines(scratch / "in", 0, 1000)
+    start_copy(first, scratch, topic)
+    wait_for_copy(first, scratch, 1000)
+    for path in ("/v1/cluster", "/v1/groups", f"/v1/topics/{topic}", f"/v1/topics/{topic}/records"):
+        assert first.rest.get(path).status == 200, first.rest.get(path)
+    assert first.stop() == 0
+    assert not first.data_dir.exists()
+    lines.write_lines(scratch / "in", 1000, 2000)
+    wait_for_copy(workers(servers).start(), scratch, 2000)
+
+
+def test_a_worker_logs_in_over_tls_and_a_wrong_password_ends_it(daemons, workers, scratch):
+    authority(scratch)
+    certificate(scratch, "node")
+    node = daemons(["sasl.enabled.mechanisms=PLAIN", f'sasl.jaas.config={PLAIN} user_bob="right-secret";',
+                    f"broker.ssl.keystore.location={scratch}/node.all"], protocols=["SASL_SSL"])
+
+    def with_password(password):
+        return workers(node.address("SASL_SSL"), [
+            "worker.security.protocol=SASL_SSL", "worker.sasl.mechanism=PLAIN", f"worker.ssl.truststore.location={scratch}/ca.pem",
+            f'worker.sasl.jaas.config={PLAIN} username="bob" password="{password}";'])
+
+    refused = with_password("wrong-secret")
+    refused.spawn()
+    assert refused.process.wait(90) != 0
+    assert "worker.sasl.jaas.config" in refused.log_tail() and "wrong-secret" not in refused.log_tail()
+    worker = with_password("right-secret").start()
+    lines.write_lines(scratch / "in", 0, 100)
+    start_copy(worker, scratch, "t")
+    wait_for_copy(worker, scratch, 100)
+
+
+def test_a_node_that_holds_a_log_keeps_its_broker(daemons, broker):
+    node = daemons()
+    admin.create_topic(node.bootstrap, "kept", 1)
+    node.settings.append(f"worker.bootstrap.servers={broker.bootstrap}")
+    node.restart()
+    assert connect.Connect(node.rest_url).get("/v1/topics/kept").status == 200
+    assert "worker.bootstrap.servers has no effect" in node.log_tail()
