@@ -16,6 +16,11 @@ class Worker(levada.Daemon):
         self.rest = connect.Connect(self.rest_url)
         self.verify = True
 
+    def command(self):
+        command = super().command()
+        command[command.index("--rest-listen") + 1] = self.rest_url
+        return command
+
     def _ready(self):
         assert self.process.poll() is None, f"the worker ended with {self.process.returncode}\n{self.log_tail()}"
         try:

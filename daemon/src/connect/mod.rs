@@ -5,6 +5,7 @@
 pub mod bus;
 pub mod config_provider;
 pub mod converter;
+pub mod group;
 pub mod health;
 pub mod herder;
 pub mod history;

@@ -56,7 +56,7 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
         transports: Arc::new(move |client_id: &str| Arc::new(cluster.for_client(client_id))),
         dial,
         cluster_id: metadata.cluster_id.unwrap_or_default(),
-        replication_factor: Some(metadata.brokers.len().clamp(1, 3) as i16),
+        replication_factor: metadata.brokers.len().clamp(1, 3) as i16,
         addresses: format!("{addresses} (external)"),
     })
 }

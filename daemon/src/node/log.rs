@@ -1,7 +1,10 @@
 //! The log that a node's worker uses: the broker of this process, or an external Kafka cluster.
 
 use super::cluster;
-use crate::connect::bus::embedded::Transports;
+use crate::{
+    config::{Settings, Table},
+    connect::bus::embedded::Transports,
+};
 use levada_broker::Broker;
 use levada_client::{cluster::Dial, producer::partitioner};
 
@@ -15,21 +18,24 @@ pub(super) struct Log {
     pub dial: Dial,
     pub cluster_id: String,
     /// Replaces the default of the worker's `*.storage.replication.factor`.
-    pub replication_factor: Option<i16>,
+    pub replication_factor: i16,
     /// Where the brokers listen, for the log line at the start.
     pub addresses: String,
 }
 
 impl Log {
     /// The log of the broker in this process.
-    pub(super) fn embedded(broker: Broker) -> Self {
+    pub(super) fn embedded(broker: Broker, settings: &Settings) -> Self {
+        // With the broker's default (-1) a topic gets replicas as nodes join. A single node can't meet a default above 1.
+        let can_use_default =
+            broker.image().is_cluster() || settings.integer(Table::Broker, "default.replication.factor") <= 1;
         let (transports, dial) = cluster::transports(&broker, &tokio::runtime::Handle::current());
         let listeners: Vec<String> = broker.listeners().iter().map(ToString::to_string).collect();
         Self {
             transports,
             dial,
             cluster_id: broker.cluster_id().to_string(),
-            replication_factor: None,
+            replication_factor: if can_use_default { -1 } else { 1 },
             addresses: listeners.join(", "),
             broker: Some(broker),
         }

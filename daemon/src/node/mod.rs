@@ -7,6 +7,7 @@ mod address;
 mod cluster;
 mod doctor;
 mod external;
+mod group;
 mod jaas_file;
 mod log;
 mod metrics;
@@ -56,6 +57,7 @@ pub struct Node {
     /// `None` for a worker on an external cluster.
     broker: Option<Broker>,
     herder: HerderHandle,
+    membership: group::Membership,
     rest: ServerStop,
     /// The schema registry's own listener.
     registry: Option<ServerStop>,
@@ -95,22 +97,18 @@ impl Node {
 
         let log = match external {
             Some(servers) => external::connect(&env, &settings, &servers).await?,
-            None => Log::embedded(start_broker(&env, &settings, config).await?),
+            None => Log::embedded(start_broker(&env, &settings, config).await?, &settings),
         };
         let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
         let mut options = worker::options(&settings, advertised.clone(), providers)?;
-        if let Some(factor) = log.replication_factor {
-            worker::default_replication_factor(&mut options, &settings, factor);
-        }
+        worker::default_replication_factor(&mut options, &settings, log.replication_factor);
         let runtime = tokio::runtime::Handle::current();
         let (transports, dial) = (log.transports.clone(), log.dial.clone());
         let ways = transports.clone();
         let bus: Arc<dyn Bus> = Arc::new(EmbeddedBus::new(transports, runtime.clone(), env.clock.clone()));
         let converters = Arc::new(worker::ConverterCatalog);
-        let duty = broker
-            .as_ref()
-            .map_or_else(Duty::always, |broker| Duty::as_told(broker.worker_duty(&options.config_topic.name)));
+        let duty = group::first_duty(&env, &settings, &log);
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
         let herder = herder.on_duty(duty);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
@@ -137,6 +135,7 @@ impl Node {
         let offsets = herder.offsets();
         let worker = ConnectWorker::new(options, tasks, offsets).with_schemas(schemas.clone());
         let herder = herder.start(Arc::new(worker));
+        let membership = group::Membership::start(&env, &settings, &log, &advertised, herder.clone());
 
         // Offsets of a sink that exists must not expire while it is stopped or paused.
         if let Some(broker) = &broker {
@@ -144,16 +143,13 @@ impl Node {
             broker.protect_groups(Arc::new(move |group: &str| view.view().owns_group(group)));
         }
 
-        let health = broker.clone();
-        let log_health = Arc::new(move || {
-            let Some(health) = health.as_ref().map(Broker::log_health) else { return LogHealth::default() };
-            LogHealth { failed: health.offline, refusing: health.refusing }
-        });
+        let log_health = log_health(broker.clone(), herder.clone());
         let page = metrics::page(broker.clone(), herder.clone(), abandoned);
         let state = RestState {
             history: History::follow(herder.clone(), env.clock.clone()),
             lags: LagHistory::follow(admin.clone(), env.clock.clone()),
             admin,
+            peers: Arc::new(rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
             schemas,
             converters,
@@ -180,7 +176,7 @@ impl Node {
             log.addresses,
             address.scheme()
         );
-        Ok(Self { broker, herder, rest, registry })
+        Ok(Self { broker, herder, membership, rest, registry })
     }
 
     /// Resolves, with a text for the operator, when the node must not go on.
@@ -198,10 +194,22 @@ impl Node {
             registry.stop().await;
         }
         self.herder.shutdown().await;
+        self.membership.leave().await;
         if let Some(broker) = self.broker {
             broker.shutdown().await;
         }
     }
+}
+
+/// A worker without a broker is ready while it is a member of its group, which shows that it reaches the cluster.
+fn log_health(broker: Option<Broker>, herder: HerderHandle) -> Arc<dyn Fn() -> LogHealth + Send + Sync> {
+    Arc::new(move || match broker.as_ref().map(Broker::log_health) {
+        Some(health) => LogHealth { failed: health.offline, refusing: health.refusing },
+        None => {
+            let text = "The worker is not a member of its group; its log names the cause.";
+            LogHealth { failed: None, refusing: matches!(herder.view().duty(), Duty::Waiting).then(|| text.to_owned()) }
+        }
+    })
 }
 
 async fn start_broker(env: &Env, settings: &Settings, mut config: BrokerConfig) -> Result<Broker, NodeError> {

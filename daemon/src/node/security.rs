@@ -28,20 +28,30 @@ const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const OF_LISTENERS: [&str; 7] =
     ["listener", "advertised.listeners", "controller.listener", "inter.broker.", "security.inter.", "ssl.", "sasl."];
 
-/// TLS of the REST listener, where it is an https one. Its keys are `listeners.https.ssl.*`; if there is none, `ssl.*`.
+/// TLS of the REST listener, where it is an https one.
 pub(super) fn rest_tls(env: &Env, settings: &Settings, address: &RestAddress) -> Result<Option<RestTls>, NodeError> {
+    let open = |config| RestTls::open(config, &env.disk).map_err(|text| wrong_ssl(settings, &text));
+    rest_ssl(settings, address)?.map(open).transpose()
+}
+
+/// The certificates of an https listener.
+pub(super) fn rest_ssl(settings: &Settings, address: &RestAddress) -> Result<Option<SslConfig>, NodeError> {
     if !address.is_https {
         return Ok(None);
     }
-    let own = |key: &str| settings.get(Table::Worker, &format!("listeners.https.{key}")).map(str::to_owned);
-    let has_own = SSL_KEYS.iter().any(|key| own(key).is_some());
-    let get = |key: &str| if has_own { own(key) } else { settings.get(Table::Worker, key).map(str::to_owned) };
-    let wrong = |text: String| {
-        let prefix = if has_own { "worker.listeners.https." } else { "worker." };
-        NodeError::Config(format!("{prefix}{text}"))
-    };
-    let config = SslConfig::from_keys(&get).map_err(|errors| wrong(errors.join("\n")))?;
-    RestTls::open(config, &env.disk).map(Some).map_err(wrong)
+    let prefix = ssl_prefix(settings);
+    let get = |key: &str| settings.get(Table::Worker, &format!("{prefix}{key}")).map(str::to_owned);
+    SslConfig::from_keys(&get).map(Some).map_err(|errors| wrong_ssl(settings, &errors.join("\n")))
+}
+
+/// The keys of an https listener are `listeners.https.ssl.*`; if there is none, `ssl.*`.
+fn ssl_prefix(settings: &Settings) -> &'static str {
+    let has_own = SSL_KEYS.iter().any(|key| settings.get(Table::Worker, &format!("listeners.https.{key}")).is_some());
+    if has_own { "listeners.https." } else { "" }
+}
+
+fn wrong_ssl(settings: &Settings, text: &str) -> NodeError {
+    NodeError::Config(format!("worker.{}{text}", ssl_prefix(settings)))
 }
 
 /// The users of the REST interface, if it has any.

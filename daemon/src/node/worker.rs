@@ -115,10 +115,9 @@ fn topic(settings: &Settings, store: &str, partitions: i32, exact_partitions: bo
 
 /// Gives `factor` to each of the worker's topics whose replication factor the user has not set.
 pub(super) fn default_replication_factor(options: &mut WorkerOptions, settings: &Settings, factor: i16) {
-    let given = settings.given(WORKER);
     let WorkerOptions { config_topic, offset_topic, status_topic, .. } = options;
     for (store, topic) in [("config", config_topic), ("offset", offset_topic), ("status", status_topic)] {
-        if !given.contains_key(&format!("{store}.storage.replication.factor")) {
+        if settings.get(WORKER, &format!("{store}.storage.replication.factor")).is_none() {
             topic.replication_factor = factor;
         }
     }

@@ -10,6 +10,7 @@ mod dead_letters;
 mod dto;
 mod error;
 mod extract;
+mod forward;
 mod groups;
 mod health;
 pub mod login;
@@ -29,6 +30,7 @@ mod watch;
 mod worker;
 
 pub use dto::parse_config;
+pub use forward::Peers;
 pub use health::LogHealth;
 pub use registry::registry_router;
 pub use router::router;
@@ -48,6 +50,8 @@ use std::sync::Arc;
 pub struct RestState {
     /// The herder.
     pub herder: HerderHandle,
+    /// The other workers of the group.
+    pub peers: Arc<Peers>,
     /// The schema registry.
     pub schemas: Arc<SchemaRegistry>,
     /// How connectors fared in the last hour.

@@ -62,6 +62,7 @@ pub fn router(state: RestState) -> Router {
         .route(paths::V1_GROUP, get(groups::get).delete(groups::delete))
         .route(paths::V1_GROUP_OFFSETS, patch(groups::move_offsets))
         .route(paths::V1_CLUSTER, get(groups::cluster))
+        .route_layer(middleware::from_fn_with_state(state.clone(), super::forward::relay))
         .merge(crate::ui::router())
         .nest(paths::registry::PREFIX, registry::routes())
         .fallback(|| async { RestError::http(StatusCode::NOT_FOUND) });

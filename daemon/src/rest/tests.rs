@@ -85,6 +85,7 @@ impl Api {
         let state = RestState {
             history: History::new(clock.clone()),
             lags: LagHistory::new(),
+            peers: Arc::default(),
             admin: LogAdmin::new(crate::admin::LogAdminOptions {
                 ways: Arc::new(|_| Arc::new(NoLog)),
                 dial: Arc::new(|_, _| Arc::new(NoLog)),

@@ -1,4 +1,4 @@
-//! The herder's own loop: the only writer of the config topic and the only owner of what runs.
+//! The herder's own loop: this worker's only writer of the config topic and the only owner of what runs here.
 //!
 //! A change is appended, read back and then acted on: [`next_step`] compares what the topic says with what runs and
 //! names the next operation. Operations call plugin code and wait for tasks, so each runs apart and reports when it is
@@ -8,6 +8,7 @@ use super::{
     command::{Command, Done, Held, Reply},
     duty::Duty,
     error::HerderError,
+    handover::Handover,
     model::RestartRequest,
     reports::TaskReports,
     restarts::Restarts,
@@ -42,8 +43,9 @@ pub(super) struct Actor {
     pub restarts: Restarts,
     /// Told when somebody has written to the config topic.
     pub written: Arc<Notify>,
-    /// Whether connectors run here.
-    pub duty: Duty,
+    pub handover: Handover,
+    /// When to read the config topic again, after a read has failed.
+    pub follow_retry: Option<Instant>,
 }
 
 /// Who waits for a connector to be as wanted.
@@ -58,8 +60,10 @@ pub(super) enum Waiter {
     Hold(Reply<Held>),
 }
 
-/// Waits between tries to read the topics at start.
+/// Waits between tries to read the topics.
 const LOAD_RETRY: Duration = Duration::from_millis(500);
+/// Longest time that a read of the config topic holds up other work.
+const FOLLOW_TIME: Duration = Duration::from_secs(5);
 
 impl Actor {
     /// Reads the topics, starts what they say and serves until it is shut down.
@@ -89,7 +93,9 @@ impl Actor {
                 Some(done) = self.done.1.recv() => self.finished(done).await,
                 () = self.reports.arrived() => self.task_reports(),
                 () = self.written.notified() => self.follow().await,
-                turn = self.duty.next() => self.take_turn(turn).await,
+                () = time::sleep_until(self.follow_retry.unwrap_or_else(Instant::now)), if self.follow_retry.is_some() => {
+                    self.follow().await;
+                }
             }
             // A write that failed may have changed something all the same.
             let untold = self.store.take_untold();
@@ -98,19 +104,23 @@ impl Actor {
     }
 
     /// Acts on what others have written to the config topic; own writes were read back already.
-    async fn follow(&mut self) {
-        match self.store.refresh().await {
-            Ok(changes) => self.changed(changes),
-            Err(error) => tracing::warn!(%error, "the config topic could not be read; it is with the next change"),
+    pub(super) async fn follow(&mut self) {
+        let failed_before = self.follow_retry.take().is_some();
+        let error = match time::timeout(FOLLOW_TIME, self.store.refresh()).await {
+            Ok(Ok(changes)) => return self.changed(changes),
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        if !failed_before {
+            tracing::warn!(error, "the config topic could not be read, will try again");
         }
+        self.follow_retry = Some(Instant::now() + LOAD_RETRY);
     }
 
-    pub(super) async fn load(&mut self) -> bus::Result<()> {
+    async fn load(&mut self) -> bus::Result<()> {
         self.store.refresh().await?;
         self.view.statuses.load().await?;
-        if self.duty.is_on() {
-            self.nothing_runs();
-        }
+        self.reset_statuses(&Duty::Waiting, &self.view.duty());
         self.slots = self.view.names().into_iter().map(|name| (name, Slot::default())).collect();
         Ok(())
     }
@@ -167,6 +177,13 @@ impl Actor {
             Command::ResetTopics { name, reply } => {
                 for topic in self.view.topics(&name) {
                     self.view.statuses.remove(StatusKey::Topic { connector: name.clone(), topic });
+                }
+                let _ = reply.send(Ok(()));
+            }
+            Command::Assign { duty, reply } => self.assign(duty, reply).await,
+            Command::CatchUp { reply } => {
+                if !reply.is_closed() && self.follow_retry.is_none() {
+                    self.follow().await;
                 }
                 let _ = reply.send(Ok(()));
             }
@@ -281,6 +298,9 @@ impl Actor {
 
     /// Acts on what was read back from the config topic.
     pub(super) fn changed(&mut self, changes: Vec<ConfigChange>) {
+        if !changes.is_empty() {
+            self.view.config_changed.send_replace(());
+        }
         for change in changes {
             let name = match change {
                 ConfigChange::Connector(name) => {
@@ -317,8 +337,8 @@ impl Actor {
 
     /// Brings what runs of a connector one operation nearer to what is wanted.
     pub(super) fn reconcile(&mut self, name: &str) {
-        if !self.duty.is_on() {
-            return self.leave_to_others(name);
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.set_share(self.view.duty().share(name));
         }
         loop {
             let entry = self.entry(name);

@@ -1,6 +1,7 @@
 //! What the herder can be asked, and what its operations tell it when they are done.
 
 use super::{
+    duty::Duty,
     error::HerderError,
     model::{ConnectorStatus, RestartRequest},
     slot::Instance,
@@ -46,6 +47,10 @@ pub(super) enum Command {
     HoldStopped { name: String, reply: Reply<Held> },
     /// Forgets which topics a connector has used.
     ResetTopics { name: String, reply: Reply<()> },
+    /// Changes what this worker runs; answered when nothing else runs here any more.
+    Assign { duty: Duty, reply: Reply<()> },
+    /// Reads the config topic to its end.
+    CatchUp { reply: Reply<()> },
     /// Answers, to show that it can.
     Ping { reply: Reply<()> },
     /// Stops all tasks in order; the herder ends afterwards.
@@ -123,6 +128,8 @@ impl Command {
             | Self::RestartConnector { reply, .. }
             | Self::RestartTask { reply, .. }
             | Self::ResetTopics { reply, .. }
+            | Self::Assign { reply, .. }
+            | Self::CatchUp { reply }
             | Self::Shutdown { reply } => drop(reply.send(Err(error))),
         }
     }

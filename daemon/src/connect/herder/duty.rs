@@ -1,126 +1,89 @@
-//! Which of several nodes runs the connectors. The others answer requests and write what is wanted to the config topic.
+//! Which connectors and tasks this worker has to run. Pure; `handover` acts on a change.
 
-use super::{
-    actor::{Actor, Waiter},
-    error::HerderError,
-    slot::Slot,
-};
-use crate::connect::store::{State, StatusKey, TargetState};
-use levada_env::time::{self, Duration};
-use tokio::sync::watch;
+use crate::connect::{group::Plan, store::StatusKey};
+use std::{collections::BTreeSet, sync::Arc};
 
-/// Time between two looks at the statuses that another node writes.
-const LOOK: Duration = Duration::from_secs(2);
+/// What this worker has to run.
+#[derive(Clone, Debug, Default)]
+pub enum Duty {
+    /// Everything: there is no other worker.
+    #[default]
+    Alone,
+    /// Nothing, until the worker has joined its group.
+    Waiting,
+    /// What the group's plan gives this worker.
+    Member(Arc<Assignment>),
+}
 
-/// Whether this node runs the connectors.
-#[derive(Clone, Debug)]
-pub struct Duty(watch::Receiver<bool>);
+/// A plan of the group, and this worker's place in it.
+#[derive(Clone, Debug, Default)]
+pub struct Assignment {
+    /// The group's generation.
+    pub generation: i32,
+    /// This worker's member id.
+    pub member_id: String,
+    /// Where all tasks run.
+    pub plan: Plan,
+}
 
-/// What a node has to do about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    /// It runs them from now on, or no longer.
-    Changed,
-    /// Another node may have written statuses.
-    Look,
+/// The tasks of one connector that run on this worker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Share {
+    #[default]
+    All,
+    Only(BTreeSet<usize>),
+}
+
+impl Share {
+    pub(super) fn has_task(&self, number: usize) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(numbers) => numbers.contains(&number),
+        }
+    }
+
+    /// The connector's instance runs with task 0.
+    pub(super) fn has_instance(&self) -> bool {
+        self.has_task(0)
+    }
 }
 
 impl Duty {
-    /// There is no other node.
-    pub fn always() -> Self {
-        Self(watch::channel(true).1)
+    /// Whether there is no other worker.
+    pub fn is_alone(&self) -> bool {
+        matches!(self, Self::Alone)
     }
 
-    /// As `on_duty` says.
-    pub fn as_told(on_duty: watch::Receiver<bool>) -> Self {
-        Self(on_duty)
-    }
-
-    pub(super) fn is_on(&self) -> bool {
-        *self.0.borrow()
-    }
-
-    /// Waits until there is something to do.
-    pub(super) async fn next(&mut self) -> Turn {
-        let is_on = self.is_on();
-        let look = async {
-            if is_on {
-                std::future::pending::<()>().await;
-            }
-            time::sleep(LOOK).await;
-        };
-        let changed = async {
-            if self.0.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::select! {
-            () = changed => Turn::Changed,
-            () = look => Turn::Look,
-        }
-    }
-}
-
-impl Actor {
-    pub(super) async fn take_turn(&mut self, turn: Turn) {
-        match turn {
-            Turn::Look => {
-                if let Err(error) = self.view.statuses.load().await {
-                    tracing::debug!(%error, "the statuses of another node could not be read");
-                }
-            }
-            Turn::Changed if self.duty.is_on() => {
-                tracing::info!("this node runs the connectors now");
-                if let Err(error) = self.load().await {
-                    tracing::warn!(%error, "the worker's topics could not be read whole; what is known of them is started");
-                }
-                let names: Vec<String> = self.slots.keys().cloned().collect();
-                for name in names {
-                    self.reconcile(&name);
-                }
-            }
-            Turn::Changed => {
-                tracing::info!("another node runs the connectors now");
-                self.shutdown().await;
-                self.slots = self.view.names().into_iter().map(|name| (name, Slot::default())).collect();
-            }
+    /// The plan, while this worker is a member of a group.
+    pub fn assignment(&self) -> Option<&Assignment> {
+        match self {
+            Self::Member(assignment) => Some(assignment),
+            Self::Alone | Self::Waiting => None,
         }
     }
 
-    /// Nothing runs here yet: states of a former process are no longer true (invariant 11).
-    pub(super) fn nothing_runs(&self) {
-        for name in self.view.names() {
-            let target = self.entry(&name).map(|entry| entry.target);
-            if target == Some(TargetState::Started) {
-                self.view.statuses.change(StatusKey::Connector(name.clone()), State::Unassigned);
-            }
-            let tasks: Vec<usize> = self.view.statuses.read(|all| all.tasks(&name).map(|(number, _)| number).collect());
-            for number in tasks {
-                self.view.statuses.change(StatusKey::Task(name.clone(), number), State::Unassigned);
-            }
+    pub(super) fn share(&self, connector: &str) -> Share {
+        if self.is_alone() {
+            return Share::All;
         }
-        self.drop_stale_statuses();
+        let own = self.assignment().and_then(|own| own.plan.member(&own.member_id));
+        let bounds = (connector.to_owned(), 0)..=(connector.to_owned(), usize::MAX);
+        Share::Only(own.map(|own| own.tasks.range(bounds).map(|(_, number)| *number).collect()).unwrap_or_default())
     }
 
-    /// What was asked for is in the config topic, and another node acts on it.
-    pub(super) fn leave_to_others(&mut self, name: &str) {
-        if self.entry(name).is_none() {
-            self.slots.remove(name);
-        }
-        for waiter in self.waiters.remove(name).unwrap_or_default() {
-            match waiter {
-                Waiter::Settled(reply) => drop(reply.send(Ok(()))),
-                Waiter::Restarted(reply) | Waiter::TaskRestarted(_, reply) => drop(reply.send(Err(elsewhere()))),
-                Waiter::Hold(reply) => drop(reply.send(Err(elsewhere()))),
-            }
+    /// Whether a status is about something that this worker runs.
+    pub(super) fn owns(&self, key: &StatusKey) -> bool {
+        match key {
+            StatusKey::Connector(name) => self.share(name).has_instance(),
+            StatusKey::Task(name, number) => self.share(name).has_task(*number),
+            StatusKey::Topic { .. } => false,
         }
     }
-}
 
-fn elsewhere() -> HerderError {
-    HerderError::BadRequest(
-        "another node of the cluster runs the connectors, and only that one does this: ask its REST interface. GET \
-         /connectors/NAME/status has its address as worker_id"
-            .to_owned(),
-    )
+    /// Whether this worker does the chores that one worker does for all.
+    pub(super) fn is_first(&self) -> bool {
+        let is_first =
+            |own: &Assignment| own.plan.workers.first().is_some_and(|first| first.member_id == own.member_id);
+        self.is_alone() || self.assignment().is_some_and(is_first)
+    }
 }

@@ -170,7 +170,8 @@ impl HerderHandle {
 
     /// Stops a connector.
     pub async fn stop(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::Stop { name: name.to_owned(), reply }).await
+        self.ask(|reply| Command::Stop { name: name.to_owned(), reply }).await?;
+        self.wait_for_remote_tasks(name).await
     }
 
     /// Restarts a connector, not its tasks; an error when it does not start.

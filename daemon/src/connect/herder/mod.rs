@@ -9,6 +9,7 @@ mod duty;
 mod error;
 mod events;
 mod handle;
+mod handover;
 mod health_watch;
 mod model;
 mod offsets;
@@ -23,7 +24,7 @@ mod slot;
 mod tests;
 mod view;
 
-pub use duty::Duty;
+pub use duty::{Assignment, Duty};
 pub use error::HerderError;
 pub use events::{Event, EventLog};
 pub use handle::HerderHandle;
@@ -73,10 +74,10 @@ impl Herder {
         let statuses = StatusStore::new(topic(&options.status_topic), options.worker_id.clone());
         let offsets = Arc::new(OffsetStore::new(topic(&options.offset_topic)));
         let reports = TaskReports::new(Arc::clone(&statuses), Arc::clone(&clock), options.topic_tracking);
-        Self { options, bus, registry, converters, clock, statuses, reports, offsets, duty: Duty::always() }
+        Self { options, bus, registry, converters, clock, statuses, reports, offsets, duty: Duty::Alone }
     }
 
-    /// Runs connectors only while it is this node's duty.
+    /// Sets what the herder runs until the first [`HerderHandle::assign`].
     #[must_use]
     pub fn on_duty(self, duty: Duty) -> Self {
         Self { duty, ..self }
@@ -105,6 +106,8 @@ impl Herder {
             events: EventLog::new(self.clock),
             tasks: RwLock::default(),
             ready: watch::Sender::new(false),
+            duty: watch::Sender::new(self.duty),
+            config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
             positions: RwLock::default(),
         });
@@ -121,9 +124,11 @@ impl Herder {
             waiters: BTreeMap::new(),
             restarts: restarts::Restarts::default(),
             written,
-            duty: self.duty,
+            handover: handover::Handover::default(),
+            follow_retry: None,
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
+        let status_follower = tokio::spawn(handover::follow_statuses(Arc::clone(&view)));
         let (clients, providers) = (self.options.clients.clone(), self.options.providers.clone());
         let watch = tokio::spawn(health_watch::run(Arc::clone(&self.bus), Arc::clone(&view), clients, providers));
         tokio::spawn(async move {
@@ -131,6 +136,7 @@ impl Herder {
             writer.abort();
             watch.abort();
             follower.abort();
+            status_follower.abort();
         });
         HerderHandle::new(commands, view, worker, self.bus, self.offsets, self.converters, self.options)
     }

@@ -94,6 +94,7 @@ impl HerderHandle {
     }
 
     async fn hold(&self, name: &str) -> Result<Held, HerderError> {
+        self.wait_for_remote_tasks(name).await?;
         self.ask(|reply| Command::HoldStopped { name: name.to_owned(), reply }).await
     }
 

@@ -13,6 +13,7 @@ use crate::connect::{
     worker::{Failure, RunningConnector, is_config, is_retriable},
 };
 use levada_connector_api::{Config, ConnectorKind};
+use levada_wire::ErrorCode;
 use std::sync::Arc;
 
 impl Actor {
@@ -54,6 +55,9 @@ impl Actor {
             }
             Err(failure) => Err(failure),
         };
+        if !slot.share.has_instance() {
+            return;
+        }
         // The configuration may have changed meanwhile; then this start counts for nothing.
         let Some(entry) = self.entry(name).filter(|entry| entry.config.as_ref() == Some(&config)) else { return };
         match outcome {
@@ -82,6 +86,9 @@ impl Actor {
         let tasks = tasks.and_then(|tasks| finish_task_configs(name, &config, &*instance.running, &self.view, tasks));
         let version = instance.running.version();
         slot.instance = Some(instance);
+        if !slot.share.has_instance() {
+            return;
+        }
         let failed = tasks.is_ok() && slot.failed.take().is_some();
         let Some(entry) = self.entry(name).filter(|entry| entry.config.as_ref() == Some(&config)) else { return };
         if failed {
@@ -184,7 +191,9 @@ impl Actor {
             let own = entry.tasks.get(task).is_some_and(|config| self.may_pass(config, trace));
             own || entry.config.as_ref().is_some_and(|config| self.may_pass(config, trace))
         });
-        self.restarts.failed(&self.options.restart, name, Some(task), passing, &self.done.0);
+        // A former owner that woke up late took the sink's place in its consumer group, and has stopped since.
+        let displaced = !self.view.duty().is_alone() && trace.contains(ErrorCode::FencedInstanceId.name());
+        self.restarts.failed(&self.options.restart, name, Some(task), passing || displaced, &self.done.0);
     }
 
     /// Whether a start later may go well: also with a configuration that was wrong, where part of it is kept elsewhere. A

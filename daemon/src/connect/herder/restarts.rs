@@ -107,10 +107,10 @@ impl Actor {
     }
 
     pub(super) fn apply_restart(&mut self, name: &str, request: RestartRequest) {
-        let Some(status) = self.view.status(name).filter(|_| self.duty.is_on()) else { return };
+        let Some(status) = self.view.status(name) else { return };
         let started = self.entry(name).is_some_and(|entry| entry.target == TargetState::Started);
         let Some(slot) = self.slots.get_mut(name) else { return };
-        if started && request.covers_connector(status.connector.state) {
+        if started && slot.share.has_instance() && request.covers_connector(status.connector.state) {
             slot.restart = true;
             self.view.statuses.change(StatusKey::Connector(name.to_owned()), State::Restarting);
         }

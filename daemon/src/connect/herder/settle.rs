@@ -16,6 +16,7 @@ use levada_env::time::{self, Duration};
 impl Actor {
     /// Everything is as wanted: shows it and tells who waits.
     pub(super) fn settled(&mut self, name: &str) {
+        self.handover.settled(name);
         let Some(entry) = self.entry(name) else { return };
         let Some(slot) = self.slots.get(name) else { return };
         let shown = match entry.target {
@@ -24,9 +25,16 @@ impl Actor {
             TargetState::Paused | TargetState::Started => None,
         };
         let now = self.view.statuses.read(|all| all.connector(name).map(|status| status.state));
-        if let Some(state) = shown.filter(|state| Some(*state) != now) {
+        if let Some(state) = shown.filter(|state| slot.share.has_instance() && Some(*state) != now) {
             let key = StatusKey::Connector(name.to_owned());
             self.view.statuses.put(key, state, None, Some(version_of(&self.view, &entry)));
+        }
+        // A task may have come to this worker and lost its configuration before it was started.
+        let is_gone = |number: &usize| *number >= entry.tasks.len() && slot.share.has_task(*number);
+        let gone: Vec<usize> =
+            self.view.statuses.read(|all| all.tasks(name).map(|(number, _)| number).filter(is_gone).collect());
+        for number in gone {
+            self.view.statuses.remove(StatusKey::Task(name.to_owned(), number));
         }
         self.answer_waiters(name, entry.config.unwrap_or_default());
     }
@@ -37,6 +45,12 @@ impl Actor {
             let Some(slot) = self.slots.get_mut(name) else { return };
             match waiter {
                 Waiter::Settled(reply) => drop(reply.send(Ok(()))),
+                // Another worker is the owner by now.
+                Waiter::Restarted(reply) if !slot.share.has_instance() => drop(reply.send(Err(HerderError::Conflict))),
+                Waiter::Hold(reply) if !slot.share.has_instance() => drop(reply.send(Err(HerderError::Conflict))),
+                Waiter::TaskRestarted(number, reply) if !slot.share.has_task(number) => {
+                    drop(reply.send(Err(HerderError::Conflict)));
+                }
                 Waiter::Restarted(reply) => {
                     let failed = slot.failed.is_some();
                     let text = format!("Failed to start connector: {name}");
@@ -73,6 +87,7 @@ impl Actor {
 
     /// Nothing of a deleted connector runs any more.
     pub(super) fn forget(&mut self, name: &str) {
+        self.handover.settled(name);
         self.slots.remove(name);
         self.restarts.forget(name);
         self.view.events.forget(name);

@@ -1,5 +1,6 @@
 //! What this worker runs of one connector, and the pure decision what to do next.
 
+use super::duty::Share;
 use crate::connect::{
     store::{ConnectorEntry, TargetState},
     validate::is_worker_key,
@@ -34,6 +35,8 @@ pub(super) struct TaskSlot {
 /// What runs of one connector.
 #[derive(Default)]
 pub(super) struct Slot {
+    /// What this worker shall run of the connector.
+    pub share: Share,
     pub instance: Option<Instance>,
     /// The configuration of the last start that failed; it is not tried again before something changes.
     pub failed: Option<Config>,
@@ -46,6 +49,16 @@ pub(super) struct Slot {
     pub tasks: BTreeMap<usize, TaskSlot>,
     /// Whether an operation is under way; there is at most one per connector.
     pub busy: bool,
+}
+
+impl Slot {
+    /// An instance that leaves this worker and comes back gets a new try.
+    pub(super) fn set_share(&mut self, share: Share) {
+        if !share.has_instance() {
+            self.failed = None;
+        }
+        self.share = share;
+    }
 }
 
 /// The next operation on a connector.
@@ -83,11 +96,11 @@ impl Step {
     }
 }
 
-/// Decides the next operation from what the config topic says and what runs.
+/// Decides the next operation from what the config topic says, this worker's share, and what runs.
 pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
     let target = wanted.map_or(TargetState::Stopped, |entry| entry.target);
     let config = wanted.and_then(|entry| entry.config.as_ref());
-    let runs = target == TargetState::Started;
+    let runs = target == TargetState::Started && slot.share.has_instance();
     if let Some(instance) = &slot.instance
         && (!runs || slot.restart || Some(&instance.config) != config)
     {
@@ -100,7 +113,7 @@ pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
     let stop: Vec<usize> = slot
         .tasks
         .iter()
-        .filter(|(number, task)| is_outdated(task, tasks.get(**number), config))
+        .filter(|(number, task)| !slot.share.has_task(**number) || is_outdated(task, tasks.get(**number), config))
         .map(|(n, _)| *n)
         .collect();
     // Tasks that go for good go first, so that STOPPED and deletion are quick; changed ones only after the connector
@@ -118,7 +131,8 @@ pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
     if !stop.is_empty() {
         return Step::StopTasks(stop);
     }
-    let start: Vec<usize> = (0..tasks.len()).filter(|number| !slot.tasks.contains_key(number)).collect();
+    let start: Vec<usize> =
+        (0..tasks.len()).filter(|number| slot.share.has_task(*number) && !slot.tasks.contains_key(number)).collect();
     if !start.is_empty() {
         return Step::StartTasks(start);
     }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::connect::{
+    group::{Placement, Plan},
     store::{State, StatusKey},
     testing::{FakeWorker, MOST_HANGING, MemoryBus, eventually, herder_on_duty, herder_with, options},
     validate::RawConfig,
@@ -64,25 +65,36 @@ async fn a_new_connector_is_written_in_connects_order_and_runs() {
     assert_eq!(status.connector.worker_id, "127.0.0.1:8083");
 }
 
+/// The duty of a member that runs these tasks of the connector `c`.
+fn duty(numbers: &[usize]) -> Duty {
+    let tasks = numbers.iter().map(|number| ("c".to_owned(), *number)).collect();
+    let plan = Plan { workers: vec![Placement { tasks, ..Placement::default() }], ..Plan::default() };
+    Duty::Member(Arc::new(Assignment { plan, ..Assignment::default() }))
+}
+
 #[tokio::test]
-async fn of_two_nodes_one_runs_the_connectors_and_both_take_requests() {
+async fn two_workers_run_their_shares_and_hand_them_over() {
     let bus = MemoryBus::new();
-    let ((first_duty, first), (second_duty, second)) = (watch::channel(true), watch::channel(false));
-    let (first, first_worker) = herder_on_duty(&bus, options(), Duty::as_told(first)).await;
+    let (first, first_worker) = herder_on_duty(&bus, options(), duty(&[0])).await;
     let elsewhere = WorkerOptions { worker_id: "127.0.0.1:8084".to_owned(), ..options() };
-    let (second, second_worker) = herder_on_duty(&bus, elsewhere, Duty::as_told(second)).await;
-    second.create("c", &config("c", &[]), None).await.unwrap();
-    runs(&first, "c", 1).await;
-    runs(&second, "c", 1).await;
-    assert_eq!(
-        (first_worker.log(), second_worker.log().len()),
-        (vec!["start c".to_owned(), "start c-0".to_owned()], 0)
-    );
-    first_duty.send_replace(false);
-    eventually(|| first_worker.log().last().is_some_and(|last| last == "stop c")).await;
-    second_duty.send_replace(true);
-    eventually(|| second_worker.log() == ["start c", "start c-0"]).await;
-    runs(&second, "c", 1).await;
+    let (second, second_worker) = herder_on_duty(&bus, elsewhere, duty(&[1])).await;
+    second.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    runs(&first, "c", 2).await;
+    runs(&second, "c", 2).await;
+    assert_eq!(first_worker.take_log(), ["start c", "start c-0"]);
+    assert_eq!(second_worker.take_log(), ["start c-1"]);
+    assert_eq!(second.restart_task("c", 0).await, Err(HerderError::Conflict));
+    first.assign(duty(&[])).await;
+    assert_eq!(first_worker.take_log(), ["stop c", "stop c-0"]);
+    second.assign(duty(&[0, 1])).await;
+    runs(&first, "c", 2).await;
+    assert_eq!(second_worker.take_log(), ["start c", "start c-0"]);
+
+    // The owner corrects what the former owner writes late.
+    first.view().statuses.put(StatusKey::Task("c".into(), 0), State::Failed, None, None);
+    first.view().statuses.flush().await;
+    assert_eq!(task_states(&second, "c"), [State::Running; 2]);
+    runs(&first, "c", 2).await;
 }
 
 #[tokio::test]

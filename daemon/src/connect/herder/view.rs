@@ -1,12 +1,14 @@
 //! What anyone may read of the herder's state without asking it.
 
 use super::{
+    duty::Duty,
     error::HerderError,
     events::EventLog,
     model::{ConnectorDescription, ConnectorStatus},
     positions::SinkPositions,
 };
 use crate::connect::{
+    group::TaskSet,
     health::{self, Health},
     plugin::Registry,
     sink_task::SinkTaskOptions,
@@ -28,6 +30,9 @@ pub struct View {
     pub(super) events: EventLog,
     pub(super) tasks: RwLock<BTreeMap<TaskId, Arc<dyn RunningTask>>>,
     pub(super) ready: watch::Sender<bool>,
+    pub(super) duty: watch::Sender<Duty>,
+    /// Signals each change of `config`.
+    pub(super) config_changed: watch::Sender<()>,
     /// What is being done to connectors, and since when.
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
     /// Where the groups of sinks were at the last look.
@@ -45,6 +50,28 @@ impl View {
         let mut ready = self.ready.subscribe();
         // The sender lives as long as this view, so waiting can't fail.
         let _ = ready.wait_for(|ready| *ready).await;
+    }
+
+    /// What this worker has to run.
+    pub fn duty(&self) -> Duty {
+        self.duty.borrow().clone()
+    }
+
+    /// Waits until `condition` holds for this worker's duty.
+    pub async fn wait_for_duty(&self, condition: impl FnMut(&Duty) -> bool) {
+        let _ = self.duty.subscribe().wait_for(condition).await;
+    }
+
+    /// Everything that needs a worker.
+    pub fn configured_tasks(&self) -> TaskSet {
+        let state = self.config.read();
+        let count = |name| state.connector(name).map_or(0, |entry| entry.tasks.len()).max(1);
+        state.names().flat_map(|name| (0..count(name)).map(move |number| (name.to_owned(), number))).collect()
+    }
+
+    /// Waits until `condition` holds for [`View::configured_tasks`].
+    pub async fn wait_for_tasks(&self, condition: impl Fn(&TaskSet) -> bool) {
+        let _ = self.config_changed.subscribe().wait_for(|()| condition(&self.configured_tasks())).await;
     }
 
     /// What is being done to a connector, and for how long.

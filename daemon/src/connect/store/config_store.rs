@@ -21,12 +21,14 @@ pub struct ConfigStore {
     state: Arc<RwLock<ConfigState>>,
     /// Changes that took effect in `state` but that no answer has told yet, since the call failed.
     untold: Vec<ConfigChange>,
+    /// Records that were read and not applied yet. They are kept here so that a refresh may be dropped at any time.
+    unapplied: Vec<TopicRecord>,
 }
 
 impl ConfigStore {
     /// Over `topic`, replaying into `state`, which others only read.
     pub fn new(topic: InternalTopic, state: Arc<RwLock<ConfigState>>) -> Self {
-        Self { topic, reader: None, state, untold: Vec::new() }
+        Self { topic, reader: None, state, untold: Vec::new(), unapplied: Vec::new() }
     }
 
     /// Reads what the topic holds that has not been read yet. What a failed call has read is told by the next one, or
@@ -36,8 +38,8 @@ impl ConfigStore {
             self.reader = self.topic.reader().await?;
         }
         let Some(reader) = &mut self.reader else { return Ok(Vec::new()) };
-        let mut records: Vec<TopicRecord> = Vec::new();
-        let outcome = reader.read_to_end(&mut |record| records.push(record)).await;
+        let outcome = reader.read_to_end(&mut |record| self.unapplied.push(record)).await;
+        let records = std::mem::take(&mut self.unapplied);
         // What was read counts even when the reading ended early: the reader will not give it again.
         let mut state = self.state.write();
         let changes = records

@@ -8,7 +8,7 @@ use super::{
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     topic::InternalTopic,
 };
-use crate::connect::bus::{self, WriteRecord};
+use crate::connect::bus::{self, TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -99,6 +99,32 @@ impl StatusStore {
         Ok(())
     }
 
+    /// Sets the generation that statuses carry to that of the workers' group.
+    pub fn set_generation(&self, generation: i64) {
+        self.generation.store(generation, Ordering::Release);
+    }
+
+    /// Takes in what other workers write, for ever. For the keys that this worker `owns` its own value stands, and is written
+    /// again: a former owner's late status must not be the last word (invariant 11).
+    pub async fn follow(&self, owns: impl Fn(&StatusKey) -> bool + Sync) {
+        self.topic.tail(|record| self.take_in(&record, &owns)).await;
+    }
+
+    fn take_in(&self, record: &TopicRecord, owns: impl Fn(&StatusKey) -> bool) {
+        let Some(key) = record.key.as_deref().and_then(StatusKey::parse) else { return };
+        let value = record.value.as_deref().and_then(|value| status_state::parse(&key, value));
+        let is_unreadable = value.is_none() && record.value.is_some();
+        let mut all = self.state.write();
+        if is_unreadable || all.get(&key) == value.as_ref() || self.backlog.lock().dirty.contains(&key) {
+            return;
+        }
+        match value {
+            _ if owns(&key) => self.mark(key),
+            Some(value) => all.put(key, value),
+            None => all.remove(&key),
+        }
+    }
+
     /// Sees the state.
     pub fn read<T>(&self, look: impl FnOnce(&StatusState) -> T) -> T {
         look(&self.state.read())
@@ -129,6 +155,14 @@ impl StatusStore {
         self.update(key, |known| match known {
             Some(StatusValue::Status(known)) => Some(self.status(to, known.trace.clone(), known.version.clone())),
             _ => None,
+        });
+    }
+
+    /// As [`StatusStore::change`] for what changes its worker. The trace of a failure stays only while nobody has taken over.
+    pub fn take_over(&self, key: StatusKey, to: State) {
+        self.update(key, |known| {
+            let Some(StatusValue::Status(known)) = known else { return None };
+            Some(self.status(to, known.trace.clone().filter(|_| to == State::Unassigned), known.version.clone()))
         });
     }
 

@@ -2,6 +2,7 @@
 
 use crate::connect::bus::{self, Bus, BusError, NewTopic, OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
+use std::collections::HashMap;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -128,16 +129,26 @@ impl InternalTopic {
 
     /// Tells of records that come to the topic, for ever.
     pub async fn follow(self, written: Arc<Notify>) {
+        self.tail(|_| written.notify_one()).await;
+    }
+
+    /// Hands out the last record of each key, and then the records that come, for ever. Begins anew after a failure.
+    pub async fn tail(&self, mut each: impl FnMut(TopicRecord) + Send) {
         loop {
-            if let Ok(Some(mut reader)) = self.reader().await {
-                while let Ok(records) = reader.next(FOLLOW_WAIT).await {
-                    if !records.is_empty() {
-                        written.notify_one();
-                    }
-                }
+            if let Err(error) = self.tail_once(&mut each).await {
+                tracing::debug!(topic = self.spec.name, %error, "an internal topic can't be read now");
             }
-            // There is none yet, or it can't be read now.
             time::sleep(FOLLOW_RETRY).await;
+        }
+    }
+
+    async fn tail_once(&self, each: &mut (dyn FnMut(TopicRecord) + Send)) -> bus::Result<()> {
+        let Some(mut reader) = self.reader().await? else { return Ok(()) };
+        let mut last = HashMap::new();
+        reader.read_to_end(&mut |record| drop(last.insert(record.key.as_deref().map(<[u8]>::to_vec), record))).await?;
+        last.into_values().for_each(&mut *each);
+        loop {
+            reader.next(FOLLOW_WAIT).await?.into_iter().for_each(&mut *each);
         }
     }
 }

@@ -43,7 +43,7 @@ pub fn options() -> WorkerOptions {
 
 /// A herder over `bus` with a fake worker. A second one over the same bus is what a restart would be.
 pub async fn herder_with(bus: &Arc<MemoryBus>, options: WorkerOptions) -> (HerderHandle, Arc<FakeWorker>) {
-    herder_on_duty(bus, options, Duty::always()).await
+    herder_on_duty(bus, options, Duty::Alone).await
 }
 
 /// The same, on one of several nodes.

@@ -1,0 +1,112 @@
+//! The leader's decision: a plan from the members' claims. Pure, and without memory, so any member can lead the next round.
+//!
+//! A task stays where it runs. Only a new worker makes tasks move, so a change to one connector restarts no other. A move takes
+//! two rounds: the first takes the task away, and the second gives it out after its worker has stopped it (invariant 8).
+
+use super::protocol::{Claim, Placement, Plan, TaskSet};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Places the `configured` tasks on the members, whose `claims` are given by member id.
+pub(super) fn assign(configured: &TaskSet, claims: &BTreeMap<String, Claim>) -> Plan {
+    let empty = |(member_id, claim): (&String, &Claim)| Placement {
+        member_id: member_id.clone(),
+        worker_id: claim.worker_id.clone(),
+        tasks: TaskSet::new(),
+    };
+    let mut plan = Plan { workers: claims.iter().map(empty).collect(), moving: TaskSet::new() };
+    let mut free = Vec::new();
+    for task in configured {
+        let members = claims.values().zip(&mut plan.workers);
+        let mut holders = members.filter(|(claim, _)| claim.running.contains(task) || claim.stopping.contains(task));
+        match (holders.next(), holders.next()) {
+            (None, _) => free.push(task),
+            (Some((claim, worker)), None) if claim.running.contains(task) => {
+                worker.tasks.insert(task.clone());
+            }
+            // The task is still stopping, or two workers run it and both must stop.
+            _ => {
+                plan.moving.insert(task.clone());
+            }
+        }
+    }
+    if claims.values().any(|claim| claim.is_new) {
+        take_surplus(&mut plan, configured.len());
+    }
+    for task in free {
+        if let Some(idlest) = plan.workers.iter_mut().min_by_key(|worker| worker.tasks.len()) {
+            idlest.tasks.insert(task.clone());
+        }
+    }
+    plan
+}
+
+/// Takes from each worker what exceeds an even share of `total` tasks. The busiest keep the remainder, so the fewest tasks move.
+fn take_surplus(plan: &mut Plan, total: usize) {
+    let count = plan.workers.len();
+    let mut busiest_first: Vec<&mut Placement> = plan.workers.iter_mut().collect();
+    busiest_first.sort_by_key(|worker| Reverse(worker.tasks.len()));
+    for (rank, worker) in busiest_first.into_iter().enumerate() {
+        let share = total / count + usize::from(rank < total % count);
+        // High task numbers go first: each connector spreads out, and its instance stays.
+        let mut tasks: Vec<_> = std::mem::take(&mut worker.tasks).into_iter().collect();
+        tasks.sort_by_key(|(_, number)| *number);
+        plan.moving.extend(tasks.split_off(share.min(tasks.len())));
+        worker.tasks.extend(tasks);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tasks(numbers: std::ops::Range<usize>) -> TaskSet {
+        numbers.map(|number| ("c".to_owned(), number)).collect()
+    }
+
+    fn running(tasks: TaskSet) -> Claim {
+        Claim { running: tasks, ..Claim::default() }
+    }
+
+    fn round(configured: &TaskSet, claims: impl IntoIterator<Item = Claim>) -> Plan {
+        let plan =
+            assign(configured, &claims.into_iter().enumerate().map(|(id, claim)| (id.to_string(), claim)).collect());
+        assert!(plan.covers(configured));
+        assert_eq!(loads(&plan).iter().sum::<usize>() + plan.moving.len(), configured.len(), "each task once");
+        plan
+    }
+
+    fn claims_after(plan: &Plan) -> impl Iterator<Item = Claim> {
+        plan.workers.iter().map(|worker| running(worker.tasks.clone()))
+    }
+
+    fn loads(plan: &Plan) -> Vec<usize> {
+        plan.workers.iter().map(|worker| worker.tasks.len()).collect()
+    }
+
+    #[test]
+    fn a_new_worker_gets_its_share_by_the_fewest_moves() {
+        for total in 0..40 {
+            let (all, mut plan) = (tasks(0..total), Plan::default());
+            for count in 1..8 {
+                let first = round(&all, claims_after(&plan).chain([Claim { is_new: true, ..Claim::default() }]));
+                assert_eq!(first.moving.len(), if count == 1 { 0 } else { total / count });
+                plan = round(&all, claims_after(&first).map(|claim| Claim { is_new: true, ..claim }));
+                assert!(plan.moving.is_empty());
+                assert!(loads(&plan).iter().all(|load| (total / count..=total.div_ceil(count)).contains(load)));
+            }
+        }
+    }
+
+    #[test]
+    fn tasks_without_a_worker_go_to_the_idlest_and_no_other_task_moves() {
+        let plan = round(&tasks(0..9), [running(tasks(0..6)), running(tasks(8..12))]);
+        assert_eq!((&plan.workers[0].tasks, &plan.workers[1].tasks), (&tasks(0..6), &tasks(6..9)));
+    }
+
+    #[test]
+    fn nobody_gets_a_task_that_is_stopping_or_runs_twice() {
+        let stopping = Claim { stopping: tasks(0..1), ..running(tasks(1..2)) };
+        let plan = round(&tasks(0..3), [stopping, running(tasks(1..3))]);
+        assert_eq!((loads(&plan), plan.moving), (vec![0, 1], tasks(0..2)));
+    }
+}

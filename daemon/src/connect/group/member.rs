@@ -1,0 +1,174 @@
+//! A worker's life in its group: it joins, hands each plan to the herder, and joins again when the plan is out of date.
+//!
+//! Tasks keep running through a rebalance. A worker that the coordinator has dropped, or that has had no answer for a whole
+//! session, stops all its tasks at once and without a last commit: other workers may run them by now (invariant 8).
+
+use super::{
+    assignor,
+    coordinator::{Coordinator, GroupError, GroupOptions, Identity},
+    protocol::{Claim, Placement, Plan, TaskSet},
+};
+use crate::connect::herder::{Assignment, Duty, HerderHandle};
+use levada_client::Transport;
+use levada_env::time::{self, Duration, Instant};
+use levada_wire::ErrorCode;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// First and longest wait before a failed round is tried again.
+const FIRST_RETRY: Duration = Duration::from_millis(20);
+const LONGEST_RETRY: Duration = Duration::from_secs(1);
+/// Time between heartbeats after one has failed, and while tasks are moving, when the next round is near.
+const QUICK_HEARTBEAT: Duration = Duration::from_millis(200);
+
+/// See the module's documentation.
+pub struct Member {
+    coordinator: Coordinator,
+    herder: HerderHandle,
+}
+
+impl Member {
+    /// A member that has not joined yet. `transport` finds the group's coordinator.
+    pub fn new(transport: Arc<dyn Transport>, options: GroupOptions, herder: HerderHandle) -> Self {
+        Self { coordinator: Coordinator::new(transport, options), herder }
+    }
+
+    /// Takes part in the group until the future is dropped.
+    pub async fn run(&self) {
+        self.herder.view().wait_ready().await;
+        let mut running = self.end_time_alone().await;
+        loop {
+            let worker_id = self.coordinator.options.worker_id.clone();
+            let claim = Claim { worker_id, running: std::mem::take(&mut running), is_new: true, ..Claim::default() };
+            self.session(claim).await;
+            tracing::warn!("the worker has lost its place in the group: it stops its tasks and joins again");
+            self.herder.abandon_tasks().await;
+            self.herder.assign(Duty::Waiting).await;
+        }
+    }
+
+    /// Leaves the group. Call it after the herder has stopped its tasks.
+    pub async fn leave(&self) {
+        self.coordinator.leave().await;
+    }
+
+    /// A worker that ran alone keeps its tasks, which this returns, and starts no further ones without a plan.
+    async fn end_time_alone(&self) -> TaskSet {
+        if !self.herder.view().duty().is_alone() {
+            return TaskSet::new();
+        }
+        let tasks = self.herder.view().configured_tasks();
+        let workers = vec![Placement { tasks: tasks.clone(), ..Placement::default() }];
+        let assignment = Assignment { plan: Plan { workers, ..Plan::default() }, ..Assignment::default() };
+        self.herder.assign(Duty::Member(Arc::new(assignment))).await;
+        tasks
+    }
+
+    /// One membership, from the first join until it is lost.
+    async fn session(&self, mut claim: Claim) {
+        let Some(mut plan) = self.next_plan(&claim).await else { return };
+        let ended_generation = watch::Sender::new(None);
+        let rounds = async {
+            loop {
+                self.follow(plan, &mut claim, ended_generation.subscribe()).await;
+                let Some(next) = self.next_plan(&claim).await else { return };
+                plan = next;
+            }
+        };
+        tokio::select! {
+            // A process that was frozen must see the end of its session before it acts on a plan that waited in a socket.
+            biased;
+            () = self.heartbeats(&ended_generation) => {}
+            () = rounds => {}
+        }
+    }
+
+    /// Tries rounds until one gives a plan. `None` when the coordinator has dropped this member.
+    async fn next_plan(&self, claim: &Claim) -> Option<Plan> {
+        let (mut wait, mut logged) = (FIRST_RETRY, String::new());
+        loop {
+            match self.round(claim).await {
+                Ok(plan) => return Some(plan),
+                Err(GroupError::Refused(ErrorCode::UnknownMemberId)) => return None,
+                Err(GroupError::Refused(ErrorCode::RebalanceInProgress)) => wait = FIRST_RETRY,
+                Err(error) if wait == LONGEST_RETRY && error.to_string() != logged => {
+                    logged = error.to_string();
+                    let group = &self.coordinator.options.group_id;
+                    tracing::warn!(group, %error, "the worker can't join its group, will try again");
+                }
+                Err(error) => tracing::debug!(%error, "the worker joins its group again"),
+            }
+            time::sleep(wait).await;
+            wait = (wait * 2).min(LONGEST_RETRY);
+        }
+    }
+
+    async fn round(&self, claim: &Claim) -> Result<Plan, GroupError> {
+        let Some(claims) = self.coordinator.join(claim).await? else { return self.coordinator.sync(None).await };
+        self.herder.catch_up().await;
+        let tasks = self.herder.view().configured_tasks();
+        self.coordinator.sync(Some(assignor::assign(&tasks, &claims))).await
+    }
+
+    /// Has the herder carry out `plan`, and keeps `claim` true. Returns when a new round is needed.
+    async fn follow(&self, plan: Plan, claim: &mut Claim, mut ended_generation: watch::Receiver<Option<i32>>) {
+        let Identity { member_id, generation } = self.coordinator.identity();
+        let own = plan.member(&member_id).map(|own| own.tasks.clone()).unwrap_or_default();
+        if own != claim.running || claim.is_new {
+            tracing::info!(
+                generation,
+                workers = plan.workers.len(),
+                tasks = own.len(),
+                "the worker has a new assignment"
+            );
+        }
+        claim.stopping.extend(claim.running.difference(&own).cloned());
+        claim.running = own;
+        claim.is_new &= !plan.moving.is_empty();
+        claim.generation = generation;
+        let assignment = Arc::new(Assignment { generation, member_id, plan });
+        let others_can_take_over = async {
+            self.herder.assign(Duty::Member(Arc::clone(&assignment))).await;
+            if std::mem::take(&mut claim.stopping).is_disjoint(&assignment.plan.moving) {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            // The herder gets every plan, however soon the next round begins.
+            biased;
+            () = others_can_take_over => {}
+            () = self.herder.view().wait_for_tasks(|tasks| !assignment.plan.covers(tasks)) => {}
+            _ = ended_generation.wait_for(|ended| *ended == Some(generation)) => {}
+        }
+    }
+
+    /// Sends heartbeats, and reports each generation that the coordinator has ended. Returns when the membership is lost.
+    async fn heartbeats(&self, ended_generation: &watch::Sender<Option<i32>>) {
+        let GroupOptions { session_timeout, heartbeat_interval, .. } = self.coordinator.options;
+        let quick = QUICK_HEARTBEAT.min(heartbeat_interval);
+        let (mut expires, mut pause) = (Instant::now() + session_timeout, quick);
+        loop {
+            time::sleep_until(expires.min(Instant::now() + pause)).await;
+            let (sent, identity) = (Instant::now(), self.coordinator.identity());
+            if sent >= expires {
+                return;
+            }
+            let generation = identity.generation;
+            match time::timeout_at(expires, self.coordinator.heartbeat(identity)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(GroupError::Refused(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration))) => {
+                    ended_generation.send_replace(Some(generation));
+                }
+                Err(_) | Ok(Err(GroupError::Refused(ErrorCode::UnknownMemberId))) => return,
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "a heartbeat of the worker failed");
+                    pause = quick;
+                    continue;
+                }
+            }
+            expires = sent + session_timeout;
+            let is_settled = self.herder.view().duty().assignment().is_some_and(|own| own.plan.moving.is_empty());
+            pause = if is_settled { heartbeat_interval } else { quick };
+        }
+    }
+}

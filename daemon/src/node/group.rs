@@ -1,0 +1,100 @@
+//! When a node's worker joins the group of workers.
+//!
+//! A worker on an external cluster always joins. A single node runs its connectors without a group, so it starts at once, until a
+//! second node or a worker without a broker appears. A node with a broker joins only once there is a connector.
+
+use super::log::Log;
+use crate::{
+    config::{Settings, Table},
+    connect::{
+        group::{self, GroupOptions, Member},
+        herder::{Duty, HerderHandle},
+    },
+};
+use levada_broker::Broker;
+use levada_env::{
+    Disk, Env,
+    time::{self, Duration},
+};
+use std::{path::PathBuf, sync::Arc};
+use tokio::task::JoinHandle;
+
+const CLIENT_ID: &str = "connect-worker-group";
+/// Time between two looks of a single node for other workers. A new group waits longer for its first members: 3 s by default.
+const LOOK: Duration = Duration::from_secs(1);
+/// A file in the data directory. Without it a restarted node would start all tasks while other workers run them.
+const MARKER: &str = "has-other-workers";
+const MARKER_TEXT: &str = "Other workers share this node's connectors. Remove this file when they are gone for good.\n";
+
+/// What the herder runs before the worker has joined.
+pub(super) fn first_duty(env: &Env, settings: &Settings, log: &Log) -> Duty {
+    let is_single = log.broker.as_ref().is_some_and(|broker| !broker.image().is_cluster());
+    let has_company = settings.get(Table::Node, "join").is_some() || env.disk.exists(&marker(settings));
+    if is_single && !has_company { Duty::Alone } else { Duty::Waiting }
+}
+
+/// The worker's membership, which runs as a task until [`Membership::leave`].
+pub(super) struct Membership {
+    member: Arc<Member>,
+    task: JoinHandle<()>,
+}
+
+impl Membership {
+    pub(super) fn start(env: &Env, settings: &Settings, log: &Log, worker_id: &str, herder: HerderHandle) -> Self {
+        let options = options(settings, worker_id);
+        let group_id = options.group_id.clone();
+        let member = Arc::new(Member::new((log.transports)(CLIENT_ID), options, herder.clone()));
+        let (running, broker, disk, marker) = (member.clone(), log.broker.clone(), env.disk.clone(), marker(settings));
+        let task = tokio::spawn(async move {
+            if let Some(broker) = broker {
+                if herder.view().duty().is_alone() {
+                    wait_for_company(&broker, &group_id, disk, marker).await;
+                }
+                herder.view().wait_ready().await;
+                if herder.view().configured_tasks().is_empty() {
+                    herder.assign(Duty::Waiting).await;
+                    herder.view().wait_for_tasks(|tasks| !tasks.is_empty()).await;
+                }
+            }
+            running.run().await;
+        });
+        Self { member, task }
+    }
+
+    /// Hands the tasks to the other workers. The herder must have stopped them.
+    pub(super) async fn leave(self) {
+        self.task.abort();
+        let _ = self.task.await;
+        self.member.leave().await;
+    }
+}
+
+async fn wait_for_company(broker: &Broker, group_id: &str, disk: Arc<dyn Disk>, marker: PathBuf) {
+    let transport = broker.transport(CLIENT_ID);
+    while !broker.image().is_cluster() {
+        time::sleep(LOOK).await;
+        if group::has_workers(&*transport, group_id).await {
+            let write = move || disk.write_file_atomic(&marker, MARKER_TEXT.as_bytes());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+                tracing::warn!(%error, "{MARKER} can't be written to node.data.dir: tasks may run twice just after a restart");
+            }
+            return;
+        }
+    }
+}
+
+fn marker(settings: &Settings) -> PathBuf {
+    PathBuf::from(settings.text(Table::Node, "data.dir")).join(MARKER)
+}
+
+fn options(settings: &Settings, worker_id: &str) -> GroupOptions {
+    let millis = |key| settings.millis(Table::Worker, key);
+    let session_timeout = millis("session.timeout.ms");
+    GroupOptions {
+        group_id: settings.text(Table::Worker, "group.id").to_owned(),
+        worker_id: worker_id.to_owned(),
+        session_timeout,
+        heartbeat_interval: millis("heartbeat.interval.ms").min(session_timeout / 3).max(Duration::from_millis(10)),
+        rebalance_timeout: millis("rebalance.timeout.ms").max(session_timeout),
+    }
+}

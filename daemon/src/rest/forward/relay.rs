@@ -1,0 +1,122 @@
+//! The middleware that answers a request here or fetches the answer from another worker.
+
+use super::{
+    peers::{FORWARDED, LARGEST, PeerError},
+    route::{Route, route},
+};
+use crate::{
+    connect::{group::Placement, herder::Duty},
+    rest::{RestState, error::RestError},
+};
+use axum::{
+    Json,
+    body::{Body, Bytes, to_bytes},
+    extract::{Request, State},
+    http::{StatusCode, request::Parts},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use levada_env::time::{self, Duration};
+use serde_json::Value;
+
+/// Longest wait for a task to get a worker.
+const REBALANCE_PATIENCE: Duration = Duration::from_secs(10);
+/// Longest wait for one worker's rows of the overview.
+const OVERVIEW_PATIENCE: Duration = Duration::from_secs(2);
+
+/// See the module's documentation.
+pub(in crate::rest) async fn relay(State(rest): State<RestState>, request: Request, next: Next) -> Response {
+    let route = route(request.method(), request.uri().path(), request.uri().query().unwrap_or_default());
+    let Some(route) = route.filter(|_| !rest.herder.view().duty().is_alone()) else { return next.run(request).await };
+    // The user may have made a change through another worker a moment ago.
+    rest.herder.catch_up().await;
+    let worker = other_worker(&rest, &route).await;
+    if request.headers().contains_key(FORWARDED) {
+        return next.run(request).await;
+    }
+    if route == Route::Overview {
+        return overview(&rest, request, next).await;
+    }
+    let Some(worker) = worker else { return next.run(request).await };
+    let (parts, body) = request.into_parts();
+    let Ok(body) = to_bytes(body, rest.max_body_bytes).await else {
+        return RestError::http(StatusCode::PAYLOAD_TOO_LARGE).into_response();
+    };
+    let address = &worker.worker_id;
+    let text = match ask(&rest, &worker, &parts, body.clone()).await {
+        Ok(answer) => return answer.map(Body::from),
+        Err(PeerError::Unreachable(cause)) if matches!(route, Route::Only(..)) => format!(
+            "The worker {address} must do this and can't be reached: {cause}. Try again; if that worker runs, check its \
+             worker.listeners and worker.rest.advertised.host.name"
+        ),
+        Err(PeerError::NoAnswer(cause)) if !parts.method.is_safe() => {
+            format!(
+                "The worker {address} got this request and did not answer: {cause}. It may have completed the request"
+            )
+        }
+        Err(error) => {
+            tracing::debug!(worker = address, ?error, "a request could not be forwarded and is answered here");
+            return next.run(Request::from_parts(parts, Body::from(body))).await;
+        }
+    };
+    RestError::new(StatusCode::CONFLICT, text).into_response()
+}
+
+/// The worker that should answer, unless it is this one.
+async fn other_worker(rest: &RestState, route: &Route) -> Option<Placement> {
+    let view = rest.herder.view();
+    if let Route::Only(name, task) = route
+        && view.describe(name).is_some_and(|connector| *task < connector.tasks.max(1))
+    {
+        let is_placed = |duty: &Duty| duty.assignment().is_some_and(|own| own.plan.owner(name, *task).is_some());
+        let _ = time::timeout(REBALANCE_PATIENCE, view.wait_for_duty(is_placed)).await;
+    }
+    let duty = view.duty();
+    let own = duty.assignment()?;
+    let worker = match route {
+        Route::Here | Route::Overview => None,
+        Route::First => own.plan.workers.first(),
+        Route::Owner(name) => own.plan.owner(name, 0).or(own.plan.workers.first()),
+        Route::Only(name, task) => own.plan.owner(name, *task),
+    };
+    worker.filter(|worker| worker.member_id != own.member_id).cloned()
+}
+
+/// Sends the request, and gives up when the worker drops out of the group: a frozen process accepts connections.
+async fn ask(rest: &RestState, worker: &Placement, parts: &Parts, body: Bytes) -> Result<Response<Bytes>, PeerError> {
+    if rest.advertised_url.split_once("://").is_some_and(|(_, own)| own == worker.worker_id) {
+        return Err(PeerError::Unreachable("it advertises the same address as this worker".to_owned()));
+    }
+    let is_gone = |duty: &Duty| duty.assignment().is_some_and(|own| own.plan.member(&worker.member_id).is_none());
+    tokio::select! {
+        answer = rest.peers.send(&worker.worker_id, parts, body) => answer,
+        () = rest.herder.view().wait_for_duty(is_gone) => Err(PeerError::NoAnswer("it has left the group".to_owned())),
+    }
+}
+
+/// `GET /v1/connectors`: only a connector's owner knows its rate and whether it stalls.
+async fn overview(rest: &RestState, request: Request, next: Next) -> Response {
+    let duty = rest.herder.view().duty();
+    let Some(own) = duty.assignment() else { return next.run(request).await };
+    let (parts, body) = request.into_parts();
+    let local = next.run(Request::from_parts(parts.clone(), body)).await;
+    let rows_of = |bytes: &[u8]| serde_json::from_slice::<Vec<Value>>(bytes).ok();
+    let Some(mut rows) = to_bytes(local.into_body(), LARGEST).await.ok().and_then(|bytes| rows_of(&bytes)) else {
+        return RestError::http(StatusCode::INTERNAL_SERVER_ERROR).into_response();
+    };
+    for worker in own.plan.workers.iter().filter(|worker| worker.member_id != own.member_id) {
+        let Ok(Ok(answer)) = time::timeout(OVERVIEW_PATIENCE, ask(rest, worker, &parts, Bytes::new())).await else {
+            continue;
+        };
+        for row in rows_of(answer.body()).unwrap_or_default() {
+            let name = row["name"].as_str();
+            // The rows are sorted by name.
+            if name.is_some_and(|name| worker.tasks.contains(&(name.to_owned(), 0)))
+                && let Ok(index) = rows.binary_search_by(|known| known["name"].as_str().cmp(&name))
+            {
+                rows[index] = row;
+            }
+        }
+    }
+    Json(rows).into_response()
+}

@@ -1,0 +1,227 @@
+"""Several workers in one group: tasks spread, move as little as possible, and survive the loss of a worker."""
+import collections
+import contextlib
+import signal
+import subprocess
+import threading
+import time
+
+import pytest
+import requests
+
+import admin
+import connect
+import levada
+import lines
+from certificates import authority, certificate
+from cluster import Cluster
+from workers import lines_of
+
+
+def worker_id(worker):
+    return f"127.0.0.1:{worker.rest_port}"
+
+
+def rest_of(worker):
+    return connect.Connect(worker.rest_url)
+
+
+def owners(worker):
+    """{(connector, task): worker id} of the running tasks, as `worker` sees them."""
+    found = rest_of(worker).get("/connectors?expand=status").body
+    return {(name, task["id"]): task["worker_id"] for name, one in found.items() for task in one["status"]["tasks"] if task["state"] == "RUNNING"}
+
+
+def wait_until_spread(group, tasks):
+    """Until all workers of `group` agree that so many tasks run on them, evenly. Returns the owners."""
+    def spread():
+        first, *others = map(owners, group)
+        counts = collections.Counter(first.values())
+        loads = [counts[worker_id(worker)] for worker in group]
+        return all(other == first for other in others) and sum(loads) == tasks and max(loads) - min(loads) <= 1 and first
+
+    return levada.wait_for(spread, 90, lambda: "\n".join(f"--- {worker_id(one)} {owners(one)}\n{one.log_tail(15)}" for one in group))
+
+
+def starts(worker, name):
+    """When the connector's owner started its tasks."""
+    events = rest_of(worker).get(f"/v1/connectors/{name}/events").body["events"]
+    return [event for event in events if "task runs" in event.values()]
+
+
+def create_sources(worker, scratch, names):
+    for name in names:
+        (scratch / name).touch()
+        answer = rest_of(worker).create(name, connect.file_source(scratch / name, name))
+        assert answer.status == 201, answer
+
+
+@contextlib.contextmanager
+def growing(paths):
+    """Appends numbered lines to the files; gives a function that says how many each has."""
+    ended, count = threading.Event(), 0
+
+    def write():
+        nonlocal count
+        while not ended.wait(0.05):
+            for path in paths:
+                lines.write_lines(path, count, count + 20)
+            count += 20
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield lambda: count
+    finally:
+        ended.set()
+        thread.join()
+
+
+def kill9(worker):
+    worker.kill9()
+    return worker.start
+
+
+def sigterm(worker):
+    assert worker.stop() == 0
+    return worker.start
+
+
+def sigstop(worker):
+    worker.process.send_signal(signal.SIGSTOP)
+    return lambda: worker.process.send_signal(signal.SIGCONT)
+
+
+def copy_through_faults(group, faults, scratch, unique):
+    """Three files go through topics into other files while one worker after another fails. Prints how long each take-over took."""
+    names = [unique("in") for _ in range(3)]
+    create_sources(group[0], scratch, names)
+    for name in names:
+        assert rest_of(group[1]).create(f"{name}-out", connect.file_sink(scratch / f"{name}-out", name)).status == 201
+
+    def wait_for_lines(count):
+        def missing():
+            return {name: len(set(range(count)) - set(lines.numbers(lines_of(scratch / f"{name}-out")))) for name in names}
+        levada.wait_for(lambda: not any(missing().values()), 90, lambda: "\n---\n".join([f"missing: {missing()}", *(one.log_tail(15) for one in group)]))
+
+    with growing([scratch / name for name in names]) as written:
+        before = wait_until_spread(group, 6)
+        for number, fault in enumerate(faults):
+            wait_for_lines(written() + 1)
+            victim, began = group[number % 3], time.monotonic()
+            bring_back = fault(victim)
+            wait_until_spread([worker for worker in group if worker is not victim], 6)
+            running = time.monotonic() - began
+            wait_for_lines(written() + 1)
+            print(f"{fault.__name__}: tasks run elsewhere after {running:.1f} s, lines arrive after {time.monotonic() - began:.1f} s")
+            bring_back()
+            assert wait_until_spread(group, 6).keys() == before.keys()
+    wait_for_lines(written())
+    print(f"of {written()} lines came twice:", [len(lines_of(scratch / f"{name}-out")) - written() for name in names])
+
+
+def test_no_line_is_lost_when_one_of_three_workers_is_killed_or_frozen(servers, workers, scratch, unique, rounds):
+    faults = [kill9, sigstop] * min(rounds, 5)
+    copy_through_faults([workers(servers).start() for _ in range(3)], faults, scratch, unique)
+
+
+@pytest.mark.long
+def test_no_line_is_lost_when_one_of_three_nodes_fails(daemons, tmp_path, scratch, unique):
+    cluster = Cluster.of_three(tmp_path)
+    try:
+        cluster.wait_until_whole()
+
+        def when_whole(fault):
+            def strike(node):
+                cluster.wait_until_whole()
+                return fault(node)
+            strike.__name__ = fault.__name__
+            return strike
+
+        copy_through_faults(list(cluster.nodes.values()), map(when_whole, [kill9, sigstop, sigterm, sigstop]), scratch, unique)
+    finally:
+        cluster.end()
+
+
+def test_any_worker_answers_any_request(servers, workers, scratch, unique):
+    # The long session keeps a busy machine from moving tasks, and shows that a worker leaves when it stops.
+    group, name = [workers(servers, ["worker.session.timeout.ms=120000", "worker.heartbeat.interval.ms=200"]).start() for _ in range(2)], unique("t")
+    admin.create_topic(servers, name, 2)
+    path = f"/connectors/{name}"
+    config = connect.levada_sink(scratch, name, **{"connector.class": "DirectorySink", "tasks.max": "2", "format.class": "JsonFormat", "flush.size": "10",
+                                                   "consumer.override.heartbeat.interval.ms": "100"})
+
+    def wait_until_both_consume():
+        def both():
+            found = group[0].rest.get(f"/v1/groups/connect-{name}")
+            return found.status == 200 and found.body["state"] == "Stable" and admin.members(servers, f"connect-{name}") == [1, 1]
+        levada.wait_for(both, 60, "each task has a partition")
+
+    for one, other in (group, group[::-1]):
+        made = one.rest.create(name, config)
+        assert (made.status, made.headers["Location"]) == (201, one.rest_url + path)
+        assert other.rest.get(path).status == 200 and other.rest.create(name, config).status == 409
+        wait_until_spread(group, 2)
+        for restart, status in {"": 204, "/tasks/0": 204, "/tasks/1": 204, "/tasks/2": 404}.items():
+            assert one.rest.call("POST", f"{path}{restart}/restart").status == status, restart
+            wait_until_both_consume()
+        assert one.rest.put(f"{path}/pause").status == 202
+        other.rest.wait_for_states(name, "PAUSED", "PAUSED", "PAUSED")
+        levada.wait_for(lambda: [row["health"] for row in one.rest.get("/v1/connectors").body] == ["PAUSED"], 60, "the overview shows the pause")
+        assert one.rest.put(f"{path}/stop").status == 204
+        offsets = {"offsets": [{"partition": {"kafka_topic": name, "kafka_partition": 0}, "offset": {"kafka_offset": 0}}]}
+        changed = one.rest.call("PATCH", f"{path}/offsets", offsets)
+        assert changed.status == 200, changed
+        assert offsets["offsets"][0] in other.rest.get(f"{path}/offsets").body["offsets"]
+        assert one.rest.delete(name).status == 204 and other.rest.get(path).status == 404
+        other.rest.wait_for_states(name, None)
+    assert group[0].rest.create(name, config).status == 201
+    wait_until_spread(group, 2)
+    assert group.pop().stop() == 0
+    wait_until_spread(group, 2)
+
+
+def test_a_forwarded_request_keeps_its_login_and_its_encryption(broker, workers, scratch, unique):
+    authority(scratch)
+    certificate(scratch, "node")
+    users = f"rest.users.file={scratch}/users"
+    subprocess.run([levada.BINARY, "users", "add", "ann", "--rest", "admin", "--password-file", "-", "--set", users],
+                   input="ann-secret\n", text=True, check=True, capture_output=True, cwd=scratch)
+    group = [workers(broker.bootstrap, [users, "worker.heartbeat.interval.ms=200", f"worker.ssl.keystore.location={scratch}/node.all",
+                                        f"worker.ssl.truststore.location={scratch}/ca.pem"]) for _ in range(2)]
+    for worker in group:
+        worker.rest_url, worker.verify = f"https://{worker_id(worker)}", str(scratch / "ca.pem")
+        worker.start()
+
+    def post(worker, path, auth=("ann", "ann-secret"), **more):
+        return requests.post(worker.rest_url + path, auth=auth, verify=worker.verify, timeout=100, **more).status_code
+
+    assert post(group[0], "/connectors", json={"name": "c", "config": connect.file_source(scratch / "in", unique("t"))}) == 201
+    for worker in group:
+        assert (post(worker, "/connectors/c/restart"), post(worker, "/connectors/c/restart", auth=None)) == (204, 401)
+
+
+def test_a_single_node_shares_its_connectors_with_a_worker_that_joins(daemons, workers, scratch):
+    node = daemons(["group.initial.rebalance.delay.ms=1500"])
+    create_sources(node, scratch, ["a", "b"])
+    wait_until_spread([node], 2)
+    assert not admin.client(node.bootstrap).list_consumer_groups().result(30).valid and "assignment" not in node.log_tail()
+    worker = workers(node.bootstrap, group=[]).start()
+    wait_until_spread([node, worker], 2)
+    node.restart()
+    wait_until_spread([node, worker], 2)
+
+
+@pytest.mark.long
+def test_a_new_worker_moves_only_its_share_and_a_new_connector_restarts_no_other(broker, workers, scratch, unique):
+    group, names = [workers(broker.bootstrap).start() for _ in range(2)], [unique("c") for _ in range(200)]
+    create_sources(group[0], scratch, names)
+    of_two = wait_until_spread(group, 200)
+    group.append(workers(broker.bootstrap).start())
+    of_three = wait_until_spread(group, 200)
+    assert sum(of_two[task] != of_three[task] for task in of_two) == 66
+    before = [starts(group[0], name) for name in names]
+    assert any(before)
+    create_sources(group[1], scratch, [unique("c")])
+    assert of_three.items() <= wait_until_spread(group, 201).items()
+    assert [starts(group[0], name) for name in names] == before
