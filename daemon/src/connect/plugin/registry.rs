@@ -61,6 +61,9 @@ impl Plugin {
     /// The class of its tasks, as Connect names it in task configs.
     pub fn task_class(&self) -> String {
         let class = &self.info.class;
+        if class.starts_with("io.debezium.") {
+            return format!("{class}Task");
+        }
         format!("{}Task", class.strip_suffix("Connector").unwrap_or(class))
     }
 
