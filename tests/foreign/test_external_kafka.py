@@ -33,6 +33,7 @@ def test_a_worker_keeps_nothing_and_another_goes_on_where_it_stopped(servers, wo
     wait_for_copy(first, scratch, 1000)
     for path in ("/v1/cluster", "/v1/groups", f"/v1/topics/{topic}", f"/v1/topics/{topic}/records"):
         assert first.rest.get(path).status == 200, first.rest.get(path)
+    assert "schema.registry.enable" in str(first.rest.get("/registry/subjects").body)
     assert first.stop() == 0
     assert not first.data_dir.exists()
     lines.write_lines(scratch / "in", 1000, 2000)

@@ -113,7 +113,8 @@ impl Node {
         let herder = herder.on_duty(duty);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
         let enable = settings.get(Table::Worker, "schema.registry.enable");
-        let schemas = Arc::new(schemas.enabled(enable.is_none_or(|value| value.eq_ignore_ascii_case("true"))));
+        let schemas =
+            Arc::new(schemas.enabled(enable.map_or(broker.is_some(), |value| value.eq_ignore_ascii_case("true"))));
         let admin = LogAdmin::new(LogAdminOptions {
             ways,
             dial,
