@@ -8,15 +8,19 @@ use super::services::Services;
 use crate::security::{Operation, Resource};
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
+    let is_allowed = || services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER);
     // A node that wants to join a cluster on its own machine has no secret yet. Where ACLs decide, they decide here too.
     let is_local = || {
         ctx.principal.is_anonymous()
             && ctx.client_address.is_some_and(|address| address.ip().to_canonical().is_loopback())
             && services.cluster.trusts_this_machine()
-            && services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER)
+            && is_allowed()
     };
     if !ctx.is_node() && !is_local() {
-        services.cluster.hear_stranger(&request.request_data);
+        // A claim by another cluster stops this node, so the caller needs the right too.
+        if is_allowed() {
+            services.cluster.hear_stranger(&request.request_data);
+        }
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return EnvelopeResponse { error_code, ..EnvelopeResponse::default() };
     }
