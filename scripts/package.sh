@@ -15,7 +15,11 @@ install -D -m 644 packaging/levada.toml "$TREE/etc/levada/levada.toml"
 install -D -m 644 packaging/levada.service "$TREE/usr/lib/systemd/system/levada.service"
 install -d -m 750 "$TREE/var/lib/levada"
 install -d "$TREE/usr/share/doc/levada"
-install -m 644 README.md CHANGELOG.md docs/*.md "$TREE/usr/share/doc/levada"
+# The manual and the files that it links to, laid out as in the repository so that the links work.
+{
+  find README.md CHANGELOG.md ARCHITECTURE.md LICENSE Dockerfile openapi.yaml docs examples streams/examples -type f
+  find connectors bench -name README.md
+} | while read -r file; do install -D -m 644 "$file" "$TREE/usr/share/doc/levada/$file"; done
 install -m 644 LICENSE "$TREE/usr/share/doc/levada/copyright"
 complete() { # complete SHELL FILE
   install -d "$(dirname "$TREE/$2")"

@@ -1,6 +1,7 @@
 """What `make package` makes, unpacked away from the checkout: the main job runs from it, and the service and completions are sound."""
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import tarfile
@@ -69,6 +70,14 @@ def test_its_parts_are_in_their_places(tree):
     shown = subprocess.run([*command, "--print-config"], capture_output=True, text=True, check=True, timeout=30, cwd=tree,
                            env={"PATH": os.environ["PATH"]}).stdout
     assert any(line.split()[:2] == ["node.data.dir", "/var/lib/levada"] for line in shown.splitlines())
+
+
+def test_the_links_of_the_readme_and_the_configuration_lead_to_packaged_files(tree):
+    manual = tree / "usr/share/doc/levada"
+    links = re.findall(r"\]\(([^)#:]+)[)#]", (manual / "README.md").read_text())
+    links += re.findall(r"/usr/share/doc/levada/(\S+\.md)", (tree / "etc/levada/levada.toml").read_text())
+    assert "connectors/file/README.md" in links
+    assert [link for link in links if not (manual / link).exists()] == []
 
 
 def test_the_scripts_of_the_debian_package_are_sound(tmp_path):
