@@ -59,7 +59,8 @@ impl LogHealth {
     pub(crate) fn of(services: &Services) -> Self {
         let dirs: Vec<_> = services.logs.log_dirs().into_iter().map(|(dir, _)| dir).collect();
         let refusing = dirs.iter().find(|dir| dir.is_refusing()).map(|dir| {
-            format!("The disk of {} is full: records are refused until there is space.", dir.path().display())
+            format!("The disk of {} is full: records are refused until there is space. Enlarge the disk, delete a topic, or empty a topic \
+                 with retention.ms=0.", dir.path().display())
         });
         let offline = dirs.iter().find_map(|dir| dir.offline_cause());
         Self { offline: offline.map(|cause| format!("The log takes no writes: {cause}")), refusing }

@@ -233,7 +233,11 @@ impl LogDir {
         if told.is_none_or(|at| now.duration_since(at) >= TELL_FULL) {
             *told = Some(now);
             let (dir, reserve) = (self.path.display(), self.reserve);
-            tracing::warn!(%dir, reserve, refused, "no disk space left beside the reserve, records are refused until there is some");
+            tracing::warn!(
+                %dir, reserve, refused,
+                "no disk space left beside the reserve, records are refused until there is some. Enlarge the disk, delete a topic, or empty a \
+                 topic with retention.ms=0; retention.bytes never deletes the newest segment of a partition"
+            );
         }
         LogError::StorageFull { dir: Arc::clone(&self.path) }
     }

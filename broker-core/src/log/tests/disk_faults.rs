@@ -277,3 +277,24 @@ async fn internal_topics_are_compacted_as_they_grow_and_leave_no_empty_segments(
     assert!(log.segment_count() < 6, "{}", log.segment_count());
     assert_eq!(values_from(&log, 399).await.len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn retention_ms_of_zero_frees_the_active_segment_of_a_full_disk() {
+    let sim = levada_env::sim::SimEnv::new(33);
+    let manager = LogManager::open(sim.env(), LogManagerOptions { reserve_bytes: 40_000, ..options() }).await.unwrap();
+    manager.start_background();
+    let log = manager.create(partition(), None, LogConfig::default()).await.unwrap();
+    sim.disk.faults(|faults| faults.capacity = Some(100_000));
+    let batch = batch_of(&[value(0)], sim.env().clock.wall_ms() - 1);
+    while append(&log, batch.clone()).await.is_ok() {}
+    log.wait_durable(log.log_end_offset()).await.unwrap();
+    log.set_high_watermark(log.log_end_offset());
+    assert_eq!(log.segment_count(), 1);
+    log.update_config(LogConfig { retention_ms: 0, ..LogConfig::default() });
+    levada_env::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(log.size(), 0);
+    // The simulated disk keeps what a crash could still bring back.
+    sim.disk.sync_dir(&partition_file("")).unwrap();
+    levada_env::time::sleep(Duration::from_secs(8)).await;
+    append(&log, batch).await.unwrap();
+}
