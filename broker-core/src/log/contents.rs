@@ -1,10 +1,11 @@
 //! What the log has to hold, written down where the records are not: without it a directory or file that is gone would look like one that
 //! never was.
 //!
-//! Two small files, each with a checksum. A missing or damaged one says nothing, and nothing is compared with it.
+//! Three small files, each with a checksum. A missing or damaged one says nothing, and nothing is compared with it.
 //! - `contents-checkpoint` in the log directory: each partition with its topic's id, its first offset and the end of what was synced.
 //! - `segments-checkpoint` in a partition's directory, from the second segment on: the segments with their sizes. It is written before
 //!   files go, so that what retention deletes is never missed.
+//! - `losses-checkpoint` in a partition's directory, after a loss: the ranges that were found missing or damaged.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,14 +17,17 @@ use levada_env::{Disk, OpenOptions};
 use uuid::Uuid;
 
 use super::checkpoint::{decode_uuid, encode_uuid};
+use super::open_files::PartitionDir;
 use super::segment::Segment;
-use super::{PartitionLog, TopicPartition};
+use super::{Loss, LossKind, PartitionLog, TopicPartition};
 
 /// In the log directory.
 pub(super) const CONTENTS_FILE: &str = "contents-checkpoint";
 /// In a partition's directory.
 pub(super) const SEGMENTS_FILE: &str = "segments-checkpoint";
-/// First line of both.
+/// In a partition's directory.
+const LOSSES_FILE: &str = "losses-checkpoint";
+/// First line of each.
 const VERSION: &str = "levada 1";
 /// No such file is larger.
 const LIMIT: u64 = 256 << 20;
@@ -135,6 +139,36 @@ pub(super) fn write_segments(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)
         }
     }
     Ok(())
+}
+
+/// Reads the losses that earlier runs found in a partition. An unreadable list does not keep the partition from opening.
+pub(super) fn read_losses(disk: &dyn Disk, dir: &PartitionDir) -> Vec<Loss> {
+    let parse = |line: &String| {
+        let mut words = line.splitn(5, ' ');
+        let name = words.next()?;
+        let kind = [LossKind::Missing, LossKind::Damaged].into_iter().find(|kind| kind.name() == name)?;
+        let (from, to) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let (path, cause) = (dir.join(words.next()?), words.next()?.to_owned());
+        Some(Loss { partition: dir.name().clone(), kind, from, to, path, cause })
+    };
+    let lines = read_lines(disk, &dir.join(LOSSES_FILE)).unwrap_or_else(|error| {
+        tracing::warn!(partition = %dir.name(), %error, "cannot read the list of lost records");
+        None
+    });
+    lines.unwrap_or_default().iter().filter_map(parse).collect()
+}
+
+/// Writes the known losses of a partition. A failure is only logged: reads go on when the disk is full.
+pub(super) fn write_losses(disk: &dyn Disk, dir: &PartitionDir) {
+    let base: &Path = dir;
+    let line = |loss: &Loss| {
+        let file = loss.path.strip_prefix(base).unwrap_or(Path::new(""));
+        format!("{} {} {} {} {}", loss.kind, loss.from, loss.to, file.display(), loss.cause)
+    };
+    let text = sealed(dir.losses().lasting(dir.name()).iter().map(line));
+    if let Err(error) = disk.write_file_atomic(&dir.join(LOSSES_FILE), text.as_bytes()) {
+        tracing::warn!(partition = %dir.name(), %error, "cannot write the list of lost records");
+    }
 }
 
 #[cfg(test)]

@@ -66,7 +66,8 @@ impl LogManager {
                     continue;
                 }
             };
-            outdated |= checkpoints.of(log.topic_partition()).is_past(log.log_end_offset());
+            let known = checkpoints.of(log.topic_partition());
+            outdated |= known.is_past(log.log_end_offset()) || known.log_start_offset > log.log_start_offset();
             self.partitions.write().insert(log.topic_partition().clone(), log);
         }
         if outdated {

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::append_queue::Pending;
 use super::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE};
-use super::contents::{Held, list_of, read_segments, write_segments};
+use super::contents::{Held, list_of, read_losses, read_segments, write_losses, write_segments};
 use super::leader_epochs::LeaderEpochs;
 use super::losses::Losses;
 use super::open_files::{OpenFiles, PartitionDir};
@@ -68,6 +68,23 @@ impl Checkpointed {
         self
     }
 
+    /// An orderly stop writes the log start offset into two files, and only the contents checkpoint has a checksum. After a crash the two
+    /// may rightly differ, since the contents checkpoint is written less often.
+    fn with_checked_start(mut self, partition: &TopicPartition) -> Self {
+        if let Some(held) = self.held
+            && self.clean
+            && self.log_start_offset > 0
+            && self.log_start_offset != held.start
+        {
+            tracing::warn!(
+                %partition, found = self.log_start_offset, expected = held.start,
+                "log-start-offset-checkpoint is damaged; the log start offset is taken from contents-checkpoint"
+            );
+            self.log_start_offset = held.start;
+        }
+        self
+    }
+
     /// Something in it lies past the log's end, so it is not about the log as it is.
     pub(super) fn is_past(&self, log_end: i64) -> bool {
         self.recovery_point.max(self.log_start_offset).max(self.cleaned_to) > log_end
@@ -90,7 +107,7 @@ pub(super) fn load(
     }
     let topic_id = load_topic_id(&**disk, &dir, topic_id)?;
     let written = known.recovery_point;
-    let known = known.of_topic(topic_id);
+    let known = known.of_topic(topic_id).with_checked_start(&topic_partition);
     let covered = written.max(known.recovery_point);
     let dir = Arc::new(PartitionDir::new(dir, topic_partition.clone(), &context.files, &context.losses));
     let synced_end = known.recovery_point;
@@ -194,7 +211,9 @@ impl Loader<'_> {
             segments.push(Arc::new(Segment::found(self.disk(), &self.dir, *base_offset, *size, now_ms)));
         }
         let listed = read_segments(&**self.disk(), &self.dir)?;
+        let earlier_losses = read_losses(&**self.disk(), &self.dir);
         self.check_segments(&segments, &listed)?;
+        self.remove_overlapped_placeholders(&mut segments)?;
         let mut epochs = self.load_epochs()?;
         let epochs_lost = epochs.entries().is_empty();
         let mut made_segment = segments.is_empty();
@@ -208,10 +227,14 @@ impl Loader<'_> {
         };
         let found = segments.len();
         let log_end = self.restore_end(&mut segments, &epochs, log_end)?;
+        self.recheck(&earlier_losses, &mut segments, &epochs, log_end)?;
+        if self.dir.losses().lasting(self.dir.name()) != earlier_losses {
+            write_losses(&**self.disk(), &self.dir);
+        }
         made_segment |= segments.len() > found;
         let has = list_of(&segments);
-        if !listed.is_empty() && listed.iter().map(|listed| listed.0).ne(has.iter().map(|has| has.0)) {
-            // What is missing was reported, and is not missed again.
+        if (!listed.is_empty() || segments.len() > found) && listed != has {
+            // From here on the list of losses remembers what is missing.
             write_segments(&**self.disk(), &self.dir, &has, false)?;
         }
         if epochs_lost && log_end > 0 {

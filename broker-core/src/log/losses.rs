@@ -1,5 +1,5 @@
 //! What the logs of a node should hold and do not, or hold and cannot read. Each is logged as an error with its partition, offsets and file when
-//! it is found, and listed for the metrics until the next start.
+//! it is found, and listed for the metrics. Each start checks the missing and damaged ranges again (`gaps`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -124,6 +124,13 @@ impl Losses {
     /// The partition was deleted.
     pub(super) fn forget(&self, partition: &TopicPartition) {
         self.found.lock().retain(|(of, _), _| of != partition);
+    }
+
+    /// The missing and damaged ranges of a partition, which a restart does not mend.
+    pub(super) fn lasting(&self, partition: &TopicPartition) -> Vec<Loss> {
+        let found = self.found.lock();
+        let losses = found.range((partition.clone(), i64::MIN)..=(partition.clone(), i64::MAX));
+        losses.map(|(_, (loss, _))| loss).filter(|loss| loss.kind != LossKind::Unreadable).cloned().collect()
     }
 
     /// All that are known, by partition and offset.

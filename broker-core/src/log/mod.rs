@@ -70,6 +70,7 @@ mod dir_checkpoints;
 mod dir_identity;
 mod error;
 mod full_disk;
+mod gaps;
 mod key_map;
 mod leader_epochs;
 mod leftovers;

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use levada_env::DiskFile;
-use levada_wire::records::RecordBatchBuilder;
 
 use super::leader_epochs::LeaderEpochs;
 use super::loader::Loader;
@@ -187,24 +186,7 @@ impl Loader<'_> {
         let (partition, path) = (self.dir.name().clone(), self.dir.to_path_buf());
         let cause = format!("the log ends at {log_end}, and was synced up to {end}");
         self.dir.losses().report(Loss { partition, kind: LossKind::Missing, from: log_end, to: end, path, cause });
-        match segments.last().filter(|last| last.can_hold_offset(end - 1)) {
-            Some(last) => {
-                // A batch without records takes the place of what is missing, as compaction leaves them: consumers get past it at once.
-                let mut gap = RecordBatchBuilder::new(Vec::new());
-                gap.set_position(log_end, epochs.latest().map_or(0, |latest| latest.epoch));
-                gap.set_last_offset_delta((end - 1 - log_end) as i32);
-                let (gap, position) = (gap.finish(), last.size());
-                last.file_to_write()?.write_all_at(&gap, position)?;
-                last.publish_size(position + gap.len() as u64);
-                last.sync()?;
-            }
-            None => {
-                let now_ms = self.context.env.clock.wall_ms();
-                segments.push(Arc::new(Segment::create(self.disk(), &self.dir, end, now_ms)?));
-            }
-        }
-        self.disk().sync_dir(&self.dir)?;
-        self.disk().sync_dir(self.context.log_dir.path())?;
+        self.bridge(segments, epochs, log_end..end)?;
         Ok(end)
     }
 

@@ -91,7 +91,7 @@ fn write_broker(broker: &Broker, page: &mut MetricsText) {
     for ((topic, partition, kind), records) in lost {
         let partition = partition.to_string();
         let labels = [("topic", topic.as_str()), ("partition", partition.as_str()), ("kind", kind)];
-        let help = "Records that the log should have and does not serve, found since the start.";
+        let help = "Records that the log should have and does not serve.";
         page.gauge("levada_log_lost_records", help, &labels, records);
     }
     let help = "Bytes that answers hold until they are written.";

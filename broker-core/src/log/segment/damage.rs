@@ -12,6 +12,7 @@ use levada_env::DiskFile;
 use levada_wire::records::{BatchHeader, HEADER_LEN, MAGIC_OFFSET, RecordError};
 
 use super::{Found, HeaderScan, LOG_SUFFIX, Segment, parse_file_name};
+use crate::log::contents::write_losses;
 use crate::log::losses::{Loss, LossKind};
 
 /// Bytes looked through at a time for a whole batch.
@@ -103,6 +104,7 @@ impl Segment {
                 self.dir.losses().report(Loss { partition, kind: LossKind::Damaged, from, to, path, cause });
             }
         }
+        write_losses(&*self.disk, &self.dir);
         Ok(true)
     }
 

@@ -9,10 +9,10 @@ use uuid::Uuid;
 use super::support::*;
 use crate::log::*;
 
-const ID: Uuid = Uuid::from_u128(7);
+pub(super) const ID: Uuid = Uuid::from_u128(7);
 
 /// A stopped machine with 80 records in segments of a few.
-async fn machine(seed: u64, clean: bool) -> SimEnv {
+pub(super) async fn machine(seed: u64, clean: bool) -> SimEnv {
     let sim = SimEnv::new(seed);
     let manager = open(&sim.env()).await;
     let log = manager.create(partition(), Some(ID), small_segments()).await.unwrap();
@@ -25,13 +25,13 @@ async fn machine(seed: u64, clean: bool) -> SimEnv {
     sim.crash()
 }
 
-fn segments(sim: &SimEnv) -> Vec<(i64, PathBuf)> {
+pub(super) fn segments(sim: &SimEnv) -> Vec<(i64, PathBuf)> {
     let names = sim.disk.read_dir(&partition_file("")).unwrap().into_iter().map(|entry| entry.name);
     let first = |name: &String| name.strip_suffix(".log").map(|first| first.parse().unwrap());
     names.filter_map(|name| Some((first(&name)?, partition_file(&name)))).collect()
 }
 
-fn only(manager: &LogManager) -> (LossKind, i64, i64, PathBuf) {
+pub(super) fn only(manager: &LogManager) -> (LossKind, i64, i64, PathBuf) {
     let losses = manager.losses();
     let [loss] = &losses[..] else { panic!("one loss was expected: {losses:?}") };
     assert_eq!(loss.partition, partition());
@@ -39,7 +39,7 @@ fn only(manager: &LogManager) -> (LossKind, i64, i64, PathBuf) {
 }
 
 /// The values from `start` on but those in the gap.
-async fn assert_all_but(log: &PartitionLog, gap: std::ops::Range<i64>, end: i64) {
+pub(super) async fn assert_all_but(log: &PartitionLog, gap: std::ops::Range<i64>, end: i64) {
     let found: Vec<i64> = values_from(log, 0).await.into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(found, (0..end).filter(|offset| !gap.contains(offset)).collect::<Vec<_>>());
 }
@@ -72,7 +72,7 @@ async fn a_new_topic_of_the_name_begins_at_zero() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_segments_that_are_gone_or_shorter_are_missed_once() {
+async fn old_segments_that_are_gone_or_shorter_are_missed_until_the_loss_is_accepted() {
     for (clean, gone) in [(true, true), (true, false), (false, true), (false, false)] {
         let sim = machine(3, clean).await;
         let segments = segments(&sim);
@@ -88,9 +88,11 @@ async fn old_segments_that_are_gone_or_shorter_are_missed_once() {
         assert_all_but(&log, *from..*to, 80).await;
         fill(&log, 80, 81).await;
         manager.shutdown().await;
-        if gone {
-            assert_eq!(open(&sim.env()).await.losses(), [], "it was reported");
-        }
+        let manager = open(&sim.env()).await;
+        assert_eq!(only(&manager), (LossKind::Missing, *from, *to, path.clone()));
+        manager.shutdown().await;
+        sim.disk.remove_file(&partition_file("losses-checkpoint")).unwrap();
+        assert_eq!(open(&sim.env()).await.losses(), []);
     }
 }
 
@@ -109,7 +111,7 @@ async fn a_lost_tail_leaves_a_gap_and_no_offset_is_used_again() {
         log.wait_durable(85).await.unwrap();
         let manager = open(&sim.crash().env()).await;
         assert_all_but(&manager.get(&partition()).unwrap(), from..80, 85).await;
-        assert_eq!(manager.losses(), []);
+        assert_eq!(only(&manager), (LossKind::Missing, from, 80, partition_file("")));
     }
 }
 
@@ -247,5 +249,22 @@ async fn a_damaged_segment_holds_up_neither_retention_nor_looks_for_a_time() {
         log.update_config(LogConfig { retention_ms: 1000, ..small_segments() });
         log.enforce_retention().await.unwrap();
         assert_eq!(log.log_start_offset(), 80);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_changed_log_start_offset_deletes_nothing_after_an_orderly_stop() {
+    for changed in [3, 73, 93] {
+        let sim = machine(10, true).await;
+        let manager = open(&sim.env()).await;
+        let log = manager.get(&partition()).unwrap();
+        log.update_config(small_segments());
+        log.set_high_watermark(80);
+        log.delete_records_before(13).await.unwrap();
+        manager.shutdown().await;
+        let path = Path::new(DIR).join("log-start-offset-checkpoint");
+        sim.disk.write_file_atomic(&path, format!("0\n1\ntopic 0 {changed}\n").as_bytes()).unwrap();
+        assert_eq!(open(&sim.env()).await.get(&partition()).unwrap().log_start_offset(), 13);
+        assert_values(&open(&sim.crash().env()).await.get(&partition()).unwrap(), 13, 80).await;
     }
 }

@@ -12,6 +12,7 @@ mod losses;
 mod model;
 mod queue;
 mod reads;
+mod restore;
 mod support;
 mod sync;
 mod transactions;

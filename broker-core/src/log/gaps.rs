@@ -1,0 +1,127 @@
+//! Gaps that lost records leave in a log, handled when the partition is opened.
+//!
+//! An operator may copy the lost files back, so new records never go into a file whose name a backup may have: a new segment begins behind a
+//! lost end. A placeholder, a segment with one batch without records, lets consumers reach that segment. The placeholder is removed when
+//! restored files overlap it.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_wire::records::{HEADER_LEN, RecordBatchBuilder};
+
+use super::leader_epochs::LeaderEpochs;
+use super::loader::Loader;
+use super::losses::{Loss, LossKind};
+use super::segment::Segment;
+
+impl Loader<'_> {
+    /// Has a log that ends with `gap` go on in a new segment. Does nothing that an earlier start has done.
+    pub(super) fn bridge(
+        &self,
+        segments: &mut Vec<Arc<Segment>>,
+        epochs: &LeaderEpochs,
+        gap: Range<i64>,
+    ) -> io::Result<()> {
+        let now_ms = self.context.env.clock.wall_ms();
+        if segments.last().is_none_or(|last| last.base_offset < gap.end) {
+            segments.push(Arc::new(Segment::create(self.disk(), &self.dir, gap.end, now_ms)?));
+            // Before the placeholder, which a crash must not leave as the active segment.
+            self.disk().sync_dir(&self.dir)?;
+        }
+        let before = segments.iter().rfind(|segment| segment.base_offset < gap.end);
+        let is_free = before.is_none_or(|before| before.end_offset().is_ok_and(|end| end <= gap.start));
+        let is_name_taken = before.is_some_and(|before| before.base_offset == gap.start && before.size() > 0);
+        if is_free
+            && !is_name_taken
+            && let Ok(delta) = i32::try_from(gap.end - 1 - gap.start)
+        {
+            let mut batch = RecordBatchBuilder::new(Vec::new());
+            batch.set_position(gap.start, epochs.epoch_of(gap.end - 1).unwrap_or(0));
+            batch.set_last_offset_delta(delta);
+            let batch = batch.finish();
+            segments.retain(|segment| segment.base_offset != gap.start);
+            let placeholder = Segment::create(self.disk(), &self.dir, gap.start, now_ms)?;
+            placeholder.file_to_write()?.write_all_at(&batch, 0)?;
+            placeholder.publish_size(batch.len() as u64);
+            placeholder.sync()?;
+            segments.insert(segments.len() - 1, Arc::new(placeholder));
+        }
+        self.disk().sync_dir(&self.dir)?;
+        self.disk().sync_dir(self.context.log_dir.path())
+    }
+
+    /// Removes the placeholders that would hide restored records. Compaction may have emptied a placeholder.
+    pub(super) fn remove_overlapped_placeholders(&self, segments: &mut Vec<Arc<Segment>>) -> io::Result<()> {
+        for i in (0..segments.len()).rev() {
+            let (before, [segment, next, ..]) = segments.split_at(i) else { continue };
+            let Some(end) = placeholder_end(segment) else { continue };
+            if next.base_offset < end || before.last().is_some_and(|before| readable_end(before) > segment.base_offset)
+            {
+                segments.remove(i).remove_files()?;
+                self.disk().sync_dir(&self.dir)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports again what earlier starts found lost, unless it was restored or retention has deleted the records behind it.
+    pub(super) fn recheck(
+        &self,
+        earlier: &[Loss],
+        segments: &mut Vec<Arc<Segment>>,
+        epochs: &LeaderEpochs,
+        log_end: i64,
+    ) -> io::Result<()> {
+        let log_start = segments.first().map_or(0, |first| first.base_offset).max(self.known.log_start_offset);
+        let mut searched = None;
+        for loss in earlier.iter().filter(|loss| loss.to >= log_start) {
+            if loss.kind == LossKind::Missing {
+                for gap in uncovered(segments, loss.from..loss.to.min(log_end)) {
+                    self.dir.losses().report(Loss { from: gap.start, to: gap.end, ..loss.clone() });
+                    if gap.end == log_end {
+                        self.bridge(segments, epochs, gap)?;
+                    }
+                }
+            } else if let Some(holder) = segments.iter().rfind(|segment| segment.base_offset <= loss.from)
+                && searched.replace(holder.base_offset) != Some(holder.base_offset)
+                && holder.find_damage().is_err()
+            {
+                // The search reports the damage that is left. A file that cannot be searched counts as unchanged.
+                self.dir.losses().report(loss.clone());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where a segment without records ends; `None` for any other segment.
+fn placeholder_end(segment: &Segment) -> Option<i64> {
+    match segment.size() {
+        0 => Some(segment.base_offset),
+        size if size == HEADER_LEN as u64 => Some(segment.scan(0, size).ok()?.next()?.ok()?.header.next_offset()),
+        _ => None,
+    }
+}
+
+/// The offset after the last batch that can be found in the segment.
+fn readable_end(segment: &Segment) -> i64 {
+    segment.end_offset().unwrap_or_else(|_| {
+        let batches = segment.scan(0, segment.size()).into_iter().flatten().map_while(Result::ok);
+        batches.last().map_or(segment.base_offset, |found| found.header.next_offset())
+    })
+}
+
+/// The parts of `range` that no segment with records covers.
+fn uncovered(segments: &[Arc<Segment>], range: Range<i64>) -> Vec<Range<i64>> {
+    let first = segments.partition_point(|segment| segment.base_offset <= range.start).saturating_sub(1);
+    let inside = segments.iter().skip(first).take_while(|segment| segment.base_offset < range.end);
+    let (mut gaps, mut from) = (Vec::new(), range.start);
+    for segment in inside.filter(|segment| placeholder_end(segment).is_none()) {
+        gaps.push(from..segment.base_offset);
+        from = from.max(readable_end(segment));
+    }
+    gaps.push(from..range.end);
+    gaps.retain(|gap| !gap.is_empty());
+    gaps
+}
