@@ -14,7 +14,7 @@ use levada_env::disk::run;
 use super::{Partition, ReplicaManager, TopicRef};
 use crate::log::{LogManager, LossKind, PartitionLog, TopicPartition};
 
-/// An empty file in the partition's directory. The log reports a loss only once; this file keeps the fact over restarts.
+/// An empty file in the partition's directory. The file stays until the replica is copied again.
 const MARKER: &str = "incomplete";
 
 /// Topic and partition of every log on this node that has lost records.
