@@ -468,7 +468,7 @@ pub fn fits(input: &mut Input, progress: &Progress) -> io::Result<bool> {
 }
 
 /// Most entries of a directory that are looked through for a renamed file.
-const MOST_ENTRIES: usize = 100_000;
+pub const MOST_ENTRIES: usize = 100_000;
 
 /// The file with that identity: at `path`, or elsewhere in the same directory.
 pub fn find(path: &Path, id: FileId) -> io::Result<Option<(PathBuf, File)>> {

@@ -3,11 +3,12 @@
 
 use super::{
     copies::{Likeness, Original, all_of},
-    discovery::Facts,
+    discovery::{Discovery, Facts},
     identity::{FileId, Progress},
     input::Input,
     life::{Life, find, fits},
     names::{has_longer_name, may_be_copy},
+    siblings::Siblings,
     slot::{Notice, Slot},
     tracker::Tracker,
 };
@@ -28,6 +29,8 @@ pub struct Begun {
     pub waits: bool,
     /// What to tell people.
     pub notices: Vec<Notice>,
+    /// Why lines that were written while the task was stopped may be missing.
+    pub gap: Option<String>,
 }
 
 /// Decides for the file at `path`, which has not changed for a while if it is `quiet`.
@@ -58,6 +61,12 @@ pub fn begin(
             }
         }
     };
+    if start.is_none()
+        && matches!(tracker.settings.discovery, Discovery::Single(_))
+        && let Some(own) = stored.filter(|own| own.head.len > 0)
+    {
+        rotated_while_stopped(path, own, &mut begun);
+    }
     let start = match start {
         Some(start) => start,
         None => match copied(tracker, path, &mut input, quiet)? {
@@ -75,6 +84,23 @@ pub fn begin(
     life.attach(input)?;
     begun.lives.push(life);
     Ok(begun)
+}
+
+/// The file at a single path is not the one that was read up to `own`: the rest of that one may be in a rotated sibling.
+fn rotated_while_stopped(path: &Path, own: Progress, begun: &mut Begun) {
+    let siblings = Siblings::of(path);
+    if begun.lives.is_empty()
+        && let Some(rest) = siblings.rest_of(&Original { progress: own, ..Original::default() })
+    {
+        begun.lives.push(rest);
+        begun.notices.clear();
+    }
+    begun.gap = match begun.lives.first() {
+        Some(old) => {
+            siblings.newer_than(old.id).map(|newer| format!("the rotated file {} was not read", newer.display()))
+        }
+        None => Some("no readable copy of the old file is in its directory".to_owned()),
+    };
 }
 
 /// The stored offset is of the file with this device and inode, or says nothing of them.

@@ -12,6 +12,7 @@ mod life;
 mod matching;
 mod names;
 mod rotation;
+mod siblings;
 mod slot;
 mod tracker;
 

@@ -29,8 +29,11 @@ pub fn rotation_stem(path: &Path) -> String {
 /// What compressing programs put behind a name.
 const PACKED: [&str; 5] = [".gz", ".zst", ".zstd", ".bz2", ".xz"];
 
+/// What logrotate's `renamecopy` puts behind the log's name while it copies the log to its rotated name.
+const TEMPORARY: &str = ".tmp";
+
 fn shortened(name: &str) -> &str {
-    const SUFFIXES: [&str; 8] = [".gz", ".zst", ".zstd", ".bz2", ".xz", ".old", ".bak", "~"];
+    const SUFFIXES: [&str; 9] = [".gz", ".zst", ".zstd", ".bz2", ".xz", ".old", ".bak", "~", TEMPORARY];
     if let Some(rest) = SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)) {
         return rest;
     }
@@ -84,18 +87,21 @@ pub fn may_be_copy(path: &Path, original: &Path) -> bool {
     has_longer_name(path, original) && family(path) == family(original)
 }
 
-/// Whether the file name of `path` is longer than that of `other`.
+/// Whether the file name of `path` is longer than that of `other`. `a.log.tmp` counts as `a.log`: it is the log itself.
 pub fn has_longer_name(path: &Path, other: &Path) -> bool {
-    let len = |path: &Path| path.file_name().map_or(0, std::ffi::OsStr::len);
+    let len = |path: &Path| path.file_name().map_or(0, |name| name.to_string_lossy().trim_end_matches(TEMPORARY).len());
     len(path) > len(other)
 }
 
 /// How many rotations back [`earlier_names`] goes.
 const ROTATIONS: u32 = 5;
 
-/// Names that a file of a rotation may have had before: unpacked, with a lower number, or the first.
+/// Names that a file of a rotation may have had before: unpacked, with a lower number, the first, or the temporary one.
 pub fn earlier_names(path: &Path) -> Vec<PathBuf> {
     let own = path.to_string_lossy();
+    if own.ends_with(TEMPORARY) {
+        return Vec::new();
+    }
     let (plain, suffix) = match PACKED.iter().find_map(|suffix| Some((own.strip_suffix(suffix)?, *suffix))) {
         Some(split) => split,
         None => (&*own, ""),
@@ -114,6 +120,10 @@ pub fn earlier_names(path: &Path) -> Vec<PathBuf> {
             names.push(format!("{directory}{base}.{earlier}{extension}"));
             names.push(format!("{directory}{base}.{earlier}{extension}{suffix}"));
         }
+    }
+    let first = format!("{directory}{}", family(path));
+    if first != plain {
+        names.push(first + TEMPORARY);
     }
     let mut seen = HashSet::from([own.into_owned()]);
     names.into_iter().filter(|name| seen.insert(name.clone())).map(PathBuf::from).collect()
@@ -141,6 +151,7 @@ mod tests {
             "a.log-20260131.zst",
             "a.log.2026-01-31",
             "a.log.old",
+            "a.log.tmp",
             "a.log-20260131-1700000000.gz",
         ];
         for name in same {
@@ -162,9 +173,15 @@ mod tests {
             earlier_names(Path::new(name)).iter().map(|name| name.display().to_string()).collect()
         };
         assert_eq!(names("/a.log"), Vec::<String>::new());
-        assert_eq!(names("/a.log.2.gz"), ["/a.log.2", "/a.log", "/a.log.1", "/a.log.1.gz", "/a.log.0", "/a.log.0.gz"]);
-        assert_eq!(names("/a.log-20260131.zst"), ["/a.log-20260131", "/a.log"]);
-        assert_eq!(names("/a.2.log.gz"), ["/a.2.log", "/a.log", "/a.1.log", "/a.1.log.gz", "/a.0.log", "/a.0.log.gz"]);
+        assert_eq!(
+            names("/a.log.2.gz"),
+            ["/a.log.2", "/a.log", "/a.log.1", "/a.log.1.gz", "/a.log.0", "/a.log.0.gz", "/a.log.tmp"]
+        );
+        assert_eq!(names("/a.log-20260131.zst"), ["/a.log-20260131", "/a.log", "/a.log.tmp"]);
+        assert_eq!(
+            names("/a.2.log.gz"),
+            ["/a.2.log", "/a.log", "/a.1.log", "/a.1.log.gz", "/a.0.log", "/a.0.log.gz", "/a.log.tmp"]
+        );
         assert!(names("/a.log.4294967295").len() < 13);
     }
 

@@ -7,6 +7,7 @@ use super::{
     life::{Life, ReadError},
     names::family,
     rotation::{Step, Waits, step},
+    siblings::Siblings,
 };
 use levada_connector_api::{Checkpoint, SourcePartition, Str};
 use std::{
@@ -70,6 +71,8 @@ pub struct Slot {
     pub told: Option<Notice>,
     /// Why the file can't be read at the moment.
     pub unreadable: Option<String>,
+    /// Why lines that were written while the task was stopped may be missing.
+    pub gap: Option<String>,
     /// A file that was here goes on under another path: the next offset of this path, which forgets the file, must not
     /// be committed before that other path's.
     pub moved: bool,
@@ -102,6 +105,7 @@ impl Slot {
             blocked_until: Duration::ZERO,
             told: None,
             unreadable: None,
+            gap: None,
             moved: false,
         }
     }
@@ -184,6 +188,20 @@ impl Slot {
             break;
         }
         Ok(outcome)
+    }
+
+    /// Where the look that led to `outcome` found the file emptied, puts the unread rest of its rotated copy in front.
+    pub fn read_copy_first(&mut self, outcome: &mut Outcome) {
+        if matches!(outcome.notices.last(), Some(Notice::Truncated { .. } | Notice::Rewritten))
+            && let Some(original) = outcome.retired.last()
+            && let Some(mut copy) = Siblings::of(&self.path).rest_of(original)
+        {
+            // The copy was complete before the file was emptied, so no late lines are waited for.
+            copy.finishing = true;
+            // The offset goes back to 0 only once the copy is read.
+            outcome.checkpoints = vec![self.checkpoint(0, copy.progress())];
+            self.lives.push_front(copy);
+        }
     }
 
     /// Ends the file in front; the next one's start is what is true of the path now.

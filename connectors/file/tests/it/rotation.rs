@@ -5,7 +5,7 @@ use crate::{
     contents::gzip,
     world::{World, lines, texts},
 };
-use levada_connector_api::{Checkpoint, Reach, testkit::SourceRun};
+use levada_connector_api::{Checkpoint, Reach, Severity, testkit::SourceRun};
 use std::{fs, os::unix::fs::symlink};
 
 /// What happens, or must have happened.
@@ -29,11 +29,18 @@ enum Step {
     Stop,
     /// So many warnings since the start, this text in one of them.
     Warned(usize, &'static str),
+    /// The health is lowered, with this text in the cause.
+    Degraded(&'static str),
+    /// The file was last changed long ago.
+    Aged(&'static str),
     /// The committed position of a file.
     Position(&'static str, i64),
 }
 
-use Step::{Append, ComeTogether, Comes, Commit, Copy, Link, Nothing, Position, Remove, Rename, Stop, Warned, Write};
+use Step::{
+    Aged, Append, ComeTogether, Comes, Commit, Copy, Degraded, Link, Nothing, Position, Remove, Rename, Stop, Warned,
+    Write,
+};
 
 /// Which class reads what.
 #[derive(Clone, Copy)]
@@ -96,6 +103,12 @@ impl Player {
                 let fits = warnings.len() == count && warnings.iter().any(|warning| warning.contains(text));
                 assert!(fits, "step {number}: {count} warnings, one with {text:?}, of {warnings:?}");
             }
+            Degraded(text) => {
+                let problems = self.run().context.problems();
+                let fits = problems.iter().any(|one| one.severity == Severity::Degraded && one.text.contains(text));
+                assert!(fits, "step {number}: {problems:?}");
+            }
+            Aged(name) => fs::File::open(world.path(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap(),
             Position(name, position) => assert_eq!(world.position(name), Some(position), "step {number}"),
         }
     }
@@ -192,11 +205,76 @@ table! {
         Stop,
         write("a.log", "short\n"),
         comes(&["short"]),
+        Degraded("no readable copy"),
         Warned(1, "truncated"),
         Stop,
         write("a.log", lines("grown", 60)),
         Comes(texts("grown", 60)),
         Warned(1, "beginning"),
+    ];
+    the_rest_of_a_single_path_comes_from_its_rotated_copy: Stream("a.log") => [
+        write("a.log", "one\n"),
+        comes(&["one"]),
+        // copytruncate while stopped.
+        Stop,
+        Append("a.log", "late-1\n"),
+        Copy("a.log", "a.log.1"),
+        write("a.log", "two\n"),
+        comes(&["late-1", "two"]),
+        // create and compress while stopped.
+        Stop,
+        Rename("a.log.1", "a.log.2"),
+        Rename("a.log", "a.log.1"),
+        write("a.log", "three\n"),
+        write("a.log.1.gz", gzip(b"two\nlate-2\n")),
+        Remove("a.log.1"),
+        comes(&["late-2", "three"]),
+        // copytruncate between two polls, as during a pause.
+        Nothing,
+        Rename("a.log.1.gz", "a.log.3.gz"),
+        Append("a.log", "late-3\n"),
+        Copy("a.log", "a.log.1"),
+        write("a.log", "four\n"),
+        comes(&["late-3", "four"]),
+        Stop,
+        Nothing,
+    ];
+    a_single_path_that_is_rotated_twice_while_stopped_reports_the_unread_file: Stream("a.log") => [
+        write("a.log", "one\n"),
+        comes(&["one"]),
+        Stop,
+        write("a.log.2", "one\nlate\n"),
+        Aged("a.log.2"),
+        write("a.log.1", "two\n"),
+        write("a.log", "three\n"),
+        comes(&["late", "three"]),
+        Degraded("a.log.1 was not read"),
+    ];
+    renamecopy_doubles_nothing_when_the_temporary_name_is_seen: Files("*.log*") => [
+        write("a.log", lines("one", 3)),
+        Comes(texts("one", 3)),
+        Rename("a.log", "a.log.tmp"),
+        write("a.log", "two\n"),
+        comes(&["two"]),
+        Copy("a.log.tmp", "a.log.1"),
+        Nothing,
+        Remove("a.log.tmp"),
+        Nothing,
+        Stop,
+        Nothing,
+    ];
+    renamecopy_doubles_nothing_when_it_ends_during_a_stop: Files("*.log*") => [
+        write("a.log", lines("one", 3)),
+        Comes(texts("one", 3)),
+        Rename("a.log", "a.log.tmp"),
+        write("a.log", "two\n"),
+        comes(&["two"]),
+        Stop,
+        Append("a.log.tmp", "late\n"),
+        Copy("a.log.tmp", "a.log.1"),
+        Remove("a.log.tmp"),
+        comes(&["late"]),
+        Nothing,
     ];
     deleted_and_created_again: Files("a.log") => [
         write("a.log", "one\nhalf"),
@@ -300,4 +378,23 @@ fn offsets_of_a_path_wait_for_its_own_lines_and_after_a_rename_for_all() {
     assert_eq!(reaches(&mut run, 1), [all("a.log.1"), all("a.log")]);
     world.append("a.log", "more\n");
     assert_eq!(reaches(&mut run, 1), [own("a.log")]);
+}
+
+#[test]
+fn a_stop_in_the_middle_of_a_packed_sibling_loses_and_doubles_nothing() {
+    let world = World::new();
+    world.write("a.log", lines("old", 300));
+    let read = |count| {
+        let mut run = world.stream("a.log", &[("batch.size", "100")]);
+        let come = run.take_texts(count);
+        assert_eq!(run.context.problems(), []);
+        run.commit().unwrap();
+        run.stop();
+        come
+    };
+    let mut come = read(300);
+    world.write("a.log.1.gz", gzip(lines("old", 600).as_bytes()));
+    world.write("a.log", lines("new", 1));
+    come.extend([100, 200, 1].into_iter().flat_map(read));
+    assert_eq!(come, [texts("old", 600), texts("new", 1)].concat());
 }

@@ -140,6 +140,7 @@ impl Tracker {
                     let Some(slot) = self.slots.get_mut(path) else { continue };
                     let mut outcome = Outcome { notices: begun.notices, ..Outcome::default() };
                     placed.push(path);
+                    slot.gap = begun.gap.or(slot.gap.take());
                     for life in begun.lives {
                         known.insert(life.id);
                         let progress = life.progress();
@@ -192,7 +193,10 @@ impl Tracker {
         }
         let was_ready = slot.ready;
         match slot.look(facts, now, waits, idle_flush) {
-            Ok(outcome) => {
+            Ok(mut outcome) => {
+                if matches!(self.settings.discovery, Discovery::Single(_)) {
+                    slot.read_copy_first(&mut outcome);
+                }
                 if slot.ready && !was_ready {
                     self.queue.push_back(path.to_owned());
                 }

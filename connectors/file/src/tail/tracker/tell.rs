@@ -25,6 +25,14 @@ impl Tracker {
                 break;
             }
             problems.extend(slot.unreadable.clone().map(Problem::degraded));
+            if let Some(gap) = &slot.gap {
+                problems.push(Problem::degraded(format!(
+                    "lines of {} may be missing: it was emptied or replaced while the task was stopped, and {gap}. Use \
+                     connector.class FileSource with a pattern that matches the rotated files too. To end this warning, \
+                     restart the task after it has read new lines",
+                    slot.name
+                )));
+            }
             let Some(life) = slot.lives.front() else { continue };
             let name = &slot.name;
             problems.extend(life.damage.as_ref().map(|damage| Problem::note(format!("{name}: {damage}"))));

@@ -1,0 +1,70 @@
+//! The rotated files beside a single path: `a.log.1` and `a.log.2.gz` beside `a.log`.
+//!
+//! A source without a pattern does not follow these files. It looks at them when its own file was emptied or replaced, because
+//! one of them may hold lines that were not read yet.
+
+use super::{
+    copies::{Likeness, Original},
+    identity::FileId,
+    input::{Input, id_of, open},
+    life::{Life, MOST_ENTRIES},
+    names::may_be_copy,
+};
+use std::{
+    cmp::Reverse,
+    collections::HashSet,
+    fs, io,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+/// The rotated files of one path that are not empty, the newest first.
+pub struct Siblings(Vec<Sibling>);
+
+struct Sibling {
+    path: PathBuf,
+    id: FileId,
+    modified: SystemTime,
+}
+
+impl Siblings {
+    /// Lists the directory of `path`. A directory that can't be listed has no siblings.
+    pub fn of(path: &Path) -> Self {
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten().take(MOST_ENTRIES);
+        let paths: HashSet<_> = entries.map(|entry| entry.path()).filter(|other| may_be_copy(other, path)).collect();
+        let sibling = |path: &PathBuf| {
+            let metadata = fs::metadata(path).ok().filter(|metadata| metadata.is_file() && metadata.len() > 0)?;
+            Some(Sibling { path: path.clone(), id: id_of(&metadata), modified: metadata.modified().ok()? })
+        };
+        // `a.log.1.gz` is still being written as long as `a.log.1` exists.
+        let complete = paths.iter().filter(|path| !paths.contains(&path.with_extension("")));
+        let mut siblings: Vec<_> = complete.filter_map(sibling).collect();
+        siblings.sort_by_key(|sibling| Reverse(sibling.modified));
+        Self(siblings)
+    }
+
+    /// The newest sibling that holds all that was read of `original`, opened at the first unread line.
+    pub fn rest_of(&self, original: &Original) -> Option<Life> {
+        self.0.iter().find_map(|sibling| sibling.rest_of(original).ok().flatten())
+    }
+
+    /// A sibling that was written later than the sibling `id`: the path was rotated more than once.
+    pub fn newer_than(&self, id: FileId) -> Option<&Path> {
+        let known = self.0.iter().find(|sibling| sibling.id == id)?;
+        self.0.first().filter(|newest| newest.modified > known.modified).map(|newest| newest.path.as_path())
+    }
+}
+
+impl Sibling {
+    fn rest_of(&self, original: &Original) -> io::Result<Option<Life>> {
+        // Unpacked under either class: the rotation has compressed the file, and the position counts plain bytes.
+        let mut input = Input::new(open(&self.path)?, true);
+        if original.compare(&mut input)? != Likeness::Copy(original.progress.clone()) {
+            return Ok(None);
+        }
+        let mut life = Life::new(id_of(&input.metadata()?), original.progress.clone(), true);
+        life.attach(input)?;
+        Ok(Some(life))
+    }
+}
