@@ -41,13 +41,23 @@ struct Clear<'a>(&'a Problems);
 
 impl Drop for Clear<'_> {
     fn drop(&mut self) {
-        self.0.set(PART, Vec::new());
+        clear(self.0);
     }
 }
 
 /// Waits for `answer`, and reports why it does not come while it does not.
 pub async fn watched<T>(asked: &Asked, problems: &Problems, answer: impl Future<Output = T>) -> T {
     let _clear = Clear(problems);
+    Box::pin(raised_while(asked, problems, answer)).await
+}
+
+/// Withdraws the report: the server has answered.
+pub fn clear(problems: &Problems) {
+    problems.set(PART, Vec::new());
+}
+
+/// Like [`watched`], but the report stays until [`clear`] is called: a wait may also end by a time-out.
+pub async fn raised_while<T>(asked: &Asked, problems: &Problems, answer: impl Future<Output = T>) -> T {
     tokio::select! {
         answer = answer => answer,
         never = watch(asked, problems) => match never {},

@@ -104,16 +104,16 @@ impl SourceConnector for QuerySource {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables.clone());
         tables::refuse_twins(settings, &tables).map_err(own)?;
         tables::refuse_names(settings, &self.config, &tables).map_err(own)?;
-        if tables.is_empty() {
-            tracing::warn!(class = self.info().class, "no table is chosen; new ones are looked for");
-            return Ok(Vec::new());
-        }
         let config = |tables: &[TableId]| {
             let pairs: Vec<_> = tables.iter().map(|table| [table.schema.as_str(), table.name.as_str()]).collect();
             let mut config = self.config.clone();
             config.insert(TABLES.to_owned(), serde_json::json!(pairs).to_string());
             config
         };
+        if tables.is_empty() {
+            // Only a task can report to the connector's health that there is nothing to read.
+            return Ok(vec![config(&[])]);
+        }
         Ok(tables::divided(&tables, max_tasks).into_iter().map(config).collect())
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{error::Error, problems::Problems};
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Result, SourceBatch, SourcePartition, SourceTask, SourceTaskContext,
+    Checkpoint, Config, ConnectorError, Problem, Result, SourceBatch, SourcePartition, SourceTask, SourceTaskContext,
 };
 use std::{
     sync::{
@@ -111,11 +111,20 @@ impl SourceTask for QuerySourceTask {
             Some(query) => vec![Target::query(&settings, query)],
             None => tables_of(&config)?.into_iter().map(|table| Target::table(&settings, table)).collect(),
         };
-        let targets: Result<_> = targets.into_iter().map(|target| Progress::load(target, &*context)).collect();
+        let targets =
+            targets.into_iter().map(|target| Progress::load(target, &*context)).collect::<Result<Vec<_>>>()?;
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
-        self.running =
-            Some(Running { settings: Arc::new(settings), context, problems, targets: targets?, reading: None });
+        if targets.is_empty() {
+            let text = format!(
+                "there is no table to read: the chosen tables were dropped or renamed, or do not exist yet. Create one, or \
+                 correct the keys that choose tables, such as table.whitelist. New tables are looked for every {} ms \
+                 (table.poll.interval.ms)",
+                settings.table_poll_interval.as_millis()
+            );
+            problems.set("no tables", vec![Problem::stalled(text)]);
+        }
+        self.running = Some(Running { settings: Arc::new(settings), context, problems, targets, reading: None });
         Ok(())
     }
 

@@ -190,6 +190,7 @@ fn run(settings: Settings, begin: Begin, shared: &Arc<Shared>) {
         let watched = settings.clone();
         let work = async {
             let mut engine = Engine::open(settings, Arc::clone(shared)).await?;
+            crate::alarm::clear(&engine.settings.problems);
             engine.run(begin.position, &begin.shapes, begin.again).await
         };
         // Only long waits listen to the stop by themselves; connecting and queries are cut here.

@@ -3,10 +3,12 @@
 
 use super::{
     checks::{SET_UP, missing},
+    keyless,
     locks::Locks,
     newcomers::Newcomers,
     published::{Change, Published},
     pump::{Settings, Shared},
+    silence::Silence,
     tables,
 };
 use crate::{
@@ -78,11 +80,13 @@ pub async fn watch(settings: &Settings, shared: &Shared) -> Error {
         filters: Filters::new(&settings.config.capture),
         locks: Locks::default(),
     };
+    // The reading fails for the same reason, and reports the error.
+    let Ok(mut silence) = Silence::new(settings) else { return std::future::pending().await };
     loop {
         sleep(TELL_EVERY).await;
         if looked.is_none_or(|looked| looked.elapsed() >= every) {
             looked = Some(Instant::now());
-            match look(settings, &slot, &mut session).await {
+            match silence.watched(look(settings, &slot, &mut session)).await {
                 Ok(state) => {
                     let step = state.as_ref().map_or(Step::Nothing, |state| limit.look(state));
                     let kept = state.as_ref().map_or(0, |state| state.retained);
@@ -106,7 +110,7 @@ pub async fn watch(settings: &Settings, shared: &Shared) -> Error {
                 }
             }
             if let Some((sql, version)) = &session {
-                match tables.look(settings, shared, sql, *version).await {
+                match silence.watched(tables.look(settings, shared, sql, *version)).await {
                     Ok(None) => {}
                     Ok(Some(gap)) => return gap,
                     Err(error) => {
@@ -115,6 +119,12 @@ pub async fn watch(settings: &Settings, shared: &Shared) -> Error {
                     }
                 }
             }
+        }
+        if let Some((sql, _)) = &session
+            && let Err(error) = silence.ping(sql).await
+        {
+            tracing::debug!(%error, "the session that watches the slot is opened again");
+            (session, looked) = (None, None);
         }
         settings.context.set_progress(shared.telling.progress(slot.name(), most));
     }
@@ -157,6 +167,7 @@ impl Tables {
             captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));
             self.newcomers.follow(settings, sql, &now, &captured).await?;
         }
+        keyless::report(settings, sql, &now).await?;
         Ok(None)
     }
 }

@@ -10,6 +10,7 @@ mod doctor;
 mod failover;
 mod faults;
 mod gaps;
+mod health;
 mod json;
 mod large;
 mod locked;

@@ -97,3 +97,20 @@ fn a_server_that_is_frozen_down_or_full_is_reported() {
     server.kill();
     run.stop();
 }
+
+#[test]
+fn a_source_whose_last_table_was_dropped_keeps_a_task_that_reports_it() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id serial PRIMARY KEY)");
+    let mut connector = super::world::connector(super::world::CONFLUENT);
+    connector.start(levada_connector_api::ConnectorContext::new("test"), server.query_config(&KEYS)).unwrap();
+    server.sql("DROP TABLE t");
+    let mut configs = connector.task_configs(3).unwrap();
+    assert_eq!(configs.len(), 1);
+    let mut run = SourceRun::start_task(connector.task(), configs.remove(0), &Offsets::default()).unwrap();
+    run.expect_nothing();
+    reported(&mut run, Severity::Stalled, "there is no table to read");
+    run.stop();
+    server.sql("CREATE TABLE t (id serial PRIMARY KEY)");
+    assert_eq!(connector.task_configs(3).unwrap()[0]["tables"], r#"[["public","t"]]"#);
+}

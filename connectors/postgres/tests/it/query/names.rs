@@ -61,7 +61,7 @@ fn tables_are_chosen_and_divided() {
     let keys = [bulk, ("table.include.list", "s\\..*,public\\.a"), ("table.exclude.list", ".*p1")];
     assert_eq!(server.divided(&keys, 1), [r#"[["public","a"],["s","c"]]"#]);
     server.sql("DROP TABLE a CASCADE");
-    assert!(server.divided(&[bulk, ("table.whitelist", "a")], 1).is_empty());
+    assert_eq!(server.divided(&[bulk, ("table.whitelist", "a")], 1), ["[]"], "one task reports that no table is left");
 }
 
 #[test]
