@@ -6,10 +6,22 @@
 use super::{ByteStore, Order, StoreError, Value};
 use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use std::{cmp::Ordering, collections::BTreeMap, ops::Bound, path::Path};
+use std::{borrow::Cow, cmp::Ordering, collections::BTreeMap, ops::Bound, path::Path};
 
 /// Name of the keyspace that has each store's place in its changelog.
 const POSITIONS: &str = "changelog-positions";
+/// The version of the rows' format, kept behind each position. A store in another format is restored from its changelog.
+const FORMAT: &[u8] = &[1];
+
+/// A key as the database has it. The database takes no empty key, so a key of nothing but zeros gets one more. The order stays the same.
+fn to_stored(key: &[u8]) -> Cow<'_, [u8]> {
+    if key.iter().all(|byte| *byte == 0) { Cow::Owned(vec![0; key.len() + 1]) } else { Cow::Borrowed(key) }
+}
+
+/// The reverse of [`to_stored`].
+fn from_stored(key: &[u8]) -> &[u8] {
+    if key.iter().all(|byte| *byte == 0) { key.get(1..).unwrap_or_default() } else { key }
+}
 
 /// The database of one instance.
 #[derive(Clone)]
@@ -59,7 +71,8 @@ impl DiskStores {
         let (stores, name, changes) = (self.clone(), name.to_owned(), BTreeMap::new());
         let mut store = DiskStore { stores, name, changelog, rows, changes, changed_bytes: 0 };
         let known = store.stores.positions.get(&store.name)?;
-        if known.is_some_and(|known| known.get(8..) != Some(changelog.as_slice())) {
+        let expected = [changelog.as_slice(), FORMAT].concat();
+        if known.is_some_and(|known| known.get(8..) != Some(expected.as_slice())) {
             store.clear()?;
         }
         Ok(store)
@@ -80,6 +93,8 @@ impl ByteStore for DiskStore {
         if let Some(changed) = self.changes.get(key) {
             return Ok(changed.as_deref().map(Value::Borrowed));
         }
+        let stored = to_stored(key);
+        let key: &[u8] = &stored;
         Ok(self.rows.get(key)?.map(|value| Value::Shared(Bytes::copy_from_slice(&value))))
     }
 
@@ -118,7 +133,9 @@ impl ByteStore for DiskStore {
         if from >= to {
             return Ok(());
         }
-        let mut stored = self.rows.range::<&[u8], _>(from..to);
+        let (start, end) = (to_stored(from), to_stored(to));
+        let (start, end): (&[u8], &[u8]) = (&start, &end);
+        let mut stored = self.rows.range::<&[u8], _>(start..end);
         let mut changed = self.changes.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
         let mut next_stored = || {
             let next = if order == Order::Forward { stored.next() } else { stored.next_back() };
@@ -132,14 +149,14 @@ impl ByteStore for DiskStore {
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (Some((stored, _)), Some((changed, _))) => {
-                    let first = stored.as_ref().cmp(changed.as_slice());
+                    let first = from_stored(stored).cmp(changed.as_slice());
                     if order == Order::Forward { first } else { first.reverse() }
                 }
             };
             let mut goes_on = true;
             if first == Ordering::Less {
                 if let Some((key, value)) = &row {
-                    goes_on = visit(key, value);
+                    goes_on = visit(from_stored(key), value);
                 }
             } else if let Some((key, Some(value))) = change {
                 goes_on = visit(key, value);
@@ -164,13 +181,15 @@ impl ByteStore for DiskStore {
     fn commit(&mut self, position: i64) -> Result<(), StoreError> {
         let mut batch = self.stores.database.batch().durability(Some(PersistMode::Buffer));
         for (key, value) in std::mem::take(&mut self.changes) {
+            let stored = to_stored(&key);
+            let key: &[u8] = &stored;
             match value {
                 Some(value) => batch.insert(&self.rows, key, value),
                 None => batch.remove(&self.rows, key),
             }
         }
         self.changed_bytes = 0;
-        let position = [position.to_be_bytes().as_slice(), &self.changelog].concat();
+        let position = [position.to_be_bytes().as_slice(), &self.changelog, FORMAT].concat();
         batch.insert(&self.stores.positions, self.name.as_str(), position);
         batch.commit()?;
         if self.stores.database.write_buffer_size() > self.stores.write_buffers {
@@ -204,6 +223,27 @@ mod tests {
             })
             .unwrap();
         found
+    }
+
+    #[test]
+    fn an_empty_key_is_a_key_like_any_other() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut store = DiskStores::open(directory.path(), 16 << 20).unwrap().store("0_0.s", [1; 16]).unwrap();
+        let keys: Vec<Vec<u8>> = vec![vec![], vec![0], vec![0, 0], vec![0, 1]];
+        for key in &keys {
+            store.put(key, b"1").unwrap();
+        }
+        store.commit(4).unwrap();
+        store.put(&[0], b"2").unwrap();
+        assert!(store.get(&[]).unwrap().is_some());
+        let mut found = Vec::new();
+        store
+            .scan(&[], b"z", Order::Forward, &mut |key, _| {
+                found.push(key.to_vec());
+                true
+            })
+            .unwrap();
+        assert_eq!(found, keys);
     }
 
     #[test]
