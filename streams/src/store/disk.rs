@@ -13,6 +13,20 @@ const POSITIONS: &str = "changelog-positions";
 /// The version of the rows' format, kept behind each position. A store in another format is restored from its changelog.
 const FORMAT: &[u8] = &[1];
 
+/// Most bytes of a key: the database's limit, less the byte that [`to_stored`] may add.
+const LONGEST_KEY: usize = 65_534;
+
+/// Refuses a key that is too long for the database, before the changelog gets it.
+fn check_key(key: &[u8]) -> Result<(), StoreError> {
+    let size = key.len();
+    if size > LONGEST_KEY {
+        return Err(StoreError(format!(
+            "a key has {size} bytes, and a store on disk takes {LONGEST_KEY}: shorten the key, or keep the store in memory"
+        )));
+    }
+    Ok(())
+}
+
 /// A key as the database has it. The database takes no empty key, so a key of nothing but zeros gets one more. The order stays the same.
 fn to_stored(key: &[u8]) -> Cow<'_, [u8]> {
     if key.iter().all(|byte| *byte == 0) { Cow::Owned(vec![0; key.len() + 1]) } else { Cow::Borrowed(key) }
@@ -90,6 +104,7 @@ impl DiskStores {
 
 impl ByteStore for DiskStore {
     fn get(&self, key: &[u8]) -> Result<Option<Value<'_>>, StoreError> {
+        check_key(key)?;
         if let Some(changed) = self.changes.get(key) {
             return Ok(changed.as_deref().map(Value::Borrowed));
         }
@@ -99,6 +114,7 @@ impl ByteStore for DiskStore {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        check_key(key)?;
         self.changed_bytes += value.len();
         if let Some(old) = self.changes.get_mut(key) {
             self.changed_bytes -= old.as_ref().map_or(0, Vec::len);
@@ -113,6 +129,7 @@ impl ByteStore for DiskStore {
     }
 
     fn remove(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        check_key(key)?;
         match self.changes.get_mut(key) {
             Some(old) => self.changed_bytes -= old.take().map_or(0, |old| old.len()),
             None => {
