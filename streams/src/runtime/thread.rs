@@ -56,7 +56,7 @@ pub(super) struct StreamThread {
     pub changelogs: Vec<Arc<str>>,
     /// Whether the thread has its partitions. Between two assignments its tasks rest.
     pub owns: bool,
-    /// With `exactly_once_v2`: the thread's place in the group at its last assignment.
+    /// The thread's place in the group at its last assignment.
     pub assigned_as: Option<GroupMetadata>,
     /// With `exactly_once_v2`: the offsets of the last transaction.
     pub committed_offsets: Vec<CommittedOffset>,
@@ -199,9 +199,7 @@ impl StreamThread {
                 }
             }
         }
-        if self.shared.config.exactly_once {
-            self.drop_stale_tasks();
-        }
+        self.drop_stale_tasks();
         self.tasks.retain(|task, _| wanted.contains_key(task));
         self.routes.clear();
         self.paused.clear();
