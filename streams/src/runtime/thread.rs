@@ -92,26 +92,20 @@ impl StreamThread {
         let waker = self.consumer.waker();
         while !*stopped.borrow_and_update() {
             let wait = self.wait();
-            let mut asked = None;
             let event = {
-                let (consumer, producer) = (&mut self.consumer, &mut self.producer);
+                let (consumer, producer, tasks) = (&mut self.consumer, &mut self.producer, &mut self.tasks);
                 let mut poll = pin!(consumer.poll(wait));
                 loop {
                     tokio::select! {
                         biased;
                         event = &mut poll => break event?,
-                        Some(question) = questions.recv(), if asked.is_none() => {
-                            asked = Some(question);
-                            waker.notify_one();
-                        }
+                        // The poll goes on: waking it would break off a join, and frequent queries would keep the thread out of its group.
+                        Some(question) = questions.recv() => question(&mut *tasks),
                         _ = stopped.changed() => waker.notify_one(),
                         sent = producer.run_for(MAX_WAIT) => sent?,
                     }
                 }
             };
-            if let Some(question) = asked {
-                question(&mut self.tasks);
-            }
             match event {
                 Event::Assigned(partitions) => self.assigned(partitions).await?,
                 Event::Revoked { lost, .. } => self.revoked(lost).await?,
