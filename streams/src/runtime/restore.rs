@@ -5,6 +5,7 @@ use super::{
     assign::TaskId,
     readiness::Readiness,
     replica::Replica,
+    standby::MOST_UNCOMMITTED,
     thread::{Running, StreamThread},
 };
 use crate::task::Task;
@@ -45,6 +46,9 @@ impl StreamThread {
                 return Ok(());
             }
             let restored = replica.follow(WAIT).await?;
+            if replica.uncommitted_bytes() > MOST_UNCOMMITTED {
+                replica.commit()?;
+            }
             if let Some(metrics) = metrics {
                 metrics.restored.fetch_add(restored, Relaxed);
             }

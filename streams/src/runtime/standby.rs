@@ -14,7 +14,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 /// How long to wait when no changelog had anything new.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Changes of one replica that are kept in memory at most.
-const MOST_UNCOMMITTED: usize = 4 << 20;
+pub(super) const MOST_UNCOMMITTED: usize = 4 << 20;
 
 /// A copy; `None` before it is open, and once a task has taken it.
 type Slot = Arc<AsyncMutex<Option<Replica>>>;
