@@ -5,6 +5,8 @@ use levada_client::{ClientSecurity, is_security_key};
 use levada_env::RealDisk;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+const UNKNOWN_KEY: &str = "there is no such key; `StreamsConfig` in the documentation lists them all";
+
 /// A setting that can't be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
@@ -134,6 +136,8 @@ impl StreamsConfig {
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         let value = value.to_string();
         if let Err(mend) = self.apply(key, value.trim()) {
+            // An unknown key may be a misspelt key of a password.
+            let value = if mend == UNKNOWN_KEY { "[hidden]".to_owned() } else { value };
             self.mistake.get_or_insert(ConfigError::Value { key: key.to_owned(), value, mend });
         }
         self
@@ -232,7 +236,7 @@ impl StreamsConfig {
             }
             "transaction.timeout.ms" | "producer.transaction.timeout.ms" => self.transaction_timeout = millis(value)?,
             "num.standby.replicas" => self.standbys = number(value, 0)? as usize,
-            _ => return Err("there is no such key; `StreamsConfig` in the documentation lists them all".to_owned()),
+            _ => return Err(UNKNOWN_KEY.to_owned()),
         }
         Ok(())
     }
@@ -274,6 +278,7 @@ mod tests {
             |key: &str, value: &str| StreamsConfig::new("app", "x:1").set(key, value).check().unwrap_err().to_string();
         assert_eq!(error("num.stream.threads", "0"), "num.stream.threads=0: use a whole number from 1");
         assert!(error("num.threads", "1").contains("no such key"));
+        assert!(!error("producer.sasl.jaas.config", "hush").contains("hush"));
         assert!(error("processing.guarantee", "exactly_once").contains("exactly_once_v2"));
         assert!(StreamsConfig::new("my app", "x:1").check().is_err());
     }
