@@ -18,6 +18,7 @@ use crate::api::peers::Peers;
 use crate::api::services::Services;
 use crate::coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
 use crate::coordinator::runtime::TransactionalProducer;
+use crate::coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
 use crate::coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer, TRANSACTIONS_TOPIC};
 use crate::log::{AppendOrigin, FrameRoom, LogError};
 use crate::quorum::{BoxFuture, MetadataQuorum};
@@ -137,6 +138,13 @@ impl Leaders {
         let control_type = if marker.commits { ControlType::Commit } else { ControlType::Abort };
         let end = EndTxnMarker { control_type, coordinator_epoch: marker.coordinator_epoch };
         let producer = TransactionalProducer { id: marker.producer.id, epoch: marker.producer.epoch };
+        // The marker has the epoch of the next transaction. If that one is open, this is a late copy and must not end it (KIP-1228).
+        if marker.version >= EPOCH_PER_TRANSACTION && producer.epoch < i16::MAX {
+            let partition = self.replicas.partition(TopicRef::Name(topic), index).await;
+            if partition.is_ok_and(|partition| partition.log().has_transaction(producer.id, producer.epoch)) {
+                return ErrorCode::InvalidProducerEpoch;
+            }
+        }
         if topic == OFFSETS_TOPIC {
             // Through the coordinator of groups, which has the offsets count or forgotten.
             let written = self.groups.end_transaction(index, producer, end).await;
