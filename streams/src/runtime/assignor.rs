@@ -63,6 +63,12 @@ impl Assignor for StreamsAssignor {
     }
 
     fn assigned(&self, assignment: &MemberAssignment, generation: i32) {
+        let mut tasks = self.shared.all_tasks();
+        tasks.retain(|task| {
+            source_topics(&self.shared.topology, task.0)
+                .any(|topic| assignment.partitions.contains(&(self.shared.topic_name(topic), task.1)))
+        });
+        self.shared.standbys.reserve(self.thread, tasks);
         let standbys = serde_json::from_slice(&assignment.user_data).unwrap_or_default();
         self.shared.standbys.assign(self.thread, generation, standbys);
     }

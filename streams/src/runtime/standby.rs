@@ -24,10 +24,17 @@ type Slot = Arc<AsyncMutex<Option<Replica>>>;
 pub(super) struct Standbys {
     /// What each thread was told to keep copies of, and in which generation of the group.
     told: Mutex<BTreeMap<usize, (i32, BTreeSet<TaskId>)>>,
+    /// The tasks that each thread is to run.
+    reserved: Mutex<BTreeMap<usize, BTreeSet<TaskId>>>,
     copies: Mutex<BTreeMap<TaskId, Slot>>,
 }
 
 impl Standbys {
+    /// Keeps the copies of tasks that a thread is to run until the thread takes them. Call it before [`Standbys::assign`].
+    pub fn reserve(&self, thread: usize, tasks: BTreeSet<TaskId>) {
+        self.reserved.lock().insert(thread, tasks);
+    }
+
     /// A thread has its assignment.
     pub fn assign(&self, thread: usize, generation: i32, tasks: BTreeSet<TaskId>) {
         self.told.lock().insert(thread, (generation, tasks));
@@ -44,7 +51,8 @@ impl Standbys {
             return Vec::new();
         }
         let wanted: BTreeSet<TaskId> = told.values().flat_map(|(_, tasks)| tasks.iter().copied()).collect();
-        copies.retain(|task, _| wanted.contains(task));
+        let reserved = self.reserved.lock();
+        copies.retain(|task, _| wanted.contains(task) || reserved.values().any(|tasks| tasks.contains(task)));
         let mut new = Vec::new();
         for task in wanted {
             if let Entry::Vacant(entry) = copies.entry(task) {
