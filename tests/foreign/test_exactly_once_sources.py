@@ -9,6 +9,7 @@ import admin
 import connect
 import levada
 import lines
+from cluster import Cluster
 from test_connect_kill9 import count_lines, seeded
 from test_postgres import server, source as postgres_source  # noqa: F401 (`server` is a fixture)
 
@@ -92,9 +93,43 @@ def test_postgresql_rows_and_changes_come_once_across_kill9(daemons, server, rou
     assert daemon.stop() == 0
 
 
+class ExactlyOnceCluster(Cluster):
+    def add(self, number, options):
+        return super().add(number, [*options, "--set", *ENABLED, "--set", "offset.storage.replication.factor=3"])
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_a_source_on_three_nodes_sends_each_line_once_while_nodes_are_killed_and_frozen(external, tmp_path, scratch, rounds):
+    if external:
+        pytest.skip("needs nodes of its own to kill")
+    chance, path, count, cluster = seeded(), scratch / "in", 0, ExactlyOnceCluster.of_three(tmp_path)
+
+    def wait_for_all_lines():
+        levada.wait_for(lambda: lines.line(count - 1) in values(cluster, "t"), 180, lambda: f"{count} lines are committed\n{cluster.logs()}")
+
+    try:
+        cluster.wait_until_whole()
+        cluster.create("t")
+        path.touch()
+        config = connect.levada_source(path, "t", **REQUIRED, **{"transaction.boundary": "connector", "batch.size": "100"})
+        assert connect.Connect(cluster.nodes[1].rest_url).create("in", config).status == 201
+        for accident in [cluster.kill, cluster.pause] * rounds:
+            for number in cluster.nodes:
+                lines.write_lines(path, count, count + 5000)
+                count += 5000
+                time.sleep(chance.uniform(0.05, 0.3))
+                accident(number)()
+                cluster.wait_until_whole()
+                wait_for_all_lines()
+        assert lines.numbers(values(cluster, "t")) == list(range(count))
+    finally:
+        cluster.end()
+
+
 @pytest.mark.timeout(400)
 def test_an_open_transaction_is_lost_to_a_crash_a_timeout_or_a_newer_producer_and_committed_by_a_pause(daemons, scratch):
-    daemon, path = daemons(ENABLED), scratch / "in"
+    daemon, path = daemons([*ENABLED, "restart.policy=none"]), scratch / "in"
     worker = connect.Connect(daemon.rest_url)
     lines.write_lines(path, 0, 100)
     admin.create_topic(daemon.bootstrap, "t", 1)

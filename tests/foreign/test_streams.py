@@ -171,7 +171,8 @@ def test_exactly_once_counts_are_exact_when_instances_and_broker_are_killed(word
 @pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_exactly_once_an_instance_that_was_frozen_commits_nothing_stale(words, scratch, rounds):
-    instances = [Application("word_count", words.bootstrap, scratch, name, EXACTLY_ONCE).start() for name in ("one", "two")]
+    instances = [Application("word_count", words.bootstrap, scratch, name, EXACTLY_ONCE, "transaction.timeout.ms=2000").start()
+                 for name in ("one", "two")]
     writer = Writer(words.bootstrap, per_second=500)
     writer.start()
 
@@ -180,6 +181,11 @@ def test_exactly_once_an_instance_that_was_frozen_commits_nothing_stale(words, s
         wait_for_results(words.bootstrap, instances)
 
     for victim in instances * rounds:
+        wait_for_tasks(4, 4)
+        # First for longer than a transaction may be open, then until the other instance has all tasks.
+        victim.process.send_signal(signal.SIGSTOP)
+        time.sleep(3)
+        victim.process.send_signal(signal.SIGCONT)
         wait_for_tasks(4, 4)
         victim.process.send_signal(signal.SIGSTOP)
         wait_for_tasks(8)

@@ -188,7 +188,7 @@ impl PartitionQueue {
             }
             Outcome::OutOfOrder(error) => {
                 let unknown = error.code() != Some(ErrorCode::OutOfOrderSequenceNumber);
-                tracing::warn!(%error, forgotten = unknown, "the log does not know this producer's sequence; starting a new one");
+                tracing::warn!(%error, forgotten = unknown, "the log does not accept this producer's epoch or sequence");
                 self.again(batch);
                 Answer { finished: None, needs_new_producer: true }
             }

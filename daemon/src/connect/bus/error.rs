@@ -71,8 +71,6 @@ pub enum BusError {
     Fenced {
         /// The log's answer.
         cause: String,
-        /// Whether the log has forgotten the producer, as it does after `transactional.id.expiration.ms` without a transaction.
-        expired: bool,
     },
     /// The bus is shut down.
     #[error("the log is shut down")]

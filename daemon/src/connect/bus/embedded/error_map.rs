@@ -8,10 +8,7 @@ use levada_wire::ErrorCode;
 pub(super) fn bus_error(action: impl Into<String>, error: ClientError) -> BusError {
     let action = action.into();
     match error {
-        error if error.is_fenced() => BusError::Fenced {
-            cause: error.to_string(),
-            expired: error.code() == Some(ErrorCode::InvalidProducerIdMapping),
-        },
+        error if error.is_fenced() => BusError::Fenced { cause: error.to_string() },
         ClientError::Revoked => BusError::Revoked,
         ClientError::UnknownTopic { topic } => BusError::UnknownTopic { topic },
         ClientError::UnknownPartition { topic, partition } => BusError::UnknownPartition { topic, partition },

@@ -114,41 +114,28 @@ impl Runner<'_> {
         done.unwrap_or_else(|_| Err(BusError::Timeout { action: "the end of the transaction".to_owned(), after }))
     }
 
-    /// Returns whether the abort worked. If not, the next instance of the task or the timeout ends the transaction.
-    fn abort_transaction(&mut self) -> bool {
-        self.set_covered(false);
-        let aborted = self.within_flush_timeout(|producer| producer.abort_transaction());
-        if let Err(error) = &aborted {
+    /// If the abort fails, the next instance of the task or the timeout ends the transaction.
+    fn abort_transaction(&mut self) {
+        if let Err(error) = self.within_flush_timeout(|producer| producer.abort_transaction()) {
             let id = &self.shared.id;
             tracing::warn!(connector = %id.connector, task = id.task, %error, "the transaction could not be aborted");
         }
-        aborted.is_ok()
     }
 
-    /// Aborts the transaction, and returns the failure that ends the task.
+    /// Rules out a commit, and returns the failure that ends the task.
     pub(super) fn transaction_failed(&mut self, error: &BusError) -> TaskFailure {
-        match (error, self.abort_transaction()) {
-            (BusError::Fenced { expired: true, .. }, _) => TaskFailure::call(
-                "commit",
-                &ConnectorError::retriable(format!("the transactional id has expired ({error})")),
-            ),
-            // The coordinator accepts the abort only if no other producer has taken the transactional id.
-            (BusError::Fenced { .. }, true) => {
-                let text = format!(
-                    "the log aborted the transaction ({error}); if this repeats, raise producer.override.transaction.timeout.ms"
-                );
-                TaskFailure::call("commit", &ConnectorError::retriable(text))
-            }
-            // Not retriable: a restart would fence the newer instance in turn (invariant 8).
-            (BusError::Fenced { .. }, false) => {
-                let id = self.spec.options.producer.transactional_id.as_deref().unwrap_or_default();
-                TaskFailure::bus(&format!("another producer has taken the task's transactional id {id}"), error)
-            }
-            _ => {
-                let mut failure = TaskFailure::bus("could not commit the transaction", error);
-                failure.cancelled |= error.is_retriable() && self.shared.stopping();
-                failure
-            }
+        self.set_covered(false);
+        if matches!(error, BusError::Fenced { .. }) {
+            // Retriable: a worker restarts only tasks that are still its own, and a new instance goes on from the committed offsets.
+            let id = self.spec.options.producer.transactional_id.as_deref().unwrap_or_default();
+            let text = format!(
+                "the transaction timed out, or another producer has taken the task's transactional id {id} ({error}); if this \
+                 repeats, raise producer.override.transaction.timeout.ms"
+            );
+            return TaskFailure::call("commit", &ConnectorError::retriable(text));
         }
+        let mut failure = TaskFailure::bus("could not commit the transaction", error);
+        failure.cancelled |= error.is_retriable() && self.shared.stopping();
+        failure
     }
 }
