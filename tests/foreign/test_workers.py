@@ -100,8 +100,10 @@ def copy_through_faults(group, faults, scratch, unique):
         assert rest_of(group[1]).create(f"{name}-out", connect.file_sink(scratch / f"{name}-out", name)).status == 201
 
     def wait_for_lines(count):
+        wanted = set(map(lines.line, range(count)))
+
         def missing():
-            return {name: len(set(range(count)) - set(lines.numbers(lines_of(scratch / f"{name}-out")))) for name in names}
+            return {name: len(wanted.difference(lines_of(scratch / f"{name}-out"))) for name in names}
         levada.wait_for(lambda: not any(missing().values()), 90, lambda: "\n---\n".join([f"missing: {missing()}", *(one.log_tail(15) for one in group)]))
 
     with growing([scratch / name for name in names]) as written:
@@ -117,7 +119,7 @@ def copy_through_faults(group, faults, scratch, unique):
             bring_back()
             assert wait_until_spread(group, 6).keys() == before.keys()
     wait_for_lines(written())
-    print(f"of {written()} lines came twice:", [len(lines_of(scratch / f"{name}-out")) - written() for name in names])
+    print(f"of {written()} lines came twice:", [len(lines.numbers(lines_of(scratch / f"{name}-out"))) - written() for name in names])
 
 
 def test_no_line_is_lost_when_one_of_three_workers_is_killed_or_frozen(servers, workers, scratch, unique, rounds):
@@ -205,9 +207,10 @@ def test_a_single_node_shares_its_connectors_with_a_worker_that_joins(daemons, w
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
     create_sources(node, scratch, ["a", "b"])
     wait_until_spread([node], 2)
-    assert not admin.client(node.bootstrap).list_consumer_groups().result(30).valid and "assignment" not in node.log_tail()
+    assert rest_of(node).get("/v1/groups/levada-connect").status == 404
     worker = workers(node.bootstrap, group=[]).start()
     wait_until_spread([node, worker], 2)
+    assert rest_of(node).get("/v1/groups/levada-connect").status == 200
     node.restart()
     wait_until_spread([node, worker], 2)
 

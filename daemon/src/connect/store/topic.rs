@@ -9,8 +9,8 @@ use std::sync::{
 };
 use tokio::sync::Notify;
 
-/// Longest wait for records of a topic that is followed.
-const FOLLOW_WAIT: Duration = Duration::from_secs(30);
+/// Longest wait for records of a topic that is followed. A frozen leader is noticed only after this time.
+const FOLLOW_WAIT: Duration = Duration::from_secs(2);
 /// Wait before a topic that is not there is looked for again.
 const FOLLOW_RETRY: Duration = Duration::from_secs(1);
 /// How often, and at what interval, a topic that was just made is looked for.
