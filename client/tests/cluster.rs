@@ -208,6 +208,11 @@ impl Transport for Broker {
                 Health::Silent => std::future::pending().await,
             }
             Ok(match request {
+                RequestKind::Metadata(request)
+                    if request.topics.iter().flatten().any(|topic| topic.name.as_deref() != Some("t")) =>
+                {
+                    MetadataResponse { topics: Vec::new(), ..self.world.metadata() }.into()
+                }
                 RequestKind::Metadata(_) => self.world.metadata().into(),
                 RequestKind::DescribeConfigs(_) => DescribeConfigsResponse::default().into(),
                 RequestKind::InitProducerId(_) => {
@@ -314,4 +319,14 @@ async fn a_broker_that_dies_or_falls_silent_is_gone_round() {
             assert!(took < Duration::from_secs(8), "broker {broker}, {health:?}: {took:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_is_looked_up_again_when_the_look_up_of_another_topic_dropped_its_broker() {
+    let world = World::new(false);
+    let admin = world.cluster().admin(Duration::from_secs(30));
+    admin.topic("t").await.unwrap();
+    world.set(3, Health::Down);
+    admin.topic("other").await.unwrap();
+    assert_eq!(admin.list_offsets(&[("t".into(), 2)], levada_client::admin::LATEST, false).await.unwrap(), [0]);
 }

@@ -128,7 +128,8 @@ def test_no_line_is_lost_when_one_of_three_workers_is_killed_or_frozen(servers, 
 
 
 @pytest.mark.long
-def test_no_line_is_lost_when_one_of_three_nodes_fails(daemons, tmp_path, scratch, unique):
+def test_no_line_is_lost_when_one_of_three_nodes_fails(daemons, tmp_path, scratch, unique, monkeypatch):
+    monkeypatch.setenv("LEVADA_WORKER_OFFSET_FLUSH_INTERVAL_MS", "500")
     cluster = Cluster.of_three(tmp_path)
     try:
         cluster.wait_until_whole()
@@ -203,6 +204,7 @@ def test_a_forwarded_request_keeps_its_login_and_its_encryption(broker, workers,
         assert (post(worker, "/connectors/c/restart"), post(worker, "/connectors/c/restart", auth=None)) == (204, 401)
 
 
+@pytest.mark.long
 def test_a_single_node_shares_its_connectors_with_a_worker_that_joins(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
     create_sources(node, scratch, ["a", "b"])

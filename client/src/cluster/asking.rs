@@ -52,7 +52,11 @@ impl Cluster {
 
     /// One call to one broker, from whose answer the view learns.
     async fn ask(&self, broker: i32, request: RequestKind) -> Answer {
-        let node = self.node(broker).ok_or_else(|| gone(broker, "it has left the cluster"))?;
+        let Some(node) = self.node(broker) else {
+            // A look-up of another topic has dropped the broker. Without this, its partitions are never looked up again.
+            self.shared.view.write().lost(broker);
+            return Err(gone(broker, "it has left the cluster"));
+        };
         let kind = match &request {
             RequestKind::FindCoordinator(request) => request.key_type,
             _ => 0,
