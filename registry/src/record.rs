@@ -36,6 +36,12 @@ impl Record {
         Self::new(schema_key(subject, version), None)
     }
 
+    /// The highest id of a context. Compaction keeps this record when it removes the schema that had the id.
+    pub(crate) fn last_id(context: &str, id: i32) -> Self {
+        let key = json!({ "keytype": "NOOP", "subject": format!(":{context}:"), "magic": 0 });
+        Self::new(key, Some(json!({ "context": context, "lastId": id })))
+    }
+
     /// All versions up to `version` are deleted.
     pub(crate) fn delete_subject(subject: &str, version: i32) -> Self {
         let key = json!({ "keytype": "DELETE_SUBJECT", "subject": subject, "magic": 0 });

@@ -34,7 +34,7 @@ pub struct Checked {
 impl State {
     /// Makes a schema a version of a subject, unless it is one.
     pub fn register(&self, subject: &Subject, new: Registration) -> Result<Change<SchemaVersion>> {
-        let importing = self.check_mode(subject, &new)?;
+        let allowed = self.check_mode(subject, &new);
         let mut content = new.content;
         if content.schema.is_empty() {
             let latest = self.version(subject, Which::Latest, false).map_err(|_| {
@@ -51,6 +51,8 @@ impl State {
         {
             return Ok(Change { records: Vec::new(), answer: known });
         }
+        // Producers register their schema at each start, so a known schema is answered in every mode.
+        let importing = allowed?;
         if !importing {
             let checked = self.compare(subject, &content, &parsed, None);
             if !checked.is_compatible {
@@ -71,10 +73,14 @@ impl State {
             }
             wanted => wanted.unwrap_or(next),
         };
+        if self.entries(subject.as_str()).any(|(at, old)| at == version && old.id != id) {
+            return Err(RegistryError::NotPermitted(format!(
+                "Version {version} of {subject} has another id; import under another version, or delete the version permanently"
+            )));
+        }
         let mut records = vec![Record::schema(subject.as_str(), version, id, &content, false)];
         // The same schema as a deleted version comes back under a new one; the old one is gone.
-        let former =
-            self.entries(subject.as_str()).filter(|(at, old)| old.deleted && *old.content == content && *at != version);
+        let former = self.entries(subject.as_str()).filter(|(at, old)| old.deleted && old.id == id && *at != version);
         records.extend(former.map(|(at, _)| Record::no_schema(subject.as_str(), at)));
         let answer =
             SchemaVersion { subject: subject.to_string(), version, id, content: Arc::new(content), deleted: false };

@@ -18,7 +18,7 @@ impl State {
         let versions: Vec<i32> = if permanent { all.iter().map(|(at, _)| *at).collect() } else { live };
         versions.iter().try_for_each(|version| self.check_unused(subject, *version))?;
         let records = if permanent {
-            versions.iter().map(|version| Record::no_schema(name, *version)).collect()
+            self.erased(subject, &versions)
         } else {
             let last = versions.last().copied().unwrap_or(0);
             let mut records = vec![Record::delete_subject(name, last)];
@@ -40,7 +40,7 @@ impl State {
         }
         self.check_unused(subject, found.version)?;
         let mut records = if permanent {
-            vec![Record::no_schema(name, found.version)]
+            self.erased(subject, &[found.version])
         } else {
             vec![Record::schema(name, found.version, found.id, &found.content, true)]
         };
@@ -49,6 +49,13 @@ impl State {
             self.without_settings(subject, &mut records);
         }
         Ok(Change { records, answer: found.version })
+    }
+
+    /// The records that delete versions for good. Their ids stay taken, since topics and caches may still hold them.
+    fn erased(&self, subject: &Subject, versions: &[i32]) -> Vec<Record> {
+        let mut records = vec![Record::last_id(subject.context(), self.last_id(subject.context()))];
+        records.extend(versions.iter().map(|version| Record::no_schema(subject.as_str(), *version)));
+        records
     }
 
     fn check_unused(&self, subject: &Subject, version: i32) -> Result<()> {

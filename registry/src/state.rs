@@ -127,6 +127,13 @@ impl State {
                     None => self.modes.remove(&subject),
                 };
             }
+            Some("NOOP") => {
+                let mark = value.and_then(|value| text_field(&value, "context").zip(int_field(&value, "lastId")));
+                if let Some((context, id)) = mark {
+                    let ids = self.contexts.entry(context).or_default();
+                    ids.last = ids.last.max(id);
+                }
+            }
             _ => {}
         }
     }
@@ -219,7 +226,13 @@ impl State {
 
     /// The id that a schema has already in a context.
     pub(crate) fn id_of(&self, context: &str, content: &Content) -> Option<i32> {
-        self.contexts.get(context)?.by_guid.get(&content.guid()).copied()
+        let ids = self.contexts.get(context)?;
+        let id = *ids.by_guid.get(&content.guid())?;
+        if ids.schemas.get(&id)?.schema_type == content.schema_type {
+            return Some(id);
+        }
+        // The guid leaves out the type, and one text can be both an Avro schema and a JSON Schema.
+        ids.schemas.iter().find(|(_, known)| ***known == *content).map(|(id, _)| *id)
     }
 
     /// The id that a schema has in the first context that knows it.

@@ -150,6 +150,7 @@ fn modes_forbid_and_import() {
     };
     assert_eq!(set(&mut registry, "READONLY", false), Ok(()));
     assert_eq!(registry.register("s", r#""long""#).unwrap_err().code(), 42205);
+    assert_eq!(registry.register("s", r#""int""#), Ok((1, 1)), "a producer that restarts gets its id");
     assert_eq!(set(&mut registry, "IMPORT", false), Err(42205));
     assert_eq!(set(&mut registry, "SOME", false), Err(42204));
     assert_eq!(set(&mut registry, "IMPORT", true), Ok(()));
@@ -162,6 +163,13 @@ fn modes_forbid_and_import() {
     let change = registry.state.register(&subject("s"), import(r#""boolean""#, 40));
     assert_eq!(registry.made(change).map(|it| (it.id, it.version)), Ok((40, 7)));
     assert_eq!(registry.state.register(&subject("s"), import(r#""string""#, 1)).unwrap_err().code(), 42205);
+    let taken = registry.state.register(&subject("s"), import(r#""string""#, 41));
+    assert_eq!(taken.unwrap_err().code(), 42205, "version 7 is the only record of id 40");
+    registry.made(registry.state.delete_subject(&subject("s"), false)).unwrap();
+    set(&mut registry, "IMPORT", true).unwrap();
+    let again = Registration { version: None, ..import(r#""boolean""#, 42) };
+    registry.made(registry.state.register(&subject("s"), again)).unwrap();
+    assert!(registry.state.by_id(40, None).is_ok(), "old records still name id 40");
 }
 
 #[test]
@@ -205,4 +213,32 @@ fn a_protobuf_schema_that_another_registry_printed_keeps_its_id() {
     state.apply(&copied.key, copied.value.as_deref());
     let change = state.register(&subject("t-value"), Registration { content, ..Registration::default() }).unwrap();
     assert_eq!((change.answer.id, change.records.len()), (17, 0));
+}
+
+#[test]
+fn a_deleted_id_is_not_given_out_again_after_compaction_and_a_restart() {
+    for name in ["s", ":.eu:s"] {
+        let (mut registry, mut restarted) = (Registry::default(), Registry::default());
+        registry.register(name, r#""int""#).unwrap();
+        for permanent in [false, true] {
+            registry.made(registry.state.delete_subject(&subject(name), permanent)).unwrap();
+        }
+        for (at, record) in registry.log.iter().enumerate() {
+            if registry.log.iter().skip(at + 1).all(|later| later.key != record.key) {
+                restarted.state.apply(&record.key, record.value.as_deref());
+            }
+        }
+        assert_eq!(restarted.register(name, r#""float""#), Ok((2, 1)));
+    }
+}
+
+#[test]
+fn one_text_has_an_id_for_each_schema_type() {
+    let (mut registry, text) = (Registry::default(), r#"{"type":"string","title":"t"}"#);
+    registry.register("avro", text).unwrap();
+    for name in ["json", "other"] {
+        let new = Registration { content: Content::new(SchemaType::Json, text), ..Registration::default() };
+        assert_eq!(registry.made(registry.state.register(&subject(name), new)).unwrap().id, 2);
+    }
+    assert_eq!(registry.state.by_id(1, None).unwrap().schema_type, SchemaType::Avro);
 }

@@ -119,7 +119,7 @@ impl<'a> Check<'a> {
                         problem.text = format!("in field {}, {}", field.name, problem.text);
                     }
                 }
-                None if field.has_default || self.has_enum_default(&field.kind) => {}
+                None if field.has_default => {}
                 None => {
                     let text = format!(
                         "the field {} has no default and is missing in the data of the other schema: give it a default",
@@ -129,11 +129,6 @@ impl<'a> Check<'a> {
                 }
             }
         }
-    }
-
-    fn has_enum_default(&self, kind: &Type) -> bool {
-        let Type::Named(at) = kind else { return false };
-        matches!(self.reader.get(*at).map(|named| &named.kind), Some(Kind::Enum { default: Some(_), .. }))
     }
 
     fn name(&self, kind: &Type, reader: bool) -> String {
@@ -197,6 +192,12 @@ mod tests {
         assert_eq!(reads(&record(a).replace(r#""r""#, r#""other""#), &record(a)), ["NAME_MISMATCH"]);
         let aliased = record(a).replace(r#""name":"r""#, r#""name":"other","aliases":["r"]"#);
         assert_eq!(reads(&aliased, &record(a)), [""; 0]);
+    }
+
+    #[test]
+    fn the_default_of_an_enum_is_no_default_of_a_new_field() {
+        let field = r#"{"name":"e","type":{"type":"enum","name":"E","symbols":["A"],"default":"A"}}"#;
+        assert_eq!(reads(&record(field), &record("")), ["READER_FIELD_MISSING_DEFAULT_VALUE"]);
     }
 
     #[test]
