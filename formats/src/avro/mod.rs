@@ -14,6 +14,7 @@ mod parse;
 mod plan;
 mod reader;
 mod schema;
+mod units;
 mod writer;
 
 pub use anything::ANYTHING_SCHEMA;

@@ -8,6 +8,7 @@ use super::{
     encode::{block, bytes, long},
     node::{AvroSchema, Form, Node},
     schema::scrubbed,
+    units,
 };
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, Str, Value};
@@ -37,6 +38,8 @@ enum What {
     Raw,
     Text,
     Fixed(usize),
+    /// A `fixed` that holds a number, which may come in fewer bytes.
+    FixedDecimal(usize),
     Enum(HashMap<Str, i64>),
     Array(Box<Step>),
     Map(Box<Step>),
@@ -105,7 +108,13 @@ impl Step {
             (What::Text | What::Bytes, Value::String(text)) => bytes(text.as_bytes(), out),
             (What::Bytes, Value::Bytes(raw)) => bytes(raw, out),
             (What::Raw, Value::Bytes(raw)) => out.extend_from_slice(raw),
-            (What::Fixed(size), Value::Bytes(raw)) => fixed(*size, raw, out)?,
+            (What::Fixed(size), Value::Bytes(raw)) if raw.len() != *size => {
+                return Err(FormatError::record(format!(
+                    "the value has {} bytes, and its fixed type has {size}",
+                    raw.len()
+                )));
+            }
+            (What::Fixed(size) | What::FixedDecimal(size), Value::Bytes(raw)) => fixed(*size, raw, out)?,
             (What::Enum(symbols), Value::String(symbol)) => {
                 let number = symbols.get(symbol);
                 long(*number.ok_or_else(|| FormatError::record("a text is no symbol of its enum"))?, out);
@@ -174,7 +183,7 @@ impl What {
             Self::Boolean => "boolean",
             Self::Whole => "whole number",
             Self::Float | Self::Double => "number",
-            Self::Bytes | Self::Raw | Self::Fixed(_) => "bytes",
+            Self::Bytes | Self::Raw | Self::Fixed(_) | Self::FixedDecimal(_) => "bytes",
             Self::Text | Self::Enum(_) => "text",
             Self::Array(_) => "list",
             Self::Map(_) | Self::Entries(..) => "map",
@@ -236,6 +245,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
         let branch = i64::from(*null == 0);
         return Ok(What::Optional(*null, branch, Box::new(step(other, &inner, mapping)?)));
     }
+    units::check(schema, &node.schema)?;
     use SchemaType::{Array, Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, Map, String, Struct};
     Ok(match (&*node.form, schema.kind) {
         (Form::Boolean, Boolean) => What::Boolean,
@@ -245,6 +255,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
         (Form::Double, Int8 | Int16 | Int32 | Int64 | Float32 | Float64) => What::Double,
         (Form::Bytes, Bytes | String) => What::Bytes,
         (Form::Text, String) => What::Text,
+        (Form::Fixed(size), Bytes) if units::is_decimal(schema) => What::FixedDecimal(*size),
         (Form::Fixed(size), Bytes) => What::Fixed(*size),
         (Form::Enum(symbols), String) => What::Enum(symbols.iter().cloned().zip(0..).collect()),
         (Form::Array(item), Array) => What::Array(boxed(item, schema.value_schema.as_ref())?),
@@ -253,12 +264,16 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
             What::Entries(boxed(key, schema.key_schema.as_ref())?, boxed(item, schema.value_schema.as_ref())?)
         }
         (Form::Record(fields), Struct) => What::Record(record(node, fields, schema, mapping)?),
-        (Form::Union(branches), Struct) if schema.name.as_deref() == Some(UNION) => union(branches, schema, mapping)?,
+        (Form::Union(branches), Struct) if schema.name.as_deref() == Some(UNION) => {
+            union(node, branches, schema, mapping)?
+        }
         (Form::Union(branches), _) => {
-            // A plain value where the Avro schema has a union: the first branch that takes it.
+            // A plain value where the Avro schema has a union: the branch of its own type, or else the first that takes it.
             let null = branches.iter().position(|branch| matches!(*branch.form, Form::Null)).map(|at| at as i64);
             let fits = |(at, branch): (usize, &Arc<Node>)| Some((at as i64, step(branch, schema, mapping).ok()?));
-            let (branch, step) = branches.iter().enumerate().find_map(fits).ok_or_else(|| mismatch(node, schema))?;
+            let mut ranked: Vec<_> = branches.iter().enumerate().collect();
+            ranked.sort_by_key(|(_, branch)| (branch.schema.kind != schema.kind, branch.schema.name != schema.name));
+            let (branch, step) = ranked.into_iter().find_map(fits).ok_or_else(|| mismatch(node, schema))?;
             What::Optional(null.unwrap_or(-1), branch, Box::new(step))
         }
         _ => return Err(mismatch(node, schema)),
@@ -315,16 +330,18 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
     Ok(slots)
 }
 
-/// The branches of a union in the order of the struct's fields, by their names.
-fn union(branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapping) -> Result<What> {
+/// The branches of a union in the order of the struct's fields: by their names, or by position if a name differs.
+fn union(node: &Node, branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapping) -> Result<What> {
     let null = branches.iter().position(|branch| matches!(*branch.form, Form::Null)).map(|at| at as i64);
     let others = branches.iter().enumerate().filter(|(_, branch)| !matches!(*branch.form, Form::Null));
     let others: Vec<(usize, &Arc<Node>)> = others.collect();
     if others.len() != schema.fields.len() {
         return Err(FormatError::record("the record's union has other types than that of the Avro schema"));
     }
+    let named = |name: &str| others.get(node.schema.fields.iter().position(|field| field.name == name)?).copied();
+    let by_name: Option<Vec<_>> = schema.fields.iter().map(|field| named(&field.name)).collect();
     let mut steps = Vec::with_capacity(others.len());
-    for (field, (at, branch)) in schema.fields.iter().zip(others) {
+    for (field, (at, branch)) in schema.fields.iter().zip(by_name.unwrap_or(others)) {
         let inner = Schema { optional: false, ..(*field.schema).clone() };
         steps.push((at as i64, step(branch, &inner, mapping).map_err(|error| inside(&field.name, error))?));
     }

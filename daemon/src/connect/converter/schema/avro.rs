@@ -49,7 +49,9 @@ impl Format for AvroFormat {
     }
 
     fn writer(&self, known: &Known, schema: Option<&Schema>) -> Result<Box<dyn WriteValue>, ConvertError> {
-        let avro = AvroSchema::parse(&known.content.schema, &known.used(), self.mapping).map_err(failed)?;
+        // The plan compares units of time by the names of the types.
+        let with_units = AvroMapping { named_microseconds: true, ..self.mapping };
+        let avro = AvroSchema::parse(&known.content.schema, &known.used(), with_units).map_err(failed)?;
         let plan = AvroPlan::new(&avro, schema, self.mapping).map_err(failed)?;
         Ok(Box::new(plan.for_message()))
     }

@@ -43,9 +43,13 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         of_topic.find(|entry| wanted(&entry.thing)).map(|entry| Arc::clone(&entry.thing))
     }
 
-    /// Keeps a thing, for `life` where that is said.
+    /// Keeps a thing, for `life` where that is said. A thing that another key holds keeps its first deadline.
     pub(super) fn put(&self, key: K, topic: &str, thing: Arc<V>, kept: Option<Arc<Schema>>, life: Option<Duration>) {
         let mut entries = self.entries.lock();
+        let until = life.map(|life| {
+            let earlier = entries.values().flatten().find(|entry| Arc::ptr_eq(&entry.thing, &thing));
+            earlier.and_then(|entry| entry.until).unwrap_or_else(|| Instant::now() + life)
+        });
         if entries.len() >= self.size {
             entries.clear();
         }
@@ -54,7 +58,6 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         if of_key.len() >= self.size {
             of_key.clear();
         }
-        let until = life.map(|life| Instant::now() + life);
         of_key.push(Entry { topic: topic.into(), thing, _kept: kept, until });
     }
 }
@@ -62,6 +65,14 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_key_does_not_extend_the_deadline() {
+        let (cache, thing): (Cache<usize, u8>, _) = (Cache::new(3), Arc::new(5));
+        cache.put(1, "a", Arc::clone(&thing), None, Some(Duration::ZERO));
+        cache.put(2, "a", thing, None, Some(Duration::from_secs(1000)));
+        assert_eq!(cache.get(&2, "a"), None);
+    }
 
     #[test]
     fn things_are_found_by_topic_until_they_are_too_old_or_too_many() {

@@ -77,7 +77,7 @@ impl HttpRegistry {
             let call = call_to(base, method, path, query, body);
             let place = shown(&call.url);
             match block_on(runtime, client.call(&call, LARGEST)) {
-                Ok(answer) if is_final(&answer) => {
+                Ok(answer) if is_final(answer.status.as_u16(), &answer.body, path) => {
                     self.last.store(at, Ordering::Relaxed);
                     return read(&answer, &place);
                 }
@@ -128,10 +128,19 @@ impl HttpRegistry {
 
 /// Whether no other server, and no later moment, would answer otherwise. A login that is refused says nothing about the
 /// record: it is waited out, and shown, until somebody mends it.
-fn is_final(answer: &Answer) -> bool {
-    let status = answer.status.as_u16();
-    answer.status.is_success()
-        || !(answer.status.is_server_error() || matches!(status, 401 | 403 | 407 | 408 | 425 | 429))
+/// The same holds for an answer that no registry gave, such as the 404 of a proxy whose registry is away.
+fn is_final(status: u16, body: &[u8], path: &[&str]) -> bool {
+    let json: Option<Json> = serde_json::from_slice(body).ok();
+    let code = json.as_ref().and_then(|json| json.get("error_code"));
+    match (status, path) {
+        (401 | 403 | 407 | 408 | 425 | 429 | 500.., _) => false,
+        (200..300, _) => json.is_some(),
+        // Some registries lack these two routes.
+        (_, ["schemas", "ids", _, "versions"]) => true,
+        (_, ["schemas", "guids", _]) => code.is_some(),
+        // A missing subject or schema has a longer code. A plain 404 is a wrong path, or a registry that is off.
+        _ => code.is_some_and(|code| code.as_u64() != Some(404)),
+    }
 }
 
 fn read(answer: &Answer, place: &str) -> Result<Json, ConvertError> {
@@ -267,5 +276,27 @@ impl Registry for HttpRegistry {
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {
         let answer = self.ask(&Method::GET, &["schemas", "guids", guid], &[], None)?;
         self.known(&answer, Some(answer.get("id").and_then(Json::as_i64).unwrap_or(0) as i32), None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_registrys_own_refusal_fails_a_record() {
+        for (status, body, expected) in [
+            (200, r#"{"schema": "{}"}"#, true),
+            (404, r#"{"error_code": 40403}"#, true),
+            (409, r#"{"error_code": 409}"#, true),
+            (404, "404 page not found", false),
+            (404, r#"{"error_code": 404}"#, false),
+            (200, "<html>maintenance</html>", false),
+            (401, r#"{"error_code": 40101}"#, false),
+            (500, r#"{"error_code": 50001}"#, false),
+        ] {
+            assert_eq!(is_final(status, body.as_bytes(), &["schemas", "ids", "1"]), expected, "{status} {body}");
+        }
+        assert!(is_final(404, b"", &["schemas", "ids", "1", "versions"]));
     }
 }

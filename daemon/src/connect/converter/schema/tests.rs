@@ -1,4 +1,4 @@
-//! The JSON Schema and Protobuf formats on schemas and values, without a registry.
+//! The formats on schemas and values, without a registry.
 
 use super::*;
 use crate::connect::converter::JsonConverter;
@@ -146,4 +146,35 @@ fn protobuf_refuses_what_does_not_fit() {
     let dashed = connect(json!({"type": "struct", "fields": [{"field": "1-a", "type": "int32"}]}), json!({"1-a": 2}));
     refused(protobuf.schema(dashed.schema.as_deref()), "scrub.invalid.names");
     assert_eq!(payload(&round_trip(&format::<ProtobufFormat>(&["scrub.invalid.names"]), &dashed)), json!({"x1_a": 2}));
+}
+
+#[test]
+fn avro_refuses_a_registered_type_that_would_change_the_amount() {
+    let avro = format::<AvroFormat>(&[]);
+    let write_as = |name: &str, kind: Json| {
+        let record = json!({"type": "record", "name": "Row", "fields": [{"name": name, "type": ["null", kind]}]});
+        write(&avro, &record.to_string(), &row())
+    };
+    let decimal = |scale: i32| json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
+    assert_eq!(write_as("price", decimal(2)).unwrap(), [2, 4, 0xfb, 0x2e]);
+    refused(write_as("price", decimal(4)), "field price: the record has a Decimal of scale 2");
+    refused(write(&avro, &decimal(2).to_string(), &connect(json!({"type": "string"}), json!("1.50"))), "has text");
+    assert_eq!(write_as("at", json!({"type": "long", "logicalType": "timestamp-millis"})).unwrap(), [2, 1]);
+    refused(write_as("at", json!({"type": "long", "logicalType": "timestamp-micros"})), "wants microseconds");
+    let fixed = json!({"type": "fixed", "name": "F", "size": 3});
+    refused(write(&avro, &fixed.to_string(), &connect(json!({"type": "bytes"}), json!("+y4="))), "has 2 bytes");
+    assert_eq!(write_as("price", fixed).unwrap(), [2, 0xff, 0xfb, 0x2e]);
+}
+
+#[test]
+fn avro_writes_the_branch_of_the_values_own_type() {
+    let avro = format::<AvroFormat>(&[]);
+    let event = |name: &str| json!({"type": "record", "name": name, "fields": [{"name": "id", "type": "int"}]});
+    let registered = json!([event("Deleted"), event("Created")]).to_string();
+    let in_union = read(&avro, &json!([event("Created"), event("Deleted")]).to_string(), &[0, 14]).unwrap();
+    let alone = read(&avro, &event("Created").to_string(), &[14]).unwrap();
+    for created in [in_union, alone] {
+        assert_eq!(write(&avro, &registered, &created).unwrap(), [2, 14]);
+    }
+    assert_eq!(write(&avro, r#"["float", "long"]"#, &connect(json!({"type": "int64"}), json!(7))).unwrap(), [2, 14]);
 }
