@@ -959,7 +959,7 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [topic, records, looked_at, older, newer]
+                required: [topic, records, looked_at, offline_partitions, older, newer]
                 properties:
                   topic: {type: string}
                   records:
@@ -983,6 +983,7 @@ paths:
                       left: {type: integer, description: offsets that are left in this direction}
                       timestamp: {type: [integer, "null"], description: of the last record read}
                     additionalProperties: false
+                  offline_partitions: {type: array, items: {type: integer}, description: partitions that were not read because they have no leader that answers}
                   older: {type: [string, "null"], description: cursor back in time; null at the start}
                   newer: {type: string, description: cursor forward}
                 additionalProperties: false
@@ -1158,6 +1159,99 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
 
+  /v1/users:
+    get:
+      operationId: listUsers
+      summary: Kafka users, ACLs and REST users, without passwords or hashes; needs the role admin
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [kafka_users, acls, rest_users]
+                properties:
+                  kafka_users:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, mechanisms]
+                      properties:
+                        name: {type: string}
+                        mechanisms: {type: array, items: {enum: [SCRAM-SHA-256, SCRAM-SHA-512]}}
+                      additionalProperties: false
+                  acls:
+                    type: [array, "null"]
+                    description: null where the broker has no authorizer
+                    items:
+                      type: object
+                      required: [principal, resource_type, resource_name, pattern_type, operation, permission, host]
+                      properties:
+                        principal: {type: string, examples: ["User:alice"]}
+                        resource_type: {type: string, examples: [TOPIC]}
+                        resource_name: {type: string}
+                        pattern_type: {enum: [LITERAL, PREFIXED]}
+                        operation: {type: string, examples: [READ]}
+                        permission: {enum: [ALLOW, DENY]}
+                        host: {type: string}
+                      additionalProperties: false
+                  rest_users:
+                    type: [array, "null"]
+                    description: the users of this node; null where the node asks for no login
+                    items:
+                      type: object
+                      required: [name, role]
+                      properties:
+                        name: {type: string}
+                        role: {enum: [read, operate, admin]}
+                      additionalProperties: false
+                additionalProperties: false
+  /v1/cluster/status:
+    get:
+      operationId: getClusterStatus
+      summary: What the cluster lacks and what to do, as `levada cluster` shows it
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cluster_id, controller, nodes, partitions, moving, lacking, lacking_in_all, advice]
+                properties:
+                  cluster_id: {type: string}
+                  controller: {type: [integer, "null"]}
+                  nodes:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        id: {type: integer}
+                        address: {type: string}
+                        rack: {type: [string, "null"]}
+                        state: {type: string, examples: [running, stopping, away]}
+                        draining: {type: boolean}
+                        role: {type: string, examples: [controller, observer]}
+                        leads: {type: integer}
+                        replicas: {type: integer}
+                        in_sync: {type: integer}
+                        metadata_lag: {type: [integer, "null"]}
+                  partitions: {type: integer}
+                  moving: {type: integer, description: partitions that move to other nodes}
+                  lacking:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        topic: {type: string}
+                        partition: {type: integer}
+                        leader: {type: [integer, "null"]}
+                        replicas: {type: array, items: {type: integer}}
+                        in_sync: {type: array, items: {type: integer}}
+                        lack: {type: string, examples: [no leader, refuses acks=all, copies missing]}
+                  lacking_in_all: {type: integer, description: "partitions that lack something; `lacking` may list fewer"}
+                  advice: {type: array, items: {type: string}}
   /v1/cluster:
     get:
       operationId: getCluster

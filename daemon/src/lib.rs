@@ -11,3 +11,4 @@ pub mod node;
 pub mod rest;
 pub mod telemetry;
 pub mod ui;
+mod wording;

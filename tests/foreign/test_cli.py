@@ -8,9 +8,11 @@ import subprocess
 import time
 
 import pytest
+import yaml
 
 import connect
 import levada
+import rights
 
 FAILED, VALIDATION, ENVIRONMENT = 1, 2, 3
 ODD = "a b/c%20ü'\"<script>"
@@ -170,6 +172,56 @@ def test_plugins_and_their_keys(cli):
     assert "required" in cli.text("plugins", "get", "file-source")
 
 
+def test_schemas(cli, broker, unique):
+    subject = f"{unique('cli')} {ODD}"
+    for kind in ("int", "long"):
+        schema = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "number", "type": kind}]})
+        answer = connect.Connect(broker.rest_url).call("POST", f"/registry/subjects/{connect.quoted(subject)}/versions", {"schema": schema})
+        assert answer.status == 200, answer
+    assert subject in cli.text("schemas", "-o", "name").splitlines()
+    found = cli.json("schemas", "get", subject)
+    assert json.loads(found.pop("schema")) == json.loads(schema)
+    assert found == {"subject": subject, "version": 2, "id": answer.body["id"], "type": "AVRO", "compatibility": "BACKWARD", "versions": [1, 2]}
+    assert '"type": "int"' in cli.text("schemas", "get", subject, 1)
+    cli.refused("schemas", "get", subject, 3, code=FAILED, words=["3"])
+    cli.refused("schemas", "get", subject, "newest", code=VALIDATION, words=["newest"])
+    cli.refused("schemas", "get", unique("absent"), code=FAILED, words=["absent"])
+
+
+def test_users_and_rights_are_listed_for_admins_only(cli, daemons, tmp_path):
+    assert "rest.users.file is not set" in cli.text("users", "rights")
+    guarded = Cli(tmp_path / "home", rights.start_node(daemons, "reports").rest_url)
+    guarded.environment["LEVADA_PASSWORD"] = rights.PASSWORD
+    alice = {"principal": "User:alice", "host": "*"}
+    # The whole answer: it holds no hash.
+    assert guarded.json("users", "rights", "--login", "boss") == {
+        "kafka_users": [{"name": "alice", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}],
+        "acls": [{**alice, "permission": "DENY", "operation": "ALL", "resource_type": "GROUP", "resource_name": "reports", "pattern_type": "LITERAL"},
+                 {**alice, "permission": "ALLOW", "operation": "READ", "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "PREFIXED"}],
+        "rest_users": [{"name": name, "role": role} for name, role in rights.REST_USERS.items()]}
+    assert "User:alice ALLOW READ TOPIC orders PREFIXED *" in " ".join(guarded.text("users", "rights", "--login", "boss").split())
+    assert guarded.text("users", "rights", "--login", "boss", "-o", "name").split() == ["alice", *rights.REST_USERS]
+    for user in ("viewer", "operator"):
+        guarded.refused("users", "rights", "--login", user, code=FAILED, words=["needs admin"])
+    assert guarded.text("cluster", "--login", "viewer", "-o", "name") == "1\n"
+
+
+def test_cluster_takes_the_flags_of_the_other_commands(broker, daemons, tmp_path):
+    cli, other = Cli(tmp_path / "home"), daemons()
+    direct = cli.json("cluster", "--node", other.bootstrap)
+    cli.run("context", "add", "other", "--url", other.rest_url)
+    for flags in (["--url", other.rest_url], ["--bootstrap", other.bootstrap], ["--context", "other"], []):
+        found = yaml.safe_load(cli.text("cluster", *flags, "-o", "yaml"))
+        assert found.keys() == direct.keys() and found["cluster_id"] == direct["cluster_id"], flags
+    assert cli.text("cluster", "-o", "name") == "1\n"
+    assert broker.bootstrap in cli.text("cluster", "--node", broker.bootstrap), "an address wins over the current context"
+    daemons(options=["--join", other.bootstrap])
+    assert "takes partitions again" in cli.run("cluster", "drain", 2, "--undo", "--url", other.rest_url, "--data-dir", other.data_dir).stderr
+    secret = cli.text("cluster", "secret", "--data-dir", other.data_dir)
+    assert secret.strip() and secret == cli.text("cluster", "--data-dir", other.data_dir, "secret")
+    cli.refused("cluster", "secret", "--data-dir", tmp_path / "absent", code=FAILED, words=["absent", "no join secret"])
+
+
 def test_topics(cli, unique):
     topic = unique("cli-topic")
     cli.run("topics", "create", topic, "-p", 2, "-c", "retention.ms=3600000")
@@ -241,6 +293,8 @@ def test_groups(cli, unique, broker):
     for position, offset in (("latest", 4), ("earliest", 0), ("2", 2), ("-1", 3), ("-1h", 0), ("2200-01-01", 4)):
         assert cli.json("groups", "reset", group, "--to", position)[0]["after"] == offset, position
         assert cli.json("groups", "describe", group)["offsets"][0]["committed"] == offset, position
+    cli.run("groups", "reset", group, "--to", "-1")
+    assert "0 members, 1 record behind" in cli.text("groups", "describe", group)
     assert group in cli.text("groups", "-o", "name").splitlines()
     cli.run("groups", "delete", group)
     cli.refused("groups", "describe", group, code=FAILED, words=[group])
@@ -266,7 +320,8 @@ def test_nobody_there(tmp_path, external):
         address = f"127.0.0.1:{bound.getsockname()[1]}"
         cli = Cli(tmp_path / "home", f"http://{address}", address)
         began = time.monotonic()
-        for command in (["connectors"], ["tasks"], ["why"], ["top"], ["plugins"], ["offsets", "show", "x"], ["logs", "x"], ["dlq", "list"]):
+        for command in (["connectors"], ["tasks"], ["why"], ["top"], ["plugins"], ["offsets", "show", "x"], ["logs", "x"], ["dlq", "list"],
+                        ["schemas"], ["cluster"], ["users", "rights"]):
             cli.refused(*command, code=ENVIRONMENT, words=[address, "--url"])
         for command in (["topics"], ["groups"], ["consume", "t"], ["produce", "t"]):
             cli.refused(*command, code=ENVIRONMENT, words=[address, "--bootstrap"])

@@ -174,7 +174,7 @@ def of_the_log(worker, unique):
     records = [{"key": "a", "value": {"n": 1}, "headers": {"h": "x"}, "partition": 0}, {"value": "no JSON", "partition": 0}, {"value": {"base64": "AAE="}, "partition": 1}]
     assert worker.call("POST", f"{at}/records", {"records": records}).status == 200
     assert worker.call("POST", f"{at}/records", {"record": 1}).status == 400
-    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster"):
+    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster", "/v1/cluster/status", "/v1/users"):
         assert worker.get(get).status == 200
     assert worker.get(f"{at}/records?from=nowhere").status == 400
     # Configurations hold passwords, and whoever writes them makes connectors.

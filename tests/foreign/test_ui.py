@@ -13,11 +13,14 @@ import time
 import pytest
 import requests
 from axe_playwright_python.sync_playwright import Axe
+from confluent_kafka.admin import AdminClient, NewTopic
 from kafka import KafkaConsumer
 from playwright.sync_api import expect, sync_playwright
 
 import connect
 import levada
+import rights
+from cluster import Cluster
 
 HOSTILE = "<script>document.title='taken'</script><img src=x onerror=alert(1)>\"'&\u202Egnp.exe"
 FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
@@ -40,9 +43,9 @@ def browser():
 class View:
     """A page that fails the test on any script error, dialog box or request to elsewhere."""
 
-    def __init__(self, browser, url, scheme="light"):
+    def __init__(self, browser, url, scheme="light", login=None):
         self.url = url
-        context = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme=scheme, accept_downloads=True)
+        context = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme=scheme, accept_downloads=True, http_credentials=login)
         self.page = context.new_page()
         self.troubles = []
         self.page.on("pageerror", lambda error: self.troubles.append(f"error: {error}"))
@@ -173,7 +176,7 @@ def test_dead_letters_are_mended_and_sent_again_once(view, rest, unique, scratch
     page.get_by_role("button", name="Send again").click()
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("2 records would be sent")
-    expect(dialog).to_contain_text("1 were sent before")
+    expect(dialog).to_contain_text("1 was sent before")
     view.check()
     dialog.get_by_role("button", name="Send again").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
@@ -344,6 +347,43 @@ def test_a_groups_offsets_are_moved_by_time(view, rest, broker, unique):
     assert worker.get(f"/v1/groups/{group}").body["offsets"][0]["committed"] == 4
 
 
+def test_users_and_rights_are_shown_to_admins_only(browser, daemons):
+    daemon = rights.start_node(daemons, HOSTILE)
+    admin, reader = (View(browser, daemon.rest_url, login={"username": name, "password": rights.PASSWORD}) for name in ("boss", "viewer"))
+    page = admin.open("users")
+    expect(page.get_by_role("region", name="Kafka users").locator("td")).to_have_text(["alice", "SCRAM-SHA-256, SCRAM-SHA-512"])
+    expect(page.get_by_role("region", name="REST users").locator("td")).to_have_text(["boss", "admin", "operator", "operate", "viewer", "read"])
+    expect(page.get_by_role("region", name="ACLs").locator("td")).to_have_text([
+        "User:alice", "Deny", "all", "group", HOSTILE, "literal", "*", "User:alice", "Allow", "read", "topic", "orders", "prefixed", "*"])
+    admin.check()
+    expect(reader.open("users").get_by_role("alert")).to_contain_text("this needs admin")
+    admin.page.context.close(), reader.page.context.close()
+
+
+def test_a_page_of_records_names_the_partitions_that_it_leaves_out(browser, external, tmp_path, request):
+    if external:
+        pytest.skip("needs nodes of its own to kill")
+    cluster = Cluster.of_three(tmp_path)
+    request.addfinalizer(cluster.end)
+    cluster.wait_until_whole()
+    client, worker = AdminClient({"bootstrap.servers": cluster.bootstrap}), connect.Connect(cluster.nodes[1].rest_url)
+    client.create_topics([NewTopic("halves", 2, replica_assignment=[[1], [3]])], operation_timeout=30)["halves"].result(60)
+    levada.wait_for(lambda: worker.get("/v1/topics/halves/records").body.get("offline_partitions") == [], 60, "both partitions have a leader")
+    write(worker, "halves", [{"value": "x", "partition": partition} for partition in (0, 1)])
+    cluster.kill(3)
+    levada.wait_for(lambda: worker.get("/v1/cluster").body.get("offline"), 90, "partition 1 has no leader")
+    view = View(browser, worker.url)
+    page = view.open("topic/halves")
+    expect(page.get_by_role("alert")).to_have_text("Partition 1 had no leader: its records are left out.")
+    expect(page.locator("main").get_by_role("status")).to_have_text("1 record")
+    view.check()
+    page.get_by_label("Partition", exact=True).select_option("0")
+    page.get_by_role("button", name="Look").click()
+    expect(page.locator("main").get_by_role("status")).to_have_text("1 record; that is all")
+    expect(page.get_by_role("alert")).to_have_count(0)
+    page.context.close()
+
+
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_every_view_is_usable_in_both_colours_and_with_hostile_names(browser, rest, unique, scratch, scheme):
     worker, name = connect.Connect(rest), f"{HOSTILE} {unique('x')}"
@@ -351,7 +391,7 @@ def test_every_view_is_usable_in_both_colours_and_with_hostile_names(browser, re
     assert worker.create(name, connect.file_source(scratch / "in.txt", unique("t"))).status == 201
     worker.wait_for_states(name, "RUNNING", "RUNNING")
     view = View(browser, rest, scheme)
-    for address in ("connectors", "topics", "dead-letters", "groups", "schemas", "cluster", "new", f"connector/{quoted(name)}", f"connector/{quoted(name)}/offsets"):
+    for address in ("connectors", "topics", "dead-letters", "groups", "schemas", "cluster", "users", "new", f"connector/{quoted(name)}", f"connector/{quoted(name)}/offsets"):
         page = view.open(address)
         page.wait_for_load_state("networkidle")
         view.check()

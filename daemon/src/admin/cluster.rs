@@ -1,11 +1,13 @@
 //! The cluster: its nodes with their disks, and how its partitions are.
 
-use super::{LogAdmin, Result, error::check};
+use super::{AdminError, LogAdmin, Result, error::check};
+use levada_broker::cluster::{ClusterStatus, NodeAnswer, NodeCall, NodeRequest};
 use levada_client::{call, cluster::Node};
 use levada_env::time::Duration;
 use levada_wire::messages::{
     describe_cluster::DescribeClusterRequest,
     describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult},
+    envelope::EnvelopeRequest,
     metadata::MetadataResponseBroker,
 };
 use serde::Serialize;
@@ -107,6 +109,20 @@ impl LogAdmin {
             under_replicated: partitions.iter().filter(|p| p.isr_nodes.len() < p.replica_nodes.len()).count(),
             offline: partitions.iter().filter(|partition| partition.leader_id < 0).count(),
         })
+    }
+
+    /// What `levada cluster` shows: the nodes' roles, the partitions that lack something, and advice.
+    pub async fn cluster_status(&self) -> Result<ClusterStatus> {
+        let failed = |cause: serde_json::Error| AdminError::Log(format!("cluster status: {cause}"));
+        let request = NodeCall { cluster_id: None, request: NodeRequest::Status };
+        let request_data = serde_json::to_vec(&request).map_err(failed)?.into();
+        let answer = self.call(EnvelopeRequest { request_data, ..Default::default() }).await?;
+        check("cluster status", answer.error_code, None)?;
+        match serde_json::from_slice(&answer.response_data.unwrap_or_default()).map_err(failed)? {
+            NodeAnswer::Status(status) => Ok(*status),
+            NodeAnswer::Refused { reason, .. } => Err(AdminError::Log(reason)),
+            _ => Err(AdminError::Log("cluster status: the node answered with something else".to_owned())),
+        }
     }
 
     /// What a node says of its own log directories; nothing when it does not answer in time.

@@ -11,6 +11,7 @@ mod groups;
 mod lag_history;
 mod own_topics;
 mod records;
+mod rights;
 mod topics;
 
 pub use cluster::{ClusterView, Disk, NodeView};
@@ -22,6 +23,7 @@ pub use groups::{GroupEntry, GroupMember, GroupOffset, GroupView, MoveTo, MovedO
 pub use lag_history::LagHistory;
 pub use own_topics::OwnTopics;
 pub use records::{Cursor, Format, FoundHeader, FoundRecord, NewRecord, Page, Part, Query, Start, Written};
+pub use rights::{Acl, ScramUser};
 pub use topics::{NewTopic, TopicChange, TopicConfig, TopicEntry, TopicPartition, TopicView};
 
 use crate::connect::converter::BuiltinRegistry;

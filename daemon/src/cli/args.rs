@@ -8,7 +8,8 @@ use super::{
     offsets::OffsetsArgs,
     plugins::PluginsArgs,
     records::{ConsumeArgs, ProduceArgs},
-    remote::ContextArgs,
+    remote::{Access, ContextArgs},
+    schemas::SchemasArgs,
     tasks::TasksArgs,
     top::TopArgs,
     topics::TopicsArgs,
@@ -60,6 +61,9 @@ pub enum Command {
     /// Show consumer groups with their lag, and reset their offsets
     #[command(alias = "group")]
     Groups(GroupsArgs),
+    /// List the subjects of the schema registry, and show their schemas
+    #[command(alias = "schema")]
+    Schemas(SchemasArgs),
     /// Write records to a topic
     Produce(ProduceArgs),
     /// Read records of topics
@@ -75,7 +79,7 @@ pub enum Command {
     /// Keep addresses and logins of nodes under names
     Context(ContextArgs),
     /// Show the nodes of the cluster and what it lacks; drain and remove nodes
-    Cluster(ClusterArgs),
+    Cluster(Box<ClusterArgs>),
     /// Show every configuration key with its effective value and where it comes from
     Config(ConfigArgs),
     /// Check a connector's configuration and what it needs outside, and tell all that is wrong or may be unintended
@@ -108,6 +112,7 @@ pub struct CompletionsArgs {
   echo secret | levada users add bob --password-file -
   levada users add carol --rest operate --set worker.rest.users.file=/etc/levada/rest-users
   LEVADA_PASSWORD=... levada users list --server kafka.example:9093 --login admin --trust ca.pem
+  levada users rights --context prod
 
 Without --server the data directory is used if no node runs on it, else the node's first listener.")]
 pub struct UsersArgs {
@@ -125,6 +130,8 @@ pub enum UsersCommand {
     Remove(UsersRemove),
     /// List the users of the Kafka listeners and how they can log in
     List(UsersList),
+    /// List Kafka users, ACLs, and REST users with their roles; asks the REST API, and needs the role admin
+    Rights(Access),
 }
 
 /// `levada users add`.
@@ -263,29 +270,28 @@ pub struct ServeArgs {
 #[command(after_help = "Examples:
   levada cluster
   levada cluster --node 10.0.0.2:9092 -o json | jq '.nodes[]'
+  levada cluster --context prod -o yaml
   levada cluster drain 3
+  levada cluster secret --data-dir /var/lib/levada
 
-Run it on any node with the node's configuration, or name a node.")]
+Run it on any node with the node's configuration, or name a node. drain and remove need the join secret, also with --url or a context.")]
+#[command(mut_args(|flag| flag.global(true)))]
 pub struct ClusterArgs {
     /// What to do; without a command the cluster is shown
     #[command(subcommand)]
     pub command: Option<ClusterCommand>,
 
-    /// Kafka address of a node [default: that of this configuration]
-    #[arg(long, value_name = "HOST:PORT", global = true)]
+    /// Kafka address of a node [default: --url or the context, else the node of this configuration]
+    #[arg(long, value_name = "HOST:PORT")]
     pub node: Option<String>,
-
-    /// Speak TLS, and trust the certificates in this file [default: as this configuration's node does to others]
-    #[arg(long, value_name = "FILE", global = true)]
-    pub trust: Option<PathBuf>,
 
     /// Configuration of the node.
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Form of the output
-    #[arg(long, short, value_enum, default_value_t)]
-    pub output: Output,
+    /// Whom to ask.
+    #[command(flatten)]
+    pub access: Access,
 }
 
 /// Commands of `levada cluster`.

@@ -1,40 +1,30 @@
 //! `levada cluster`: asks a running node how its cluster is, and has it drain and remove nodes.
+//!
+//! The status comes from the REST API where one is named. Everything else goes to a Kafka listener, with the join secret as the login.
 
 use super::{
     CliError,
-    args::{ClusterArgs, ClusterCommand, Output},
+    answer::{Answer, print, say},
+    args::{ClusterArgs, ClusterCommand},
     config,
     door::Door,
+    remote::{Rest, Target, block_on},
 };
-use crate::config::Table;
+use crate::config::{Settings, Table};
 use levada_broker::cluster::{ClusterStatus, JoinSecret, Links, NodeAnswer, NodeRequest};
 use levada_client::Login;
 use levada_env::{Env, time::Duration};
 use std::{
     fmt::Write as _,
-    io::{self, ErrorKind, Write},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// How long a node may take.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
-    let settings = config::settings(&arguments.inputs)?;
-    let log_dir = Path::new(settings.text(Table::Node, "data.dir")).join("log");
-    // Who may not read the secret may still ask on the node's own machine, where its listeners are on loopback.
-    let secret = JoinSecret::read(&Env::real(), &log_dir);
     let (request, done) = match &arguments.command {
-        Some(ClusterCommand::Secret) => {
-            let path = log_dir.display();
-            return match secret {
-                Ok(Some(secret)) => print(&format!("{secret}\n")),
-                Ok(None) => Err(CliError::runtime(format!(
-                    "{path} has no join secret: start the node once, or name its data directory: levada cluster --data-dir DIR secret"
-                ))),
-                Err(cause) => Err(CliError::environment(format!("the join secret in {path} can't be read: {cause}"))),
-            };
-        }
+        Some(ClusterCommand::Secret) => return print_secret(arguments),
         None => (NodeRequest::Status, String::new()),
         Some(ClusterCommand::Drain(drain)) => {
             let done = if drain.undo {
@@ -51,35 +41,83 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
             (NodeRequest::Remove { broker_id: remove.id }, format!("node {} is removed", remove.id))
         }
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
-    let given = settings.get(Table::Node, "join.secret").map(str::to_owned);
-    let secret = given.or_else(|| secret.ok().flatten());
-    let login = secret.map(|secret| Login::scram_sha_256(levada_broker::security::NODE_USER, secret));
-    let Door { address, tls } = Door::find(&settings, arguments.node.as_deref(), arguments.trust.as_deref())?;
-    let asked = async {
-        let links = Links::new("levada-cluster", login);
-        links.set_tls(tls);
-        links.ask(&address, request, PATIENCE).await
-    };
-    match runtime.block_on(asked) {
-        Ok(NodeAnswer::Status(status)) => print(&render(&status, arguments.output)),
-        Ok(NodeAnswer::Done) => {
-            eprintln!("levada: {done}");
+    match block_on(ask(arguments, request))? {
+        NodeAnswer::Status(status) => answer(&status).print(arguments.access.output),
+        NodeAnswer::Done => {
+            say(&done);
             Ok(())
         }
-        Ok(NodeAnswer::Refused { reason, .. }) => Err(CliError::runtime(reason)),
-        Ok(_) => Err(CliError::runtime(format!("the node at {address} answered with something else"))),
-        Err(error) => Err(CliError::runtime(format!("{error}. Is it running? --node names another one"))),
+        NodeAnswer::Refused { reason, .. } => Err(CliError::runtime(reason)),
+        _ => Err(CliError::runtime("the node answered with something else")),
     }
 }
 
-fn render(status: &ClusterStatus, output: Output) -> String {
-    if output == Output::Json {
-        return serde_json::to_string_pretty(status).map(|text| text + "\n").unwrap_or_default();
+fn print_secret(arguments: &ClusterArgs) -> Result<(), CliError> {
+    let log_dir = log_dir(&config::settings(&arguments.inputs)?);
+    let path = log_dir.display();
+    if arguments.access.names_target() {
+        say(&format!("the join secret is read from {path} on this machine; no node is asked"));
     }
+    match JoinSecret::read(&Env::real(), &log_dir) {
+        Ok(Some(secret)) => print(&format!("{secret}\n")),
+        Ok(None) => Err(CliError::runtime(format!(
+            "{path} has no join secret: start the node once, or name its data directory: levada cluster secret --data-dir DIR"
+        ))),
+        Err(cause) => Err(CliError::environment(format!("the join secret in {path} can't be read: {cause}"))),
+    }
+}
+
+fn log_dir(settings: &Settings) -> PathBuf {
+    Path::new(settings.text(Table::Node, "data.dir")).join("log")
+}
+
+/// Whom to ask; a target without addresses stands for the node of the configuration.
+fn target(arguments: &ClusterArgs) -> Result<Target, CliError> {
+    let ClusterArgs { node, inputs, access, .. } = arguments;
+    let has_address = node.is_some() || inputs.kafka_listen.is_some();
+    let has_configuration = inputs.data_dir.is_some() || !inputs.config.is_empty() || !inputs.set.is_empty();
+    if has_address || (has_configuration && !access.names_target()) {
+        let trust = access.server.trust.clone().filter(|path| !path.is_empty());
+        return Ok(Target { bootstrap: node.clone(), trust, ..Target::default() });
+    }
+    access.target()
+}
+
+async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer, CliError> {
+    let target = target(arguments)?;
+    let address = if target.url.is_some() {
+        let status = Rest::new(&target)?.get(&["v1", "cluster", "status"]).await?;
+        let status: ClusterStatus = serde_json::from_value(status)
+            .map_err(|cause| CliError::runtime(format!("the cluster's status can't be read: {cause}")))?;
+        if matches!(request, NodeRequest::Status) {
+            return Ok(NodeAnswer::Status(Box::new(status)));
+        }
+        let running = status.nodes.into_iter().find(|node| node.state == "running");
+        Some(running.ok_or_else(|| CliError::runtime("no node of the cluster is running"))?.address)
+    } else if target.bootstrap.is_some() {
+        target.brokers()?.1.into_iter().next()
+    } else {
+        None
+    };
+    let settings = config::settings(&arguments.inputs)?;
+    let given = settings.get(Table::Node, "join.secret").map(str::to_owned);
+    // Who may not read the secret may still ask on the node's own machine, where its listeners are on loopback.
+    let secret = given.or_else(|| JoinSecret::read(&Env::real(), &log_dir(&settings)).ok().flatten());
+    let hint = if secret.is_none() { "; from another machine, set LEVADA_NODE_JOIN_SECRET" } else { "" };
+    let login = secret.map(|secret| Login::scram_sha_256(levada_broker::security::NODE_USER, secret));
+    let Door { address, tls } = Door::find(&settings, address.as_deref(), target.trust.as_deref().map(Path::new))?;
+    let links = Links::new("levada-cluster", login);
+    links.set_tls(tls);
+    let answer = links.ask(&address, request, PATIENCE).await;
+    answer.map_err(|error| CliError::runtime(format!("{error}. Is it running? --node names another one{hint}")))
+}
+
+fn answer(status: &ClusterStatus) -> Answer {
+    let names = status.nodes.iter().map(|node| node.id.to_string()).collect();
+    Answer { data: serde_json::json!(status), names, text: render(status) }
+}
+
+fn render(status: &ClusterStatus) -> String {
     let mut rows = vec![["NODE", "ADDRESS", "STATE", "METADATA", "LEADS", "REPLICAS", "IN SYNC"].map(str::to_owned)];
     rows.extend(status.nodes.iter().map(|node| {
         let state = if node.draining { format!("{}, draining", node.state) } else { node.state.clone() };
@@ -123,14 +161,6 @@ fn table<const N: usize>(text: &mut String, rows: &[[String; N]]) {
     }
 }
 
-fn print(text: &str) -> Result<(), CliError> {
-    // A closed pipe is how `| head` ends.
-    match io::stdout().write_all(text.as_bytes()) {
-        Err(cause) if cause.kind() != ErrorKind::BrokenPipe => Err(CliError::runtime(format!("stdout: {cause}"))),
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,12 +172,12 @@ mod tests {
                        "replicas": 2, "in_sync": 2, "metadata_lag": 0}],
             "lacking": [{"topic": "t", "partition": 0, "leader": null, "replicas": [1, 2], "in_sync": [2], "lack": "no leader"}]}"#;
         let status: ClusterStatus = serde_json::from_str(json).unwrap();
-        let text = render(&status, Output::Table);
+        let text = render(&status);
         assert!(text.contains("1     a:9092   running  controller  1      2         2"), "{text}");
         assert!(
             text.contains("t-0        no leader  none    1,2       2") && text.ends_with("Add a third node.\n"),
             "{text}"
         );
-        assert_eq!(serde_json::from_str::<ClusterStatus>(&render(&status, Output::Json)).unwrap(), status);
+        assert_eq!(serde_json::from_value::<ClusterStatus>(answer(&status).data).unwrap(), status);
     }
 }

@@ -24,6 +24,11 @@ pub(super) fn plugins() -> Vec<CompletionCandidate> {
     names(&["connector-plugins"], |entry| entry["class"].as_str())
 }
 
+/// Subjects of the schema registry.
+pub(super) fn subjects() -> Vec<CompletionCandidate> {
+    names(&["registry", "subjects"], |entry| entry.as_str())
+}
+
 fn names(path: &[&str], name: fn(&Json) -> Option<&str>) -> Vec<CompletionCandidate> {
     let Ok(rest) = typed(std::env::args()).target().and_then(|target| Rest::new(&target)) else { return Vec::new() };
     let answer = block_on(async { Ok(time::timeout(PATIENCE, rest.get(path)).await) });

@@ -19,6 +19,8 @@ mod plugins;
 mod records;
 mod reload;
 mod remote;
+mod rights;
+mod schemas;
 mod serve;
 mod tasks;
 mod top;
@@ -88,6 +90,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Plugins(arguments) => plugins::run(&arguments),
         Command::Topics(arguments) => topics::run(&arguments),
         Command::Groups(arguments) => groups::run(&arguments),
+        Command::Schemas(arguments) => schemas::run(&arguments),
         Command::Produce(arguments) => records::produce(&arguments),
         Command::Consume(arguments) => records::consume(&arguments),
         Command::Dlq(arguments) => dlq::run(&arguments),

@@ -45,6 +45,7 @@ pub(super) fn run(arguments: &UsersArgs) -> Result<(), CliError> {
             UsersCommand::Add(add) => self::add(add).await,
             UsersCommand::Remove(remove) => self::remove(remove).await,
             UsersCommand::List(list) => self::list(list).await,
+            UsersCommand::Rights(access) => super::rights::run(access).await,
         }
     })
 }

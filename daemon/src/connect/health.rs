@@ -7,6 +7,7 @@ use super::{
     store::State,
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
+use crate::wording::counted;
 use levada_connector_api::{Severity, TopicPartition};
 use levada_env::time::Duration;
 
@@ -121,7 +122,8 @@ pub fn derive(
     let mut findings: Vec<String> = reported(tasks, Severity::Note).collect();
     findings.extend(tasks.iter().filter_map(|(number, health)| {
         let FailedRecords { total, stage, error, .. } = health.failed_records.as_ref().filter(|failed| !failed.most)?;
-        Some(format!("task {number}: {total} records failed and were passed over, the last one in {stage}: {error}"))
+        let failed = counted(total, "record failed and was", "records failed and were");
+        Some(format!("task {number}: {failed} passed over, the last one in {stage}: {error}"))
     }));
     Health { state, causes, findings }
 }
@@ -154,7 +156,8 @@ fn stall(number: usize, health: &TaskHealth) -> Option<String> {
         return None;
     }
     if let Some(unread) = health.unread.filter(|unread| *unread > 0) {
-        return Some(format!("task {number}: {unread} records behind and no progress for {} s", since.as_secs()));
+        let unread = counted(unread, "record", "records");
+        return Some(format!("task {number}: {unread} behind and no progress for {} s", since.as_secs()));
     }
     (health.in_flight_bytes > 0).then(|| {
         let bytes = health.in_flight_bytes;

@@ -86,3 +86,8 @@ fn parse_move(to: &Value) -> Result<MoveTo> {
 pub async fn cluster(State(rest): State<RestState>) -> Result<Answer<Value>> {
     Ok(Answer(json!(rest.admin.cluster().await?)))
 }
+
+/// `GET /v1/cluster/status`.
+pub async fn cluster_status(State(rest): State<RestState>) -> Result<Answer<Value>> {
+    Ok(Answer(json!(rest.admin.cluster_status().await?)))
+}

@@ -26,6 +26,7 @@ mod tasks;
 mod tests;
 mod tls;
 mod topics;
+mod users;
 mod watch;
 mod worker;
 

@@ -144,6 +144,10 @@ pub const V1_GROUP: &str = "/v1/groups/{group}";
 pub const V1_GROUP_OFFSETS: &str = "/v1/groups/{group}/offsets";
 /// Nodes, leaders and disks.
 pub const V1_CLUSTER: &str = "/v1/cluster";
+/// What the cluster lacks, and what to do.
+pub const V1_CLUSTER_STATUS: &str = "/v1/cluster/status";
+/// Users and their rights.
+pub const V1_USERS: &str = "/v1/users";
 
 /// All paths with the methods they answer.
 pub const ROUTES: &[(&str, &[&str])] = &[
@@ -192,4 +196,6 @@ pub const ROUTES: &[(&str, &[&str])] = &[
     (V1_GROUP, &["GET", "DELETE"]),
     (V1_GROUP_OFFSETS, &["PATCH"]),
     (V1_CLUSTER, &["GET"]),
+    (V1_CLUSTER_STATUS, &["GET"]),
+    (V1_USERS, &["GET"]),
 ];

@@ -2,7 +2,7 @@
 
 use super::{
     RestState, connectors, cross_site, dead_letters, error::RestError, groups, health, login, paths, plugins, records,
-    registry, snapshot, tasks, topics, watch, worker,
+    registry, snapshot, tasks, topics, users, watch, worker,
 };
 use axum::{
     Router,
@@ -62,6 +62,8 @@ pub fn router(state: RestState) -> Router {
         .route(paths::V1_GROUP, get(groups::get).delete(groups::delete))
         .route(paths::V1_GROUP_OFFSETS, patch(groups::move_offsets))
         .route(paths::V1_CLUSTER, get(groups::cluster))
+        .route(paths::V1_CLUSTER_STATUS, get(groups::cluster_status))
+        .route(paths::V1_USERS, get(users::list))
         .route_layer(middleware::from_fn_with_state(state.clone(), super::forward::relay))
         .merge(crate::ui::router())
         .nest(paths::registry::PREFIX, registry::routes())

@@ -49,6 +49,7 @@ files! {
     "schemas.js": SCRIPT,
     "topic.js": SCRIPT,
     "topics.js": SCRIPT,
+    "users.js": SCRIPT,
 }
 
 /// The page's paths, to be merged into REST's.

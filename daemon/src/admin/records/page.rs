@@ -73,6 +73,8 @@ pub struct Page {
     pub records: Vec<FoundRecord>,
     /// How far it has looked.
     pub looked_at: LookedAt,
+    /// Partitions that were not read, because they have no leader that answers.
+    pub offline_partitions: Vec<i32>,
     /// Cursor to go on back in time; `None` at the start.
     pub older: Option<String>,
     /// Cursor to go on forward.
@@ -133,7 +135,7 @@ impl LogAdmin {
     async fn look(&self, topic: &str, query: &Query) -> Result<Page> {
         let _turn = self.shared.readers.acquire().await.map_err(|_| AdminError::Log("the log is shut down".into()))?;
         let name: Arc<str> = topic.into();
-        let mut lanes = self.lanes(topic, query).await?;
+        let (mut lanes, offline_partitions) = self.lanes(topic, query).await?;
         let back = match &query.start {
             Start::Newest => true,
             Start::Cursor(cursor) => cursor.back,
@@ -149,11 +151,11 @@ impl LogAdmin {
                 self.step_on(&name, lane, query.limit, &filter, &mut looked).await?;
             }
         }
-        Ok(page(topic, lanes, back, query.limit, looked))
+        Ok(Page { offline_partitions, ..page(topic, lanes, back, query.limit, looked) })
     }
 
-    /// The partitions to read with where to begin.
-    async fn lanes(&self, topic: &str, query: &Query) -> Result<Vec<Lane>> {
+    /// The partitions to read with where to begin, and the wanted partitions that have no leader that answers.
+    async fn lanes(&self, topic: &str, query: &Query) -> Result<(Vec<Lane>, Vec<i32>)> {
         let metadata = self.metadata(Some(topic)).await?;
         let mut partitions = led(&metadata.topics);
         if metadata.topics.iter().all(|topic| topic.error_code != 0) {
@@ -201,7 +203,12 @@ impl LogAdmin {
                 tried: false,
             })
         };
-        Ok(partitions.into_iter().filter_map(lane).collect())
+        let lanes: Vec<Lane> = partitions.into_iter().filter_map(lane).collect();
+        let all = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition_index);
+        let wanted = all.filter(|number| query.partition.is_none_or(|only| only == *number));
+        let offline =
+            wanted.filter(|number| lanes.binary_search_by_key(number, |lane| lane.partition).is_err()).collect();
+        Ok((lanes, offline))
     }
 
     async fn step_on(
@@ -297,6 +304,7 @@ fn page(topic: &str, mut lanes: Vec<Lane>, back: bool, limit: usize, mut looked:
         topic: topic.to_owned(),
         records,
         looked_at: looked,
+        offline_partitions: Vec::new(),
         older: has_older.then(|| Cursor { back: true, offsets: older }.to_string()),
         newer: Cursor { back: false, offsets: newer }.to_string(),
     }

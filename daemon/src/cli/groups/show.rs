@@ -5,6 +5,7 @@ use crate::cli::{
     answer::{Answer, Cell, Table, Tone, clean, painted},
     remote::{Kafka, PATIENCE, check},
 };
+use crate::wording::counted;
 use bytes::{Buf, Bytes};
 use levada_client::{TopicName, admin::LATEST, offsets};
 use levada_wire::{
@@ -82,7 +83,8 @@ pub(super) async fn describe(kafka: &Kafka, group: &str) -> Result<Answer, CliEr
         ]);
         rows.push(json!({ "topic": *entry.topic, "partition": entry.partition, "committed": entry.offset, "end": end, "lag": lag }));
     }
-    let mut text = format!("Group {}: {state}, {} members, {total} records behind\n", clean(group), members.len());
+    let (size, lag) = (counted(members.len(), "member", "members"), counted(total, "record", "records"));
+    let mut text = format!("Group {}: {state}, {size}, {lag} behind\n", clean(group));
     if !committed.is_empty() {
         text = format!("{text}\n{}", table.render(painted()));
     }

@@ -7,6 +7,7 @@ use crate::cli::{
     complete,
     remote::{Access, Kafka, block_on},
 };
+use crate::wording::counted;
 use clap::{Args, ValueEnum};
 use clap_complete::ArgValueCandidates;
 use levada_client::{Producer, ProducerOptions, ProducerRecord};
@@ -143,7 +144,8 @@ async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError>
     }
     finished.map_err(|error| {
         let error = CliError::from(error);
-        CliError { message: format!("{}; {} records are written", error.message, done.records), ..error }
+        let records = counted(done.records, "record is", "records are");
+        CliError { message: format!("{}; {records} written", error.message), ..error }
     })?;
     say(&answer.text);
     Ok(())

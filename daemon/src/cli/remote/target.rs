@@ -115,6 +115,11 @@ fn first_line(path: &Path) -> Result<String, CliError> {
 }
 
 impl Access {
+    /// Whether a flag or a variable names an address or a context.
+    pub(in crate::cli) fn names_target(&self) -> bool {
+        [&self.context, &self.server.url, &self.server.bootstrap].into_iter().any(|flag| given(flag.as_ref()).is_some())
+    }
+
     /// Whom to speak with. An address on the command line is not that of the current context, so its login is not sent there.
     pub(in crate::cli) fn target(&self) -> Result<Target, CliError> {
         let named = self.context.as_deref().filter(|name| !name.is_empty());
@@ -141,7 +146,7 @@ impl Target {
     }
 
     /// The brokers' addresses, and the protocol that is named with them.
-    pub(super) fn brokers(&self) -> Result<(Option<String>, Vec<String>), CliError> {
+    pub(in crate::cli) fn brokers(&self) -> Result<(Option<String>, Vec<String>), CliError> {
         let given = self.bootstrap.as_deref().unwrap_or(DEFAULT_BOOTSTRAP);
         let mut protocol = None;
         let mut addresses = Vec::new();

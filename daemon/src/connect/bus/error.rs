@@ -59,10 +59,10 @@ pub enum BusError {
         after: Duration,
     },
     /// The member was removed from its group; its partitions are lost until it joins again.
-    #[error("the member was removed from group {group}: {cause}")]
+    #[error("{subject}: the member was removed from the group: {cause}")]
     NotMember {
-        /// Group.
-        group: String,
+        /// What was refused, for example `group g`.
+        subject: String,
         /// Kafka's name of the error.
         cause: &'static str,
     },

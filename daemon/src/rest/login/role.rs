@@ -1,12 +1,13 @@
 //! What users of the REST interface may do.
 
+use crate::rest::paths;
 use axum::http::Method;
 use std::fmt;
 
 /// Each role may do what those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Role {
-    /// See everything but secrets.
+    /// See everything but secrets, users and their rights.
     Read,
     /// Pause, resume, stop and restart connectors, tasks and snapshots; register schemas.
     Operate,
@@ -32,6 +33,9 @@ impl Role {
     /// What a request needs. Checks of configurations need the same as new connectors: the node connects to where they say. So do snapshots:
     /// their filters are SQL.
     pub(super) fn needed(method: &Method, path: &str) -> Self {
+        if path == paths::V1_USERS {
+            return Self::Admin;
+        }
         if [Method::GET, Method::HEAD, Method::OPTIONS].contains(method) {
             return Self::Read;
         }
@@ -64,6 +68,7 @@ mod tests {
     fn every_request_has_a_role() {
         for (method, path, role) in [
             (Method::GET, "/connectors/a/config", Role::Read),
+            (Method::GET, "/v1/users", Role::Admin),
             (Method::PUT, "/connectors/a/pause", Role::Operate),
             (Method::POST, "/connectors/a/tasks/0/restart", Role::Operate),
             (Method::POST, "/v1/connectors/a/snapshot/pause", Role::Operate),

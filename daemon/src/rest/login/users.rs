@@ -181,6 +181,11 @@ impl RestUsers {
         Ok(Self { file, disk, checks: Arc::new(Semaphore::new(CHECKS)), state: Mutex::new(state) })
     }
 
+    /// Name and role of every user, sorted by name.
+    pub fn all(&self) -> Vec<Caller> {
+        self.state.lock().users.iter().map(|(name, user)| Caller { name: name.clone(), role: user.role }).collect()
+    }
+
     /// Who has these credentials, as they stand in the Authorization header.
     pub(super) async fn find(&self, header: &str) -> Option<Caller> {
         self.look_again().await;

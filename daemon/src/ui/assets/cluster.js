@@ -1,5 +1,5 @@
 // The nodes, their disks, and how the partitions are.
-import { bytes, count, fill, h, state, table } from "./dom.js";
+import { bytes, count, counted, fill, h, state, table } from "./dom.js";
 import { get } from "./api.js";
 
 export function show({ main, life }) {
@@ -9,8 +9,8 @@ export function show({ main, life }) {
   life.watch(async signal => {
     const now = await get("/v1/cluster", signal);
     const gone = now.nodes.filter(node => node.fenced).length;
-    fill(title, now.offline ? `${count(now.offline)} partitions have no leader` : gone ? `${count(gone)} of ${count(now.nodes.length)} nodes ${gone === 1 ? "is" : "are"} gone`
-      : now.under_replicated ? `${count(now.under_replicated)} partitions are catching up` : now.nodes.length === 1 ? "The node is well" : `All ${count(now.nodes.length)} nodes are well`);
+    fill(title, now.offline ? `${counted(now.offline, "partition")} ${now.offline === 1 ? "has" : "have"} no leader` : gone ? `${count(gone)} of ${count(now.nodes.length)} nodes ${gone === 1 ? "is" : "are"} gone`
+      : now.under_replicated ? `${counted(now.under_replicated, "partition")} ${now.under_replicated === 1 ? "is" : "are"} catching up` : now.nodes.length === 1 ? "The node is well" : `All ${count(now.nodes.length)} nodes are well`);
     fill(lead, `Cluster ${now.id}`);
     const figure = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, count(value)));
     fill(figures, figure("Nodes", now.nodes.length), figure("Topics", now.topics), figure("Partitions", now.partitions), figure("Behind", now.under_replicated), figure("Without leader", now.offline));

@@ -1,5 +1,5 @@
 // The first page: is all well, and if not, where?
-import { ago, count, fill, h, rate, rows, say, short, table } from "./dom.js";
+import { ago, count, counted, fill, h, rate, rows, say, short, table } from "./dom.js";
 import { get } from "./api.js";
 import { ORDER, badge, buttons, isIll, kind, words } from "./health.js";
 
@@ -58,7 +58,7 @@ export function show({ main, life, parameters }) {
     const moving = all.reduce((sum, item) => sum + (item.records_per_second || 0), 0);
     say(verdict, !all.length ? "No connectors yet" : ill.length ? `${count(ill.length)} of ${count(all.length)} connectors ${ill.length === 1 ? "needs" : "need"} you`
       : all.length === 1 ? "The connector is well" : `All ${count(all.length)} connectors are well`);
-    say(lead, all.length ? `${rate(moving)} records per second` : "A connector moves data from files, databases, S3 or HTTP into topics, or from topics there.");
+    say(lead, all.length ? `${counted(moving, "record", rate)} per second` : "A connector moves data from files, databases, S3 or HTTP into topics, or from topics there.");
     const counts = new Map(ORDER.map(name => [name, 0]));
     for (const item of all) counts.set(item.health, counts.get(item.health) + 1);
     fill(chips, [...counts].filter(([name, number]) => number || name === wanted).map(([name, number]) =>

@@ -34,6 +34,9 @@ const tenths = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 export const count = value => value === null || value === undefined ? "–" : whole.format(value);
 export const rate = value => value === null || value === undefined ? "–" : value >= 100 ? whole.format(Math.round(value)) : tenths.format(value);
 
+/** A number with its noun: "1 record", "2 records". */
+export const counted = (value, noun, form = count) => `${form(value)} ${noun}${form(value) === "1" ? "" : "s"}`;
+
 /** 1234567 as "1.2 M". */
 export function short(value) {
   if (value === null || value === undefined) return "–";

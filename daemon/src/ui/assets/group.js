@@ -1,5 +1,5 @@
 // One consumer group: how far behind, who reads what, and its offsets moved.
-import { ask, choice, count, field, fill, h, short, state, table, toast } from "./dom.js";
+import { ask, choice, count, counted, field, fill, h, short, state, table, toast } from "./dom.js";
 import { get, patch, path, remove } from "./api.js";
 import { STATES, words } from "./groups.js";
 import { chart } from "./chart.js";
@@ -47,7 +47,7 @@ export function show({ main, life, parts: [name] }) {
     move.disabled = drop.disabled = busy;
     move.title = drop.title = busy ? "Only while nobody reads under this name" : "";
     fill(health, state(words(group.state), STATES[group.state]));
-    fill(lead, `${short(group.lag)} records behind`, group.connector && [", the group of ", h("a", { href: `#/connector/${encodeURIComponent(group.connector)}` }, group.connector)],
+    fill(lead, `${counted(group.lag, "record", short)} behind`, group.connector && [", the group of ", h("a", { href: `#/connector/${encodeURIComponent(group.connector)}` }, group.connector)],
       busy && ". Its offsets can be moved while nobody reads under this name.");
     fill(place, chart("Lag in records", group.history.timestamps, group.history.lag, short));
     fill(offsets, group.offsets.length ? group.offsets.map(one => h("tr", {}, h("td.name", {}, h("a", { href: `#/topic/${encodeURIComponent(one.topic)}` }, one.topic)), h("td.num", {}, String(one.partition)),

@@ -1,5 +1,5 @@
 // All consumer groups.
-import { count, fill, h, rows, say, short, state, table } from "./dom.js";
+import { count, counted, fill, h, rows, say, short, state, table } from "./dom.js";
 import { get } from "./api.js";
 
 export const STATES = { Stable: "good", Empty: "", PreparingRebalance: "warn", CompletingRebalance: "warn" };
@@ -24,7 +24,7 @@ export function show({ main, life }) {
   };
   const draw = () => {
     const wanted = find.value.trim().toLowerCase();
-    say(lead, all.length ? `${count(all.length)} groups, ${short(all.reduce((sum, group) => sum + (group.lag || 0), 0))} records behind` : "Nobody has read a topic as a group yet.");
+    say(lead, all.length ? `${counted(all.length, "group")}, ${counted(all.reduce((sum, group) => sum + (group.lag || 0), 0), "record", short)} behind` : "Nobody has read a topic as a group yet.");
     rows(body, all.filter(group => group.name.toLowerCase().includes(wanted)).sort((a, b) => (b.lag || 0) - (a.lag || 0) || (a.name < b.name ? -1 : 1)), group => group.name, make);
   };
   find.addEventListener("input", draw);

@@ -1,5 +1,5 @@
 // Dead letters: by error, with the record and the cause; sent again, each once.
-import { ask, count, field, fill, h, short, table, time, toast } from "./dom.js";
+import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
 import { back, headers, line, opening, whole } from "./records.js";
 
@@ -101,8 +101,8 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const look = async () => {
       const dry = await post(`${base}/resend`, { ...request, dry_run: true, topic: topic.value || undefined });
       const to = Object.entries(dry.topics).map(([name, records]) => `${count(records)} to ${name}`).join(", ");
-      fill(told, dry.sent ? `${count(dry.sent)} records would be sent: ${to}.` : "Nothing would be sent.",
-        dry.already_sent > 0 && ` ${count(dry.already_sent)} were sent before and are left out.`,
+      fill(told, dry.sent ? `${counted(dry.sent, "record")} would be sent: ${to}.` : "Nothing would be sent.",
+        dry.already_sent > 0 && ` ${count(dry.already_sent)} ${dry.already_sent === 1 ? "was sent before and is" : "were sent before and are"} left out.`,
         dry.without_origin > 0 && ` ${count(dry.without_origin)} don't say where they came from; name a topic for them.`);
     };
     topic.addEventListener("change", () => look().catch(failed => fill(told, failed.message)));
@@ -121,7 +121,7 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const running = sent.state === "running";
     const stop = h("button", { type: "button", onclick: async () => showProgress(await remove(`${base}/resend`)) }, "Stop");
     fill(progress, h("section.trouble.note", { role: "status", "aria-label": "Sending again" }, h("strong", {}, running ? "Sending again: " : `Sent again (${sent.state}): `),
-      `${short(sent.sent)} records`, sent.already_sent > 0 && `, ${short(sent.already_sent)} were sent before`, sent.error && `; ${sent.error}`, running && h("div.row", {}, stop)));
+      counted(sent.sent, "record", short), sent.already_sent > 0 && `, ${short(sent.already_sent)} ${sent.already_sent === 1 ? "was" : "were"} sent before`, sent.error && `; ${sent.error}`, running && h("div.row", {}, stop)));
     return running;
   }
 

@@ -13,6 +13,7 @@ const views = {
   group: () => import("./group.js"),
   schemas: () => import("./schemas.js"),
   cluster: () => import("./cluster.js"),
+  users: () => import("./users.js"),
 };
 const sections = { connector: "connectors", new: "connectors", topic: "topics", group: "groups" };
 const main = document.getElementById("main");

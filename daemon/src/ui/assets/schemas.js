@@ -1,5 +1,5 @@
 // The schema registry: subjects, and the versions of one.
-import { choice, count, field, fill, h, pretty, rows, say, table } from "./dom.js";
+import { choice, counted, field, fill, h, pretty, rows, say, table } from "./dom.js";
 import { get, path } from "./api.js";
 
 export async function show({ main, life, parts: [subject], parameters }) {
@@ -13,7 +13,7 @@ function all(main, life) {
   let subjects = [];
   const draw = () => {
     const wanted = find.value.trim().toLowerCase();
-    say(lead, `${count(subjects.length)} subjects`);
+    say(lead, counted(subjects.length, "subject"));
     rows(body, subjects.filter(name => name.toLowerCase().includes(wanted)).slice(0, 1000), name => name,
       name => ({ element: h("tr", {}, h("td.name", {}, h("a", { href: `#/schemas/${encodeURIComponent(name)}` }, name))), update() {} }));
     empty.hidden = subjects.length > 0;

@@ -1,5 +1,5 @@
 // One topic: its records, partitions and configuration.
-import { ask, bytes, choice, count, field, fill, h, save, short, state, table, time, toast } from "./dom.js";
+import { ask, bytes, choice, count, counted, field, fill, h, save, say, short, state, table, time, toast } from "./dom.js";
 import { get, patch, path, post, query, remove } from "./api.js";
 import { back, headers, line, opening, whole } from "./records.js";
 
@@ -21,7 +21,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const records = topic.partitions.reduce((sum, partition) => sum + (partition.end ?? 0) - (partition.start ?? 0), 0);
   const size = topic.partitions.reduce((sum, partition) => sum + (partition.bytes || 0), 0);
   fill(main, h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/topics" }, "Topics")), h("h1", {}, name),
-    h("p.lead", {}, `${short(records)} records, ${bytes(size)}, ${count(topic.partitions.length)} partition${topic.partitions.length === 1 ? "" : "s"}`)),
+    h("p.lead", {}, `${counted(records, "record", short)}, ${bytes(size)}, ${counted(topic.partitions.length, "partition")}`)),
   h("button", { type: "button", onclick: () => produce(at, name) }, "Write a record…"), h("button.danger", { type: "button", onclick: destroy }, "Delete")),
   h("nav.tabs", { "aria-label": "Parts of the topic" }, Object.entries(TABS).map(([key, text]) =>
     h("a", { href: own + (key && `/${key}`), "aria-current": key === tab ? "page" : null }, text))), place);
@@ -69,13 +69,14 @@ async function browse(place, { at, own, topic, life, parameters }) {
   const key = h("input", { type: "text", value: given("key"), size: "12" });
   const formats = ["key_format", "value_format"].map(name => choice(FORMATS.map(format => [format, format]), given(name) || "auto"));
   const live = h("input", { type: "checkbox" }), body = h("tbody"), note = h("p.soft.small", { role: "status" }), more = h("button", { type: "button" }, "More"), stop = h("button", { type: "button", hidden: true }, "Stop");
+  const offline = new Set(), warning = h("p.finding.warning.pad", { role: "alert" });
   const moments = field("Time", moment), offsets = field("Offset", offset);
   const go = h("button.main", { type: "submit" }, "Look");
   const exportAs = kind => h("button.quiet", { type: "button", onclick: () => file(kind).catch(fail) }, kind.toUpperCase());
   const bar = h("form.row.ends", { role: "search", "aria-label": "Which records" }, field("Search", search), field("Begin", from), moments, offsets, field("Partition", partition), field("Key", key),
     field("Keys as", formats[0]), field("Values as", formats[1]), go);
   fill(place, h("section.card", {}, h("div.pad", {}, bar), h("header.small", {}, note, h("span.grow"), h("label", {}, live, " Live"), h("span.soft.small", {}, "Save as"), exportAs("json"), exportAs("csv")),
-    table("Records", [["Time"], ["Partition", "num"], ["Offset", "num"], ["Key"], ["Value"]], body), h("div.pad.row", {}, more, stop)));
+    warning, table("Records", [["Time"], ["Partition", "num"], ["Offset", "num"], ["Key"], ["Value"]], body), h("div.pad.row", {}, more, stop)));
   let shown = [], cursor = null, newer = null, looked = 0, turn = 0;
 
   const filters = () => ({ partition: partition.value, key: key.value, search: search.value.trim(), key_format: formats[0].value, value_format: formats[1].value });
@@ -117,9 +118,17 @@ async function browse(place, { at, own, topic, life, parameters }) {
     return found;
   }
 
+  /** Names the partitions that any of the pages on the screen has left out. */
+  function warnOfOffline(page) {
+    for (const number of page.offline_partitions) offline.add(number);
+    const numbers = [...offline].sort((a, b) => a - b).join(", ");
+    say(warning, !offline.size ? "" : offline.size === 1 ? `Partition ${numbers} had no leader: its records are left out.`
+      : `Partitions ${numbers} had no leader: their records are left out.`);
+  }
+
   async function load(goOn) {
     const own = ++turn;
-    if (!goOn) { shown = []; looked = 0; cursor = null; fill(body); }
+    if (!goOn) { shown = []; looked = 0; cursor = null; offline.clear(); fill(body); }
     const back = from.value === "latest", wanted = shown.length + 50;
     stop.hidden = false;
     more.hidden = true;
@@ -128,6 +137,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
     do {
       page = await get(query(`${at}/records`, { ...filters(), ...cursor ? { cursor } : begin }), life.signal);
       if (own !== turn) return;
+      warnOfOffline(page);
       if (!newer || !goOn && !shown.length) newer = page.newer;
       if (!back) newer = page.newer;
       cursor = back ? page.older : page.newer;
@@ -135,8 +145,8 @@ async function browse(place, { at, own, topic, life, parameters }) {
       shown.push(...page.records);
       body.append(...page.records.map(row));
       const left = page.looked_at.left, until = page.looked_at.timestamp;
-      const found = search.value || key.value ? `${count(shown.length)} found in ${count(looked)} records` : `${count(shown.length)} records`;
-      fill(note, found, until !== null && (search.value || key.value) ? `, looked ${back ? "back" : "on"} to ${time(until)}` : "", left > 0 ? `; ${short(left)} not looked at` : "; that is all");
+      const found = search.value || key.value ? `${count(shown.length)} found in ${counted(looked, "record")}` : counted(shown.length, "record");
+      fill(note, found, until !== null && (search.value || key.value) ? `, looked ${back ? "back" : "on"} to ${time(until)}` : "", left > 0 ? `; ${short(left)} not looked at` : offline.size ? "" : "; that is all");
       // A search goes on until it has a page, for as long as somebody looks.
     } while (cursor && page.looked_at.left > 0 && shown.length < wanted && !document.hidden && !stop.pressed);
     stop.pressed = false;
@@ -161,13 +171,14 @@ async function browse(place, { at, own, topic, life, parameters }) {
       if (document.hidden) { await new Promise(resolve => setTimeout(resolve, 1000)); continue; }
       const page = await get(query(`${at}/records`, { ...filters(), cursor: newer, limit: 200, wait_ms: 15000 }), life.signal);
       newer = page.newer;
+      warnOfOffline(page);
       if (page.records.length) {
         if (!shown.length) fill(body);
         const fresh = page.records.reverse();
         shown = [...fresh, ...shown].slice(0, 1000);
         body.prepend(...fresh.map(row));
         while (body.childElementCount > 1000) body.lastElementChild.remove();
-        fill(note, `Live: ${count(shown.length)} records`);
+        fill(note, `Live: ${counted(shown.length, "record")}`);
       }
       await new Promise(resolve => setTimeout(resolve, 1000));
     }

@@ -1,5 +1,5 @@
 // All topics.
-import { ask, bytes, choice, count, field, fill, h, rows, say, short, state, table, toast } from "./dom.js";
+import { ask, bytes, choice, count, counted, field, fill, h, rows, say, short, state, table, toast } from "./dom.js";
 import { get, post } from "./api.js";
 
 export function show({ main, life, parameters }) {
@@ -35,7 +35,7 @@ export function show({ main, life, parameters }) {
   function draw() {
     const shown = all.filter(item => (internal.checked || !item.internal) && item.name.toLowerCase().includes(text.toLowerCase()));
     const size = all.reduce((sum, item) => sum + (item.bytes || 0), 0);
-    say(lead, `${count(all.length)} topics, ${bytes(size)}`);
+    say(lead, `${counted(all.length, "topic")}, ${bytes(size)}`);
     rows(body, shown.slice(0, most), item => item.name, make);
     more.hidden = shown.length > 0 && shown.length <= most;
     fill(more, shown.length ? h("button", { type: "button", onclick: () => { most = Infinity; draw(); } }, `Show all ${count(shown.length)}`) : "No such topic.");

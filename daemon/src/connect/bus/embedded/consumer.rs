@@ -152,7 +152,7 @@ impl BusConsumer for EmbeddedConsumer {
         if self.consumer.seek(&partition.topic, partition.partition, offset) {
             return Ok(());
         }
-        Err(BusError::NotMember { group: self.group.clone(), cause: "the partition is not assigned" })
+        Err(BusError::NotMember { subject: format!("group {}", self.group), cause: "the partition is not assigned" })
     }
 
     fn set_paused(&mut self, paused: bool) {

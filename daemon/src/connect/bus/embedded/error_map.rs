@@ -22,7 +22,7 @@ pub(super) fn bus_error(action: impl Into<String>, error: ClientError) -> BusErr
             code: code @ (ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId),
             subject,
             ..
-        } => BusError::NotMember { group: subject, cause: code.name() },
+        } => BusError::NotMember { subject, cause: code.name() },
         ClientError::Refused { code, message, .. } if !code.is_retriable() => {
             let detail = message.unwrap_or_else(|| code.message().to_owned());
             BusError::Refused { action, code: code.name(), detail: format!(": {detail}") }
