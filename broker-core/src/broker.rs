@@ -12,9 +12,7 @@ use crate::api::{
     AnswerMemory, CoordinatorTopic, FetchSessionCache, Leaders, Metrics, OffsetsListener, PartitionMarkers, Peers,
     Services, TopicCreator, TopicNames, TransactionsListener,
 };
-use crate::cluster::{
-    Cluster, ClusterOptions, Identity, IdentityError, JoinError, JoinSecret, Links, join, worker_duty,
-};
+use crate::cluster::{Cluster, ClusterOptions, Identity, IdentityError, JoinError, JoinSecret, Links, join};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::coordinator::group::{GroupCoordinator, GroupCoordinatorOptions, OFFSETS_TOPIC, ProtectedGroups};
@@ -154,12 +152,6 @@ impl Broker {
     /// Resolves, with a text for the operator, when this node must not go on: it lost its data, and its cluster has met it.
     pub async fn misplaced(&self) -> String {
         self.inner.services.cluster.misplaced().await
-    }
-
-    /// Says true while this is the node of its cluster that runs the connectors, whose configurations are in `topic`.
-    pub fn worker_duty(&self, topic: &str) -> watch::Receiver<bool> {
-        let services = &self.inner.services;
-        worker_duty(&*services.quorum, services.config.node_id, topic)
     }
 
     /// The cluster's id.

@@ -95,7 +95,7 @@ def test_postgresql_rows_and_changes_come_once_across_kill9(daemons, server, rou
 
 class ExactlyOnceCluster(Cluster):
     def add(self, number, options):
-        return super().add(number, [*options, "--set", *ENABLED, "--set", "offset.storage.replication.factor=3"])
+        return super().add(number, [*options, "--set", *ENABLED])
 
 
 @pytest.mark.long

@@ -23,7 +23,6 @@ mod rules;
 mod secret;
 mod status;
 mod voters;
-mod worker_duty;
 
 pub use calls::{NodeAnswer, NodeCall, NodeRequest};
 pub use identity::{Identity, IdentityError};
@@ -33,4 +32,3 @@ pub use node::{Cluster, ClusterOptions};
 pub use rules::ConfiguredRules;
 pub use secret::JoinSecret;
 pub use status::{ClusterStatus, NodeStatus, PartitionStatus, QuorumMember, QuorumView};
-pub use worker_duty::worker_duty;

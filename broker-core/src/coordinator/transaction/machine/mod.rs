@@ -4,7 +4,7 @@
 //! meanwhile. Two protocols meet here: in the first one an epoch is a producer's for life; in the second (KIP-890) each transaction has one
 //! of its own, so that nothing late can get into the next transaction.
 //!
-//! What holds (checked by the simulation beside this):
+//! What holds:
 //! - an outcome that was decided never changes;
 //! - a producer that was fenced, or whose transaction the coordinator has aborted, changes nothing any more;
 //! - no transaction begins before the markers of the one before are written.
