@@ -8,6 +8,8 @@ use levada_connector_api::{Bytes, Str};
 pub struct Cursor {
     bytes: Bytes,
     at: usize,
+    /// List items so far that took no byte, in all blocks and lists together.
+    empty_items: usize,
 }
 
 fn cut() -> FormatError {
@@ -17,7 +19,7 @@ fn cut() -> FormatError {
 impl Cursor {
     /// At the beginning.
     pub fn new(bytes: Bytes) -> Self {
-        Self { bytes, at: 0 }
+        Self { bytes, at: 0, empty_items: 0 }
     }
 
     /// How many bytes have not been read.
@@ -84,10 +86,25 @@ impl Cursor {
                 let before = self.at;
                 item(self)?;
                 // Items without any bytes could be endless.
-                if self.at == before && count > 1_000_000 {
+                self.empty_items += usize::from(self.at == before);
+                if self.empty_items > 1_000_000 {
                     return Err(FormatError::file("the Avro data is damaged: a list has too many empty items"));
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_items_count_over_all_blocks() {
+        // A block of 524,288 items.
+        let block = [0x80_u8, 0x80, 0x40];
+        let read = |blocks| Cursor::new([block.repeat(blocks), vec![0]].concat().into()).each(|_| Ok(()));
+        read(1).unwrap();
+        assert!(read(2).unwrap_err().to_string().contains("too many empty items"));
     }
 }
