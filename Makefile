@@ -28,7 +28,7 @@ test: ## everything CI runs: formatting, clippy, Rust tests, packages, foreign c
 	@$(PART) "Rust tests" scripts/with-clippy.sh $(CARGO) test --locked --workspace
 	@$(PART) "release build" $(CARGO) build --release --locked -p levada
 	@$(PART) packages scripts/package.sh
-	@$(PART) "foreign clients" $(PYTEST) tests/foreign --durations 15
+	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15
 	@$(PART) --end
 
 test-long: ## more seeds, more kill -9 rounds, fuzz runs
