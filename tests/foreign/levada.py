@@ -25,6 +25,8 @@ _LIBC = ctypes.CDLL(None)
 def die_with_parent():
     """For preexec_fn: the child gets SIGKILL when this test run ends, however it ends."""
     _LIBC.prctl(1, signal.SIGKILL)
+    # Under nohup the child would inherit that SIGHUP is ignored.
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
 def free_port():

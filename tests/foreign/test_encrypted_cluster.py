@@ -72,4 +72,4 @@ def test_with_acls_a_caller_on_the_same_machine_needs_the_join_secret(daemons, t
     node = daemons(["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"])
     assert len(json.loads(command(node, "-o", "json"))["nodes"]) == 1
     stranger = subprocess.run([node.binary, "cluster", "--node", node.bootstrap], capture_output=True, text=True, timeout=60, cwd=tmp_path)
-    assert stranger.returncode != 0 and "secret" in stranger.stderr, stranger
+    assert stranger.returncode != 0 and "not allowed" in stranger.stderr and "JOIN_SECRET" in stranger.stderr, stranger
