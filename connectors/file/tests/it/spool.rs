@@ -120,6 +120,17 @@ fn files_of_one_name_in_two_directories_are_not_read_again_after_a_restart() {
 }
 
 #[test]
+fn sources_that_share_their_directories_start_at_the_same_time() {
+    let spool = Spool::new();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..50).for_each(|_| drop(spool.users(&[]))));
+        }
+    });
+    assert!(spool.files("in").is_empty(), "the check of the directories leaves no file");
+}
+
+#[test]
 fn a_file_that_was_replaced_before_it_moved_is_read_too() {
     let spool = Spool::new();
     spool.0.write("in/a.csv", "id,name,pay\n1,Ana,2.5\n");
