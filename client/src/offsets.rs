@@ -140,10 +140,12 @@ pub(crate) async fn commit_once(
 ) -> Result<(), ClientError> {
     let answer = call(transport, commit_request(committer, offsets), deadline).await?;
     for topic in &answer.topics {
+        // From version 10 on, the answer names a topic by its id only.
+        let known = offsets.iter().find(|(known, ..)| known.is(&topic.name, topic.topic_id));
+        let name = known.map_or(topic.name.as_str(), |(known, ..)| &*known.name);
         for partition in &topic.partitions {
             let number = partition.partition_index;
-            let action =
-                || format!("commit of group {} for topic {}, partition {number}", committer.group, &*topic.name);
+            let action = || format!("commit of group {} for topic {name}, partition {number}", committer.group);
             check(action, partition.error_code, None)?;
         }
     }
