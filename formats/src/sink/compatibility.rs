@@ -1,7 +1,7 @@
 //! What becomes of records whose schema is not that of the open file.
 
 use levada_connector_api::{Field, Schema, SchemaType, SinkRecord, Value};
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 /// `schema.compatibility`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum Compatibility {
     Backward,
     /// Records of newer schemas are.
     Forward,
-    /// Both are.
+    /// Records of older schemas are, and those of newer ones that lose no field by it.
     Full,
 }
 
@@ -36,21 +36,36 @@ impl Compatibility {
             (Some(file), Some(given)) => (file, given),
             _ => return Fit::Other,
         };
-        let newer = given.version > file.version;
-        let older = given.version < file.version;
-        let allowed = match self {
-            Self::None => false,
-            // Without versions the older schema is the one that has no field of its own.
-            _ if given.version.is_none() || file.version.is_none() => has_fields_of(file, given),
-            Self::Backward => !newer,
-            Self::Forward => !older,
-            Self::Full => true,
+        let order = given.version.zip(file.version).map(|(given, file)| given.cmp(&file));
+        let allowed = match (self, order) {
+            (Self::None, _) | (Self::Backward, Some(Ordering::Greater)) | (Self::Forward, Some(Ordering::Less)) => {
+                false
+            }
+            (Self::Backward | Self::Full, Some(Ordering::Less)) | (Self::Forward, Some(Ordering::Greater)) => true,
+            // Inferred schemas have no version, and change events keep theirs when the table gets a column.
+            _ => has_fields_of(file, given),
         };
-        match project(file, &record.value).filter(|_| allowed) {
-            Some(value) => Fit::Projected(value),
-            None => Fit::Other,
+        if !allowed || !means_the_same(file, given) {
+            return Fit::Other;
         }
+        project(file, &record.value).map_or(Fit::Other, Fit::Projected)
     }
+}
+
+/// Whether the parts that both schemas have mean the same in both. The same bytes are another decimal at another scale, and
+/// the same number is another time in another unit.
+fn means_the_same(file: &Schema, given: &Schema) -> bool {
+    let inner = |file: &Option<Arc<Schema>>, given: &Option<Arc<Schema>>| match (file, given) {
+        (Some(file), Some(given)) => means_the_same(file, given),
+        _ => true,
+    };
+    let same =
+        |field: &Field| file.field(&field.name).is_none_or(|(_, own)| means_the_same(&own.schema, &field.schema));
+    file.name == given.name
+        && (file.kind == SchemaType::Struct || file.parameters == given.parameters)
+        && given.fields.iter().all(same)
+        && inner(&file.key_schema, &given.key_schema)
+        && inner(&file.value_schema, &given.value_schema)
 }
 
 /// Whether no field of the given schema is missing in the file's.
@@ -67,15 +82,15 @@ fn has_fields_of(file: &Schema, given: &Schema) -> bool {
 /// A value as one of `schema`: fields by their names, numbers widened, what is missing by its default or null.
 fn project(schema: &Arc<Schema>, value: &Value) -> Option<Value> {
     Some(match (schema.kind, value) {
-        (_, Value::Null) => match &schema.default {
-            Some(default) => default.clone(),
-            None if schema.optional => Value::Null,
-            None => return None,
-        },
+        (_, Value::Null) if schema.optional => Value::Null,
+        (_, Value::Null) => schema.default.clone()?,
         (SchemaType::Struct, Value::Struct(given)) => {
             let field = |field: &Field| {
                 let found = given.schema.field(&field.name).and_then(|(index, _)| given.values.get(index));
-                project(&field.schema, found.unwrap_or(&Value::Null))
+                match found {
+                    Some(value) => project(&field.schema, value),
+                    None => field.schema.default.clone().or_else(|| field.schema.optional.then_some(Value::Null)),
+                }
             };
             Value::structure(Arc::clone(schema), schema.fields.iter().map(field).collect::<Option<_>>()?)
         }
@@ -120,7 +135,7 @@ fn widened(kind: SchemaType, value: &Value) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::testkit::record;
+    use levada_connector_api::{Bytes, logical, testkit::record};
 
     fn schema(version: i32, fields: &[(&str, SchemaType, bool)]) -> Arc<Schema> {
         let field = |(name, kind, optional): &(&str, SchemaType, bool)| {
@@ -130,6 +145,62 @@ mod tests {
         let mut schema = Schema::structure(fields.iter().map(field));
         schema.version = Some(version);
         Arc::new(schema)
+    }
+
+    /// A row of version 1 with these fields, as change events have it before and after a change of their table.
+    fn row(fields: &[(&str, &Schema)]) -> Arc<Schema> {
+        let fields = fields.iter().map(|(name, schema)| (*name, Arc::new((*schema).clone())));
+        Arc::new(Schema { version: Some(1), ..Schema::structure(fields) })
+    }
+
+    fn of(schema: &Arc<Schema>, values: Vec<Value>) -> SinkRecord {
+        let plain = record("t", 0, 0, Value::structure(Arc::clone(schema), values));
+        SinkRecord { value_schema: Some(Arc::clone(schema)), ..plain }
+    }
+
+    const PROJECTING: [Compatibility; 3] = [Compatibility::Backward, Compatibility::Forward, Compatibility::Full];
+
+    #[test]
+    fn a_value_of_another_scale_or_unit_needs_another_file() {
+        let decimal = |scale: &str| {
+            let mut schema = Schema::new(SchemaType::Bytes).named(logical::DECIMAL);
+            schema.parameters.insert("scale".to_owned(), scale.to_owned());
+            schema
+        };
+        let time = |name: &str| Schema::new(SchemaType::Int64).named(name);
+        let list = |item: Schema| Schema::array(Arc::new(item));
+        let unscaled = Value::Bytes(Bytes::from_static(&[100]));
+        for (before, after, value) in [
+            (decimal("2"), decimal("4"), unscaled.clone()),
+            (list(decimal("2")), list(decimal("4")), Value::Array(vec![unscaled])),
+            (time(logical::TIMESTAMP), time("io.debezium.time.MicroTimestamp"), Value::Int64(1)),
+        ] {
+            let (file, given) = (row(&[("a", &before)]), of(&row(&[("a", &after)]), vec![value]));
+            for rule in PROJECTING {
+                assert!(matches!(rule.fit(Some(&file), &given), Fit::Other), "{rule:?} {after:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_forward_leaves_out_a_new_field_and_only_of_a_newer_version() {
+        let number = Schema::new(SchemaType::Int64).optional();
+        let (file, wider) = (row(&[("a", &number)]), row(&[("a", &number), ("b", &number)]));
+        let newer = Arc::new(Schema { version: Some(2), ..(*wider).clone() });
+        for rule in PROJECTING {
+            let fit = |schema| rule.fit(Some(&file), &of(schema, vec![Value::Int64(1), Value::Int64(2)]));
+            assert!(matches!(fit(&wider), Fit::Other), "{rule:?}");
+            assert_eq!(matches!(fit(&newer), Fit::Projected(_)), rule == Compatibility::Forward, "{rule:?}");
+        }
+    }
+
+    #[test]
+    fn a_missing_field_gets_its_default_and_a_null_stays() {
+        let number = Schema { default: Some(Value::Int64(7)), ..Schema::new(SchemaType::Int64).optional() };
+        let file = row(&[("a", &number), ("b", &number)]);
+        let given = of(&row(&[("a", &number)]), vec![Value::Null]);
+        let Fit::Projected(value) = Compatibility::Backward.fit(Some(&file), &given) else { panic!("it fits") };
+        assert_eq!(value, Value::structure(file, vec![Value::Null, Value::Int64(7)]));
     }
 
     #[test]

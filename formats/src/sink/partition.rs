@@ -1,7 +1,7 @@
 //! The files of one topic partition: which are open, which are closed, and what is committed. No I/O.
 
 use super::{
-    Layout, Rotation, Settings,
+    Content, Field, Layout, Rotation, Settings,
     batch::Batch,
     boundary::{self, Boundary},
     compatibility::Fit,
@@ -44,6 +44,7 @@ pub struct OpenFile {
     pub streaming: bool,
     topic: Arc<str>,
     schema: Option<Arc<Schema>>,
+    key_schema: Option<Arc<Schema>>,
 }
 
 /// Files that were closed together.
@@ -244,6 +245,7 @@ impl Partition {
                 streaming: false,
                 topic: Arc::clone(&record.topic),
                 schema: record.value_schema.clone(),
+                key_schema: record.key_schema.clone(),
             }
         });
         let freed = if settings.latest_only { file.batch.clear() } else { 0 };
@@ -375,8 +377,21 @@ fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
     if file.topic != record.topic && matches!(settings.layout, Layout::Directories { .. }) {
         return Fit::Other;
     }
+    if writes_key_by_schema(settings, record) && file.key_schema != record.key_schema {
+        return Fit::Other;
+    }
     if file.tombstones || !settings.closes_by_schema {
         return Fit::Same;
     }
     settings.compatibility.fit(file.schema.as_ref(), record)
+}
+
+/// Whether the record's key goes into a file that has one schema for all its keys.
+fn writes_key_by_schema(settings: &Settings, record: &SinkRecord) -> bool {
+    settings.kinds.iter().filter(|kind| kind.format.has_one_schema()).any(|kind| match &kind.content {
+        // A record without a key is refused, and need not close a file.
+        Content::Key => !record.key.is_null(),
+        Content::Row { fields, .. } => fields.contains(&Field::Key),
+        _ => false,
+    })
 }

@@ -327,12 +327,22 @@ impl Worker {
     fn add(&mut self, kinds: &[FileKind], files: &mut [Written], record: &SinkRecord) -> Result<()> {
         let contents: crate::Result<Vec<Datum>> =
             kinds.iter().map(|kind| kind.content.of(record, &mut self.rows)).collect();
-        let written = contents
-            .and_then(|contents| files.iter_mut().zip(&contents).try_for_each(|(file, content)| file.add(content)));
+        let mut taken = 0;
+        let written = contents.and_then(|contents| {
+            files.iter_mut().zip(&contents).try_for_each(|(file, content)| file.add(content).map(|()| taken += 1))
+        });
         match written {
             Err(FormatError::Record(text)) => {
                 let place = format!("record {} of {}-{}", record.offset, record.original_topic(), record.partition);
-                self.shared.context.report(record, ConnectorError::data(format!("{place} can't be written: {text}")))
+                if taken == 0 {
+                    let error = ConnectorError::data(format!("{place} can't be written: {text}"));
+                    return self.shared.context.report(record, error);
+                }
+                // Readers pair these files record by record: one that is short gives all later values the wrong keys.
+                Err(ConnectorError::data(format!(
+                    "the key or the headers of {place} can't be written beside its value: {text}; set keys.format.class and \
+                     headers.format.class to JsonFormat, which needs no schema"
+                )))
             }
             other => Ok(other?),
         }

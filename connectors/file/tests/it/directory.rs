@@ -2,13 +2,14 @@
 
 use crate::world::World;
 use levada_connector_api::{
-    ErrorKind, SinkConnector, SinkRecord, TopicPartition, Value,
+    ErrorKind, Schema, SchemaType, SinkConnector, SinkRecord, TopicPartition, Value,
     testkit::{GroupOffsets, SinkRun, config, record},
 };
 use levada_connector_file::DirectorySink;
 use std::{
     fs,
     path::Path,
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -296,6 +297,48 @@ fn values_do_not_appear_without_their_keys() {
     }
     run.stop();
     assert_eq!(names(&world), [taken]);
+}
+
+#[test]
+fn a_key_of_another_schema_begins_another_file() {
+    let world = World::new();
+    let mut group = GroupOffsets::new();
+    let mut run = start(&world, &group, &[("store.kafka.keys", "true")]);
+    let keyed = |plain: SinkRecord| {
+        let (kind, key) =
+            if plain.offset == 0 { (SchemaType::Int32, Value::Int32(1)) } else { (SchemaType::Int64, Value::Int64(1)) };
+        SinkRecord { key_schema: Some(Arc::new(Schema::new(kind))), key, ..plain }
+    };
+    run.put(&numbered(0..4).into_iter().map(keyed).collect::<Vec<_>>()).unwrap();
+    commit_until(&mut run, &mut group, 4);
+    run.stop();
+    let expected = ["0.json", "0.keys.avro", "1.json", "1.keys.avro"];
+    assert_eq!(names(&world), expected.map(|end| format!("topics/t/partition=0/t+0+000000000{end}")));
+}
+
+#[test]
+fn a_key_that_cant_be_written_is_not_passed_over_while_its_value_stays() {
+    let world = World::new();
+    let mut group = GroupOffsets::new();
+    let mut run = start(&world, &group, &[("store.kafka.keys", "true")]);
+    run.context.tolerate_errors();
+    // Avro takes the type of keys without a schema from the first one.
+    let keyed = |plain: SinkRecord| SinkRecord {
+        key: if plain.offset == 1 { Value::string("one") } else { Value::Int64(plain.offset) },
+        ..plain
+    };
+    run.put(&numbered(0..3).into_iter().map(keyed).collect::<Vec<_>>()).unwrap();
+    let end = Instant::now() + Duration::from_secs(120);
+    let error = loop {
+        if let Err(error) = run.commit(&mut group) {
+            break error;
+        }
+        assert!(group[&partition()].0 == 0 && Instant::now() < end, "three values were written beside two keys");
+        thread::sleep(Duration::from_millis(5));
+    };
+    run.stop();
+    assert!(error.message.contains("record 1 of t-0") && error.message.contains("keys.format.class"), "{error}");
+    assert_eq!(names(&world), Vec::<String>::new());
 }
 
 #[test]

@@ -66,8 +66,9 @@ pub struct ContentKeys {
     /// Whether timestamps are written, to files beside those of the values. A key of Levada's own.
     #[config(key = "store.kafka.timestamps", default = "false", importance = "low", group = "Format")]
     pub timestamps: bool,
-    /// What becomes of records whose schema is not that of the open file: `NONE` closes the file; `BACKWARD`, `FORWARD` and
-    /// `FULL` write them into it by its schema where both fit.
+    /// What becomes of records whose schema is not that of the open file: `NONE` closes the file. `BACKWARD` and `FULL`
+    /// write records of older versions into it by its schema. `FORWARD` does so with newer versions, which lose their new fields.
+    /// A field of another logical type or scale always closes the file.
     #[config(
         key = "schema.compatibility",
         default = "NONE",
