@@ -34,6 +34,8 @@ pub struct Candidate {
 pub struct Discovery {
     /// What asks for the next page of the listing under way.
     next: Option<String>,
+    /// When the listing under way began, in milliseconds since the epoch.
+    began: i64,
     found: BTreeMap<Place, Candidate>,
     /// The first of those that are too young, by lane: what comes behind it waits for it.
     young: HashMap<String, Place>,
@@ -51,12 +53,12 @@ impl Discovery {
         context: &dyn SourceTaskContext,
     ) -> Result<bool> {
         if self.next.is_none() {
-            self.more = false;
+            (self.more, self.began) = (false, now());
             self.young.clear();
         }
         let listed = client.list(&settings.prefix, &settings.after, self.next.as_deref(), 1000);
         let page = listed.map_err(|error| crate::doctor::explained(&settings.store, error))?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let now = now();
         for object in page.objects {
             let Some(selected) = settings.selection.select(&settings.prefix, &object) else { continue };
             let mine = hash(&selected.lane) % settings.tasks == settings.task;
@@ -64,8 +66,9 @@ impl Discovery {
                 continue;
             }
             let place = (selected.order, object.key.clone());
-            if (0..SETTLE_MS).contains(&(now - object.modified)) {
-                self.more = true;
+            if self.is_young(object.modified, now) {
+                // A long listing of a busy bucket always meets young objects, and is not repeated at once for that.
+                self.more |= now - object.modified < SETTLE_MS;
                 let first = self.young.entry(selected.lane).or_insert_with(|| place.clone());
                 *first = place.min(first.clone());
                 continue;
@@ -85,6 +88,13 @@ impl Discovery {
             self.found.retain(|place, found| young.get(&found.selected.lane).is_none_or(|first| place < first));
         }
         Ok(self.next.is_none())
+    }
+
+    /// Whether an object that was written at `modified` waits for the next listing. A listing misses objects that are written
+    /// to pages which it has passed, and a lane would take those as done once it has read enough younger ones from later pages.
+    /// An object from the future does not wait: the store's clock may be far ahead.
+    fn is_young(&self, modified: i64, now: i64) -> bool {
+        self.began - SETTLE_MS < modified && modified <= now
     }
 
     /// The next object; none before the listing is whole. Pages come in the order of keys, and a lane takes objects that are
@@ -126,9 +136,20 @@ impl Discovery {
     }
 }
 
+fn now() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn objects_that_were_written_during_a_listing_wait_for_the_next() {
+        let discovery = Discovery { began: 100_000, ..Discovery::default() };
+        let young = [99_000, 99_500, 130_000, 159_900, 170_000].map(|modified| discovery.is_young(modified, 160_000));
+        assert_eq!(young, [false, true, true, true, false]);
+    }
 
     #[test]
     fn objects_are_read_in_their_order_whatever_page_they_are_on() {
