@@ -76,7 +76,7 @@ impl Error {
             "publication {name} was dropped: changes that were made without it can't be read any more. Drop the replication \
              slot and reset the connector's offsets for a new snapshot; where publication.autocreate.mode=disabled, run \
              CREATE PUBLICATION {} FOR TABLE ... first",
-            crate::net::identifier(name)
+            crate::quoting::identifier(name)
         ))
     }
 

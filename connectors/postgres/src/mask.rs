@@ -1,6 +1,6 @@
 //! `column.mask.*` and `column.truncate.*`: what is hidden before it leaves the process.
 
-use crate::filter::{Patterns, check_patterns};
+use crate::pattern::{Patterns, check_patterns};
 use levada_connector_api::{Config, Str, Value, config::KeyError};
 use ring::digest;
 
@@ -141,7 +141,7 @@ impl Mask {
                     context.update(&java_header(&text));
                 }
                 context.update(text.as_str().as_bytes());
-                let mut hex = crate::datatype::hex_digits(context.finish().as_ref());
+                let mut hex = crate::hex::hex_digits(context.finish().as_ref());
                 hex.truncate(length.filter(|length| *length > 0).unwrap_or(usize::MAX).min(hex.len()));
                 Value::string(hex)
             }

@@ -75,7 +75,7 @@ impl Request {
             conditions.extend(tables.iter().filter(|_| !filter.is_empty()).map(of));
         }
         for pattern in tables.iter().chain(conditions.iter().map(|condition| &condition.table)) {
-            crate::filter::check_pattern(pattern)?;
+            crate::pattern::check_pattern(pattern)?;
         }
         Ok(Self { tables, conditions })
     }

@@ -3,31 +3,10 @@
 use super::{number, optional, text, texts};
 use crate::{
     error::Result,
-    net::{Sql, identifier, literal},
+    net::{Sql, literal},
+    quoting::TableId,
 };
-use std::{collections::HashMap, fmt};
-
-/// A table's name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TableId {
-    /// Schema.
-    pub schema: String,
-    /// Table.
-    pub name: String,
-}
-
-impl fmt::Display for TableId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.schema, self.name)
-    }
-}
-
-impl TableId {
-    /// The name for SQL.
-    pub fn quoted(&self) -> String {
-        format!("{}.{}", identifier(&self.schema), identifier(&self.name))
-    }
-}
+use std::collections::HashMap;
 
 /// A column as the catalog has it now.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Keys of what is captured, and of the topics it goes to.
 
 use super::enums::{GuardrailAction, NameAdjustment};
-use crate::filter::check_patterns;
+use crate::pattern::check_patterns;
 use levada_connector_api::{ConnectorConfig, config::KeyFamily};
 
 /// Which tables and columns, and in what topics.

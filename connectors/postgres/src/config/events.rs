@@ -1,7 +1,7 @@
 //! Keys of what is sent beside and around changes.
 
 use super::enums::FailureMode;
-use crate::filter::check_patterns;
+use crate::pattern::check_patterns;
 use levada_connector_api::ConnectorConfig;
 use std::time::Duration;
 

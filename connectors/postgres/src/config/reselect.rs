@@ -1,6 +1,6 @@
 //! Debezium's `ReselectColumnsPostProcessor`: `post.processors=NAME` and the keys that begin with `NAME.`.
 
-use crate::filter::{Choice, check_patterns};
+use crate::pattern::{Choice, check_patterns};
 use levada_connector_api::{Config, config::KeyError};
 
 const KEY: &str = "post.processors";

@@ -89,7 +89,7 @@ pub fn check(config: &Config) -> Vec<KeyError> {
     }
     verify_needs_roots(config, &mut errors);
     errors.extend(super::reselect::check(config));
-    if let Err(reason) = crate::filter::KeyColumns::parse(config.get("message.key.columns").map_or("", |text| text)) {
+    if let Err(reason) = crate::pattern::KeyColumns::parse(config.get("message.key.columns").map_or("", |text| text)) {
         let value = config.get("message.key.columns").map_or("", String::as_str);
         errors.push(KeyError::invalid("message.key.columns", value, &reason));
     }

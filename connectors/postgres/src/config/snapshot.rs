@@ -2,8 +2,8 @@
 
 use super::enums::{IsolationMode, LockingMode, SnapshotMode};
 use crate::{
-    catalog::TableId,
-    filter::{Patterns, check_patterns},
+    pattern::{Patterns, check_patterns},
+    quoting::TableId,
 };
 use levada_connector_api::{ConnectorConfig, config::KeyFamily};
 use std::time::Duration;

@@ -122,11 +122,11 @@ fn check_identities(list: &str) -> Result<(), String> {
 pub fn identity(entry: &str) -> Result<(&str, String), String> {
     let wrong = || format!("\"{entry}\" must be schema.table:FULL, DEFAULT, NOTHING or INDEX name");
     let (table, identity) = entry.rsplit_once(':').ok_or_else(wrong)?;
-    crate::filter::check_patterns(table)?;
+    crate::pattern::check_patterns(table)?;
     let identity = identity.trim();
     match identity.split_once(' ') {
         Some((word, index)) if word.eq_ignore_ascii_case("INDEX") => {
-            Ok((table, format!("USING INDEX {}", crate::net::identifier(index.trim()))))
+            Ok((table, format!("USING INDEX {}", crate::quoting::identifier(index.trim()))))
         }
         _ => {
             let known = ["FULL", "DEFAULT", "NOTHING"].into_iter().find(|known| known.eq_ignore_ascii_case(identity));

@@ -122,19 +122,13 @@ fn text(text: &[u8], owner: &Bytes) -> Result<Value, DecodeError> {
     Ok(Value::String(text))
 }
 
-/// Bytes as hexadecimal digits.
-pub fn hex_digits(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from_digit(u32::from(half), 16).unwrap_or('0');
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
-}
-
 /// Bytes in the form that is asked for.
 pub fn binary(bytes: Bytes, mode: BinaryMode) -> Value {
     match mode {
         BinaryMode::Bytes => Value::Bytes(bytes),
         BinaryMode::Base64 => Value::string(base64s::STANDARD.encode(&bytes)),
         BinaryMode::Base64UrlSafe => Value::string(base64s::URL_SAFE.encode(&bytes)),
-        BinaryMode::Hex => Value::string(hex_digits(&bytes)),
+        BinaryMode::Hex => Value::string(crate::hex::hex_digits(&bytes)),
     }
 }
 

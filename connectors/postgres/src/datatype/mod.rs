@@ -19,7 +19,7 @@ mod time;
 
 pub use calendar::days;
 pub use codec::Codec;
-pub use decode::{Decode, DecodeError, Placeholder, binary, hex_digits};
+pub use decode::{Decode, DecodeError, Placeholder, binary};
 pub use default::default_value;
 pub use interval::interval_precision;
 pub use numeric::fixed;

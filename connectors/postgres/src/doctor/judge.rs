@@ -7,9 +7,9 @@ use super::{
 use crate::{
     catalog::{PublicationState, TableId},
     config::{GuardrailAction, PublicationMode, SnapshotMode, SourceConfig},
-    filter::Patterns,
     naming::Naming,
     net::identifier,
+    pattern::Patterns,
 };
 use std::collections::BTreeMap;
 

@@ -17,8 +17,7 @@ use crate::{
     config::SourceConfig,
     error::{Error, Result},
     filter::Filters,
-    net::{Dialer, LEVADA, Login, Replication, Sql},
-    reading,
+    net::{Dialer, LEVADA, Login, Replication, Sql, connect},
 };
 use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 use std::time::Duration;
@@ -106,7 +105,7 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
     let looked = async {
         let login = Login::of(&config.connection);
         let dialer = Dialer::new(&config.connection)?;
-        let sql = reading::connect(config, &dialer, &login).await?;
+        let sql = connect(config, &dialer, &login).await?;
         let filters = Filters::new(&config.capture);
         let facts = Facts::ask(&sql, config, &filters).await?;
         let mut findings = judge(config, &facts);

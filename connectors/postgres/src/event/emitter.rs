@@ -1,7 +1,7 @@
 //! Makes records. Holds what all of them share, so that one costs its own values and little else.
 
 use super::{SharedSchemas, TransactionCount};
-use crate::{config::BinaryMode, filter::Choice, naming::Naming, table::Table};
+use crate::{config::BinaryMode, naming::Naming, pattern::Choice, table::Table};
 use levada_connector_api::{Header, Headers, SourceRecord, Str, Struct, Value};
 use std::{
     fmt::Write,

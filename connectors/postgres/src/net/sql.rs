@@ -1,7 +1,10 @@
 //! The SQL client over our own streams, so that hosts and TLS are the same for every session.
 
 use super::{Dialer, SESSION, Stream, session::Login};
-use crate::error::{Error, Result};
+use crate::{
+    config::SourceConfig,
+    error::{Error, Result},
+};
 use bytes::Bytes;
 use futures_util::Stream as _;
 use std::{future::poll_fn, io, pin::pin, time::Duration};
@@ -138,15 +141,17 @@ impl Sql {
     }
 }
 
-/// An identifier in quotes.
-pub fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-/// A text as an SQL literal.
-pub fn literal(text: &str) -> String {
-    if text.contains('\\') {
-        return format!(" E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
+/// Opens an SQL session, with the configured statements run.
+pub async fn connect(config: &SourceConfig, dialer: &Dialer, login: &Login) -> Result<Sql> {
+    let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
+    let sql = Sql::connect(dialer, login, timeout).await?;
+    if let Some(statements) = config.connection.initial_statements.as_deref().filter(|text| !text.trim().is_empty()) {
+        // `;;` is a semicolon within a statement.
+        let mark = "\u{0}";
+        let statements = statements.replace(";;", mark);
+        for statement in statements.split(';').map(str::trim).filter(|statement| !statement.is_empty()) {
+            sql.execute("a statement of database.initial.statements failed", &statement.replace(mark, ";")).await?;
+        }
     }
-    format!("'{}'", text.replace('\'', "''"))
+    Ok(sql)
 }

@@ -1,9 +1,9 @@
 //! What is wrong with a configuration on its server: all of it at once, each finding at its key.
 
 use super::{
+    ask::{USER_KEY, ask},
     columns::{self, Finding},
     config::{Dialect, Settings},
-    connector::{USER_KEY, ask},
     tables::{self, Target},
 };
 use crate::{error::Error, jdbc::texts, net::Sql};

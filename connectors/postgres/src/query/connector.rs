@@ -1,31 +1,20 @@
 //! The query source's connector: one for each dialect; divides the tables over tasks.
 
 use super::{
+    ask::{ask, own},
     check,
     config::{Dialect, Settings},
     monitor::{self, Known, Monitor},
     offset::{self, Position},
     tables,
-    task::QuerySourceTask,
+    task::{QuerySourceTask, TABLES},
 };
-use crate::{
-    catalog::TableId,
-    error::{Error, Result as PgResult},
-    jdbc::texts,
-};
+use crate::catalog::TableId;
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, Result, SourceConnector,
     SourceTask, config::Rule,
 };
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
-
-/// Key of a task's configuration with its tables, as JSON pairs of schema and name.
-const TABLES: &str = "tables";
-/// Longest time that the server is waited for.
-const PATIENCE: Duration = Duration::from_secs(20);
+use std::sync::{Arc, PoisonError};
 
 /// A source with the keys of one of the JDBC source connectors.
 #[derive(Debug)]
@@ -43,23 +32,6 @@ impl QuerySource {
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, config: Config::new(), settings: None, known: Known::default(), monitor: None }
     }
-}
-
-/// An error for the runtime, with the names of this connector's keys.
-pub fn own(error: Error) -> ConnectorError {
-    texts::error(error, USER_KEY)
-}
-
-/// The key of the user.
-pub const USER_KEY: &str = "connection.user";
-
-/// Runs something that asks the server, within bounded time.
-pub fn ask<T>(question: impl Future<Output = PgResult<T>>) -> PgResult<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, question).await });
-    runtime.shutdown_timeout(Duration::from_millis(100));
-    let late = || format!("the server did not answer within {} seconds", PATIENCE.as_secs());
-    answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, late()).into()))
 }
 
 impl SourceConnector for QuerySource {
@@ -138,14 +110,5 @@ impl SourceConnector for QuerySource {
 
     fn stop(&mut self) {
         self.monitor = None;
-    }
-}
-
-/// The tables of a task's configuration.
-pub fn tables_of(config: &Config) -> Result<Vec<TableId>> {
-    let pairs = config.get(TABLES).map(|text| serde_json::from_str::<Vec<(String, String)>>(text));
-    match pairs {
-        Some(Ok(pairs)) => Ok(pairs.into_iter().map(|(schema, name)| TableId { schema, name }).collect()),
-        _ => Err(Error::Setup(format!("{TABLES}: the task has no list of tables; restart the connector")).into()),
     }
 }

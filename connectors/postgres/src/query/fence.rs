@@ -6,25 +6,17 @@
 //! transaction that takes its time or number long before it first writes (which is when it gets a number of its own), and
 //! numbers that are not given in order.
 
-use super::{config::Settings, instant::Instant, statement, tables::Target};
+use super::{
+    config::Settings,
+    instant::Instant,
+    statement::{self, Upper},
+    tables::Target,
+};
 use crate::{
     error::{Error, Result},
     net::Sql,
 };
 use std::time::Duration;
-
-/// Up to where is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Upper {
-    /// Everything.
-    Open,
-    /// Before this time.
-    Time(Instant),
-    /// Up to and with this number.
-    Id(i64),
-    /// Nothing: there are no rows yet.
-    Nothing,
-}
 
 /// How long the reading that makes a fence waits for transactions in progress; later ones only look.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -9,12 +9,14 @@
 //! Invariants: an offset stands for no row that was not handed over before it (rows of one timestamp come whole before it);
 //! partitions and offsets are those of the Java connectors, byte for byte; memory does not grow with a table.
 
+mod ask;
 mod check;
 mod columns;
 mod config;
 mod connector;
 mod fence;
 mod instant;
+mod job;
 mod mapping;
 mod monitor;
 mod offset;

@@ -1,13 +1,13 @@
 //! Reads the targets of a task in turn, each as often as the configuration says, in one session.
 
 use super::{
+    ask::USER_KEY,
     columns::{self, Column},
     config::{Mode, Settings},
-    connector::USER_KEY,
-    fence::{self, Fence, Upper},
-    offset::Position,
+    fence::{self, Fence},
+    job::Job,
     rows::{Batch, Gathering, Plan},
-    statement::{self, Keys, Time},
+    statement::{self, Keys, Time, Upper},
     tables::{self, Target},
     trouble::Trouble,
 };
@@ -24,16 +24,6 @@ use tokio::time::Instant;
 
 /// Troubles of tables that the connector's health names.
 const MOST_PROBLEMS: usize = 20;
-
-/// Something to read, and how far it has come.
-pub struct Job {
-    /// What.
-    pub target: Target,
-    /// Behind which row.
-    pub position: Position,
-    /// Whether the position is that of a stored offset or of rows that were read.
-    pub begun: bool,
-}
 
 /// The same with what a run knows of it.
 struct Running {

@@ -1,8 +1,21 @@
 //! The SQL of a reading. Every column goes by its name in quotes and by the alias of what is read, so that no name of the
 //! answer can stand for another column.
 
-use super::{config::Mode, fence::Upper, instant::Instant, offset::Position};
+use super::{config::Mode, instant::Instant, offset::Position};
 use crate::net::{identifier, literal};
+
+/// Up to where is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Upper {
+    /// Everything.
+    Open,
+    /// Before this time.
+    Time(Instant),
+    /// Up to and with this number.
+    Id(i64),
+    /// Nothing: there are no rows yet.
+    Nothing,
+}
 
 /// A column with the time of the last change.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,14 +1,15 @@
 //! The task: hands over what the reader has read, and starts another one when that ends.
 
 use super::{
+    ask::own,
     config::{Dialect, Settings, without_effect},
-    connector::{own, tables_of},
+    job::Job,
     offset::Position,
-    reader::{Job, Reader},
+    reader::Reader,
     rows::Batch,
     tables::Target,
 };
-use crate::{error::Error, problems::Problems};
+use crate::{catalog::TableId, error::Error, problems::Problems};
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Problem, Result, SourceBatch, SourcePartition, SourceTask, SourceTaskContext,
 };
@@ -22,6 +23,8 @@ use std::{
 };
 use tokio::sync::watch;
 
+/// Key of a task's configuration with its tables, as JSON pairs of schema and name.
+pub const TABLES: &str = "tables";
 /// Longest sleep without looking whether the task shall stop.
 const NAP: Duration = Duration::from_millis(100);
 /// Batches between the reader and the task; each is bounded by rows and bytes.
@@ -216,5 +219,14 @@ impl Running {
             checkpoints.push(Checkpoint::new(after, Arc::clone(&of.partition), position.to_offset()));
         }
         SourceBatch { records, checkpoints }
+    }
+}
+
+/// The tables of a task's configuration.
+fn tables_of(config: &Config) -> Result<Vec<TableId>> {
+    let pairs = config.get(TABLES).map(|text| serde_json::from_str::<Vec<(String, String)>>(text));
+    match pairs {
+        Some(Ok(pairs)) => Ok(pairs.into_iter().map(|(schema, name)| TableId { schema, name }).collect()),
+        _ => Err(Error::Setup(format!("{TABLES}: the task has no list of tables; restart the connector")).into()),
     }
 }

@@ -3,9 +3,8 @@
 
 use super::{
     config::{Mode, Settings},
-    fence::Upper,
-    reader::Job,
-    statement::{self, Keys, Time},
+    job::Job,
+    statement::{self, Keys, Time, Upper},
 };
 use crate::{
     error::Result,

@@ -40,4 +40,3 @@ mod watch;
 pub use channels::check_signal;
 pub use pump::{Begin, Pump, Settings};
 pub use queue::{Chunk, Popped};
-pub use tables::connect;

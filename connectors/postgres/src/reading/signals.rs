@@ -3,7 +3,7 @@
 use super::{engine::Engine, stream::Streaming};
 use crate::{
     error::Result,
-    filter::Patterns,
+    pattern::Patterns,
     pgoutput::{self, Relation, Tuple},
     signal::{Asked, Condition, Gathering, Request, Signal},
 };

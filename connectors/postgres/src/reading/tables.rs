@@ -1,32 +1,18 @@
 //! Which tables are captured, and what of them is set up at the start.
 
 use super::engine::Engine;
+pub use crate::net::connect;
 use crate::{
     catalog::{self, TableId, TableInfo},
     config::{GuardrailAction, SourceConfig, identity},
     doctor::{shared_topic, too_many},
     error::{Error, Result},
-    filter::Patterns,
-    net::{Dialer, Login, Sql},
+    net::Sql,
+    pattern::Patterns,
     pgoutput::Relation,
     table::{Labels, Table},
 };
 use std::sync::Arc;
-
-/// Opens an SQL session, with the configured statements run.
-pub async fn connect(config: &SourceConfig, dialer: &Dialer, login: &Login) -> Result<Sql> {
-    let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
-    let sql = Sql::connect(dialer, login, timeout).await?;
-    if let Some(statements) = config.connection.initial_statements.as_deref().filter(|text| !text.trim().is_empty()) {
-        // `;;` is a semicolon within a statement.
-        let mark = "\u{0}";
-        let statements = statements.replace(";;", mark);
-        for statement in statements.split(';').map(str::trim).filter(|statement| !statement.is_empty()) {
-            sql.execute("a statement of database.initial.statements failed", &statement.replace(mark, ";")).await?;
-        }
-    }
-    Ok(sql)
-}
 
 /// Sets the replica identities of `replica.identity.autoset.values`; says whether there were any.
 pub(super) async fn set_replica_identities(config: &SourceConfig, sql: &Sql, tables: &[&TableId]) -> Result<bool> {
