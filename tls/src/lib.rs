@@ -11,6 +11,7 @@ mod server_tls;
 mod ssl_config;
 mod subject;
 mod verify;
+mod version1;
 
 pub use client_tls::ClientTls;
 pub use keystore::{Identity, KeyStore};

@@ -4,19 +4,20 @@ use std::fmt::Write;
 use std::io;
 use std::sync::Arc;
 
-use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
-    ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, SupportedProtocolVersion, WantsVerifier, version,
+    ClientConfig, ConfigBuilder, DistinguishedName, RootCertStore, ServerConfig, SupportedProtocolVersion,
+    WantsVerifier, version,
 };
 
 use crate::client_tls::Credentials;
 use crate::ec_key::completed;
-use crate::keystore::{Identity, KeyStore};
-use crate::verify::{Nobody, Trust};
+use crate::keystore::KeyStore;
+use crate::verify::{ClientTrust, ServerTrust, Trusted, is_authority};
+use crate::version1::certified_key;
 
 /// The keys that are read, without any prefix.
 pub const SSL_KEYS: [&str; 15] = [
@@ -211,22 +212,25 @@ impl SslConfig {
     /// For listeners. The error names the key.
     pub fn server(&self, read: ReadFile<'_>) -> Result<ServerConfig, String> {
         let store = self.keystore.as_ref().ok_or(NO_KEYSTORE)?;
-        let (chain, key) = identity(store, read)?;
         let (provider, versions) = self.provider()?;
+        let identity = identity(store, read, &provider)?;
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
             .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites do not fit: {cause}"))?;
         let builder = match self.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
             wanted => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(read)?.into(), provider);
-                let verifier =
-                    if wanted == ClientAuth::Requested { verifier.allow_unauthenticated() } else { verifier };
-                let verifier = verifier.build().map_err(|cause| format!("ssl.truststore.location: {cause}"))?;
-                builder.with_client_cert_verifier(verifier)
+                let Roots { authorities, names, trusted } = self.roots(read, &provider)?;
+                let signed = match WebPkiClientVerifier::builder_with_provider(authorities.into(), provider).build() {
+                    Ok(signed) => Some(signed),
+                    Err(VerifierBuilderError::NoRootAnchors) if !trusted.certificates.is_empty() => None,
+                    Err(cause) => return Err(format!("ssl.truststore.location: {cause}")),
+                };
+                let is_required = wanted == ClientAuth::Required;
+                builder.with_client_cert_verifier(Arc::new(ClientTrust { signed, trusted, names, is_required }))
             }
         };
-        builder.with_single_cert(chain, key).map_err(|cause| format!("{}: {cause}", store.key()))
+        Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
     }
 
     /// What the files hold; nothing for one that cannot be read.
@@ -254,43 +258,38 @@ impl SslConfig {
     /// Whom outgoing connections trust, and what they show.
     pub(crate) fn credentials(&self, read: ReadFile<'_>) -> Result<Credentials, String> {
         let (provider, _) = self.provider()?;
-        let trusted = match &self.truststore {
-            Some(store) => store.load(read)?.certificates,
-            None => Vec::new(),
+        let identity = self.keystore.as_ref().map(|store| identity(store, read, &provider));
+        let Roots { authorities, trusted, .. } = self.roots(read, &provider)?;
+        let signed = match WebPkiServerVerifier::builder_with_provider(authorities.into(), provider).build() {
+            Ok(signed) => Some(signed),
+            // A system may have none; then connections fail, and not the start of who may never make one.
+            Err(VerifierBuilderError::NoRootAnchors) => None,
+            Err(cause) => return Err(format!("ssl.truststore.location: {cause}")),
         };
-        let roots = self.roots(read)?.into();
-        let verifier: Arc<dyn ServerCertVerifier> =
-            match WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build() {
-                Ok(signed) => Arc::new(Trust { signed, trusted, checks_name: self.checks_name }),
-                // A system may have none; then connections fail, and not the start of who may never make one.
-                Err(VerifierBuilderError::NoRootAnchors) => {
-                    Arc::new(Nobody(provider.signature_verification_algorithms))
-                }
-                Err(cause) => return Err(format!("ssl.truststore.location: {cause}")),
-            };
-        let identity = match &self.keystore {
-            None => None,
-            Some(store) => {
-                let (chain, key) = identity(store, read)?;
-                let identity = CertifiedKey::from_der(chain, key, &provider);
-                Some(Arc::new(identity.map_err(|cause| format!("{}: {cause}", store.key()))?))
-            }
-        };
-        Ok(Credentials { verifier, identity })
+        let verifier = Arc::new(ServerTrust { signed, trusted, checks_name: self.checks_name });
+        Ok(Credentials { verifier, identity: identity.transpose()?.map(Arc::new) })
     }
 
-    fn roots(&self, read: ReadFile<'_>) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
-        match &self.truststore {
+    fn roots(&self, read: ReadFile<'_>, provider: &CryptoProvider) -> Result<Roots, String> {
+        let (mut all, mut certificates) = (RootCertStore::empty(), Vec::new());
+        let authorities = match &self.truststore {
             Some(store) => {
-                for certificate in store.load(read)?.certificates {
-                    roots.add(certificate).map_err(|cause| format!("{}: {cause}", store.key()))?;
+                certificates = store.load(read)?.certificates;
+                for certificate in &certificates {
+                    all.add(certificate.clone()).map_err(|cause| format!("{}: {cause}", store.key()))?;
                 }
+                let mut authorities = RootCertStore::empty();
+                authorities.add_parsable_certificates(certificates.iter().filter(|one| is_authority(one)).cloned());
+                authorities
             }
-            // Certificates of the system that cannot be read are left out, as every client does.
-            None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
-        }
-        Ok(roots)
+            None => {
+                // Certificates of the system that cannot be read are left out, as every client does.
+                all.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                all.clone()
+            }
+        };
+        let trusted = Trusted { certificates, algorithms: provider.signature_verification_algorithms };
+        Ok(Roots { authorities, names: all.subjects(), trusted })
     }
 
     /// ring with the wanted cipher suites, and the wanted versions.
@@ -319,13 +318,23 @@ impl SslConfig {
     }
 }
 
-fn identity(store: &Store, read: ReadFile<'_>) -> Result<Identity, String> {
+/// What the trust store holds, or else the system.
+struct Roots {
+    /// Those that may vouch for others.
+    authorities: RootCertStore,
+    /// The names of all.
+    names: Vec<DistinguishedName>,
+    trusted: Trusted,
+}
+
+fn identity(store: &Store, read: ReadFile<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
     let identity = store.load(read)?.identity;
     let identity = identity.and_then(|(chain, key)| {
         let key = completed(key, chain.first()?);
         Some((chain, key))
     });
-    identity.ok_or_else(|| format!("{} holds no private key with its certificate", store.key()))
+    let identity = identity.ok_or_else(|| format!("{} holds no private key with its certificate", store.key()))?;
+    certified_key(identity, provider).map_err(|cause| format!("{}: {cause}", store.key()))
 }
 
 /// PEM text as it stands in properties files: often on one line, with `\n` or blanks between its lines.

@@ -1,4 +1,6 @@
-//! Which servers' certificates are trusted: more than rustls would, where other clients of Kafka do.
+//! Which certificates of servers and of clients are trusted: those that Java would trust with the same trust store.
+//!
+//! webpki checks chains. Beyond it, a certificate counts if it stands in the trust store itself, or if it is of version 1 (`version1`).
 
 use std::sync::Arc;
 
@@ -7,34 +9,66 @@ use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
-use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
-/// Trusts what Kafka's other clients trust.
+use crate::version1::{Version1, verify_tls12_signature, verify_tls13_signature};
+
+/// Whether the owner of a trusted certificate may vouch for others. If any owner could, one client could sign itself the name of another.
+pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+        parsed.is_ca() || (parsed.version() == X509Version::V1 && parsed.subject().as_raw() == parsed.issuer().as_raw())
+    })
+}
+
+/// The trust store, for what webpki does not decide.
 #[derive(Debug)]
-pub(crate) struct Trust {
-    /// Trusts what the authorities signed.
-    pub signed: Arc<WebPkiServerVerifier>,
-    /// Certificates that are trusted themselves.
-    pub trusted: Vec<CertificateDer<'static>>,
+pub(crate) struct Trusted {
+    /// Empty where the system's authorities are trusted.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// By which signatures are checked.
+    pub algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trusted {
+    /// Whether a certificate is trusted; `None` where webpki has to check its chain.
+    fn decide(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
+        // `openssl req -x509` makes authorities, which webpki takes for no server or client.
+        if !self.certificates.iter().any(|trusted| trusted == certificate) {
+            let certificate = Version1::of(certificate)?;
+            let mut authorities = self.certificates.iter().filter(|trusted| is_authority(trusted));
+            if !authorities.any(|authority| certificate.is_signed_by(authority, &self.algorithms)) {
+                return Some(Err(CertificateError::UnknownIssuer.into()));
+            }
+        }
+        let parsed = X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed);
+        let now = i64::try_from(now.as_secs()).ok().and_then(|now| ASN1Time::from_timestamp(now).ok());
+        let is_valid = parsed.zip(now).is_some_and(|(parsed, now)| parsed.validity().is_valid_at(now));
+        Some(if is_valid { Ok(()) } else { Err(CertificateError::Expired.into()) })
+    }
+}
+
+/// Checks the certificates of servers.
+#[derive(Debug)]
+pub(crate) struct ServerTrust {
+    /// Trusts what the authorities signed; `None` where there are none.
+    pub signed: Option<Arc<WebPkiServerVerifier>>,
+    /// The trust store.
+    pub trusted: Trusted,
     /// Whether a certificate must have the server's name.
     pub checks_name: bool,
 }
 
-impl Trust {
-    /// A certificate that is trusted itself. `openssl req -x509` makes authorities, which webpki takes for no server.
-    fn itself(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
-        let parsed = X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed);
-        let now = i64::try_from(now.as_secs()).ok().and_then(|now| ASN1Time::from_timestamp(now).ok());
-        match (parsed, now) {
-            (Some(parsed), Some(now)) if parsed.validity().is_valid_at(now) => {}
-            _ => return Err(Error::InvalidCertificate(CertificateError::Expired)),
-        }
-        if self.checks_name { verify_server_name(&ParsedCertificate::try_from(certificate)?, name) } else { Ok(()) }
+fn check_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    match Version1::of(certificate) {
+        Some(certificate) if certificate.has_name(name) => Ok(()),
+        Some(_) => Err(CertificateError::NotValidForName.into()),
+        None => verify_server_name(&ParsedCertificate::try_from(certificate)?, name),
     }
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -43,11 +77,16 @@ impl ServerCertVerifier for Trust {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.trusted.iter().any(|trusted| trusted == certificate) {
-            return self.itself(certificate, name, now).map(|()| ServerCertVerified::assertion());
+        if let Some(decided) = self.trusted.decide(certificate, now) {
+            decided?;
+            if self.checks_name {
+                check_name(certificate, name)?;
+            }
+            return Ok(ServerCertVerified::assertion());
         }
+        let signed = self.signed.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         // The name is looked at last, when all else is right.
-        match self.signed.verify_server_cert(certificate, others, name, ocsp, now) {
+        match signed.verify_server_cert(certificate, others, name, ocsp, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
@@ -61,7 +100,7 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.trusted.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -70,51 +109,185 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.trusted.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.trusted.algorithms.supported_schemes()
     }
 }
 
-/// Takes no certificate: where there are no authorities to trust.
+/// Checks the certificates of clients.
 #[derive(Debug)]
-pub(crate) struct Nobody(pub WebPkiSupportedAlgorithms);
+pub(crate) struct ClientTrust {
+    /// Trusts what the authorities signed; `None` where there are none.
+    pub signed: Option<Arc<dyn ClientCertVerifier>>,
+    /// The trust store.
+    pub trusted: Trusted,
+    /// The names of all trusted certificates. Java's clients choose their certificate by them.
+    pub names: Vec<DistinguishedName>,
+    /// Whether a client without a certificate is refused.
+    pub is_required: bool,
+}
 
-const UNKNOWN: Error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+impl ClientCertVerifier for ClientTrust {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
 
-impl ServerCertVerifier for Nobody {
-    fn verify_server_cert(
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.names
+    }
+
+    fn verify_client_cert(
         &self,
-        _certificate: &CertificateDer<'_>,
-        _others: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Err(UNKNOWN)
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if let Some(decided) = self.trusted.decide(certificate, now) {
+            return decided.map(|()| ClientCertVerified::assertion());
+        }
+        self.signed.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(certificate, others, now)
     }
 
     fn verify_tls12_signature(
         &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(UNKNOWN)
+        verify_tls12_signature(message, certificate, signature, &self.trusted.algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(UNKNOWN)
+        verify_tls13_signature(message, certificate, signature, &self.trusted.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.trusted.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+
+    use super::*;
+    use crate::{KeyStore, SslConfig};
+
+    /// Made by `openssl req -x509`.
+    const AUTHORITY: &str = include_str!("../tests/data/authority.pem");
+    /// A key and its certificate for `CN=localhost`, made by OpenSSL 3.0 without extensions and signed by [`AUTHORITY`].
+    const VERSION_1: &str = include_str!("../tests/data/version1.pem");
+    /// The same key, signed by another authority of the same name.
+    const FOREIGN: &str = include_str!("../tests/data/version1-foreign.pem");
+
+    /// Both ends of a node with this key store and this trust store.
+    fn ends(own: &str, trusted: &str, protocol: &str) -> Result<(ServerConfig, ClientConfig), String> {
+        let config = SslConfig::from_keys(&|key| match key {
+            "ssl.keystore.location" | "ssl.truststore.location" => Some(key.to_owned()),
+            "ssl.client.auth" => Some("required".to_owned()),
+            "ssl.enabled.protocols" => Some(protocol.to_owned()),
+            _ => None,
+        });
+        let read = |path: &str| Ok(if path == "ssl.keystore.location" { own } else { trusted }.as_bytes().to_vec());
+        let config = config.unwrap();
+        Ok((config.server(&read)?, config.client(&read)?))
+    }
+
+    fn connect(server: &ServerConfig, client: &ClientConfig, host: &'static str) -> Result<(), Error> {
+        let mut server = ServerConnection::new(Arc::new(server.clone()))?;
+        let mut client = ClientConnection::new(Arc::new(client.clone()), host.try_into().unwrap())?;
+        while server.is_handshaking() || client.is_handshaking() {
+            let mut wire = Vec::new();
+            client.write_tls(&mut wire).unwrap();
+            if !wire.is_empty() {
+                server.read_tls(&mut &*wire).unwrap();
+            }
+            server.process_new_packets()?;
+            wire.clear();
+            server.write_tls(&mut wire).unwrap();
+            if !wire.is_empty() {
+                client.read_tls(&mut &*wire).unwrap();
+            }
+            client.process_new_packets()?;
+        }
+        Ok(())
+    }
+
+    fn refused(cause: CertificateError) -> Result<(), Error> {
+        Err(cause.into())
+    }
+
+    fn first_certificate(pem: &str) -> CertificateDer<'static> {
+        KeyStore::parse(pem.as_bytes(), "", "").unwrap().certificates.remove(0)
+    }
+
+    #[test]
+    fn certificates_of_version_1_serve_both_ends_if_a_trusted_authority_signed_them() {
+        assert!(Version1::of(&first_certificate(VERSION_1)).is_some());
+        for protocol in ["TLSv1.2", "TLSv1.3"] {
+            let (server, client) = ends(VERSION_1, AUTHORITY, protocol).unwrap();
+            assert_eq!(connect(&server, &client, "localhost"), Ok(()));
+            assert_eq!(connect(&server, &client, "other"), refused(CertificateError::NotValidForName));
+            let (foreign_server, foreign_client) = ends(FOREIGN, AUTHORITY, protocol).unwrap();
+            assert_eq!(connect(&server, &foreign_client, "localhost"), refused(CertificateError::UnknownIssuer));
+            assert_eq!(connect(&foreign_server, &client, "localhost"), refused(CertificateError::UnknownIssuer));
+        }
+    }
+
+    #[test]
+    fn a_certificate_of_version_1_needs_its_key_and_its_time() {
+        let certificate = first_certificate(VERSION_1);
+        let provider = rustls::crypto::ring::default_provider();
+        let other = KeyPair::generate().unwrap();
+        let (_, pem) = VERSION_1.split_once("-----END PRIVATE KEY-----").unwrap();
+        let error = ends(&(other.serialize_pem() + pem), AUTHORITY, "TLSv1.3").unwrap_err();
+        assert!(error.contains("ssl.keystore.location"), "{error}");
+
+        let key = provider.key_provider.load_private_key(other.serialize_der().try_into().unwrap()).unwrap();
+        let copied = Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![certificate.clone()], key)));
+        for protocol in ["TLSv1.2", "TLSv1.3"] {
+            let (server, mut client) = ends(VERSION_1, AUTHORITY, protocol).unwrap();
+            client.client_auth_cert_resolver = copied.clone();
+            assert!(connect(&server, &client, "localhost").is_err());
+        }
+
+        let algorithms = provider.signature_verification_algorithms;
+        let trusted = Trusted { certificates: vec![first_certificate(AUTHORITY)], algorithms };
+        let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(10_000_000_000));
+        assert_eq!(trusted.decide(&certificate, late), Some(refused(CertificateError::Expired)));
+    }
+
+    #[test]
+    fn only_an_authority_of_the_trust_store_vouches_for_others() {
+        let named = |name: &str| {
+            let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params
+        };
+        for is_authority in [true, false] {
+            let mut params = named("alice");
+            params.is_ca = if is_authority { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
+            let alice = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+            let (server, client) =
+                ends(&(alice.key().serialize_pem() + &alice.pem()), &alice.pem(), "TLSv1.3").unwrap();
+            assert_eq!(connect(&server, &client, "localhost"), Ok(()));
+
+            let key = KeyPair::generate().unwrap();
+            let admin = key.serialize_pem() + &named("admin").signed_by(&key, &alice).unwrap().pem();
+            let (admin_server, admin_client) = ends(&admin, &alice.pem(), "TLSv1.3").unwrap();
+            let expected = if is_authority { Ok(()) } else { refused(CertificateError::UnknownIssuer) };
+            assert_eq!(connect(&server, &admin_client, "localhost"), expected);
+            assert_eq!(connect(&admin_server, &client, "localhost"), expected);
+        }
     }
 }
