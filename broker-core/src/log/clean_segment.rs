@@ -127,6 +127,7 @@ impl Inner {
         }
         let mut segments = self.segments().to_vec();
         let Some(place) = segments.iter_mut().find(|have| Arc::ptr_eq(have, segment)) else { return Ok(false) };
+        self.list_shrinking(segment.base_offset, size);
         // The old indexes must be gone for good before the new file has the name.
         segment.detach()?;
         let renamed =

@@ -183,14 +183,26 @@ impl Inner {
         if segments.len() > 1 || before.len() > 1 {
             // Now, before the files of those that leave the list go.
             let grown = segments.iter().zip(&**before).filter(|(a, b)| Arc::ptr_eq(a, b)).count() == before.len();
-            let listed = contents::write_segments(&*self.env.disk, &self.dir, &contents::list_of(&segments), grown);
-            if let Err(error) = listed
-                && !self.is_closed()
-            {
-                tracing::warn!(partition = %self.topic_partition, %error, "cannot write the list of segments");
-            }
+            self.write_list(&contents::list_of(&segments), grown);
         }
         *self.segments.write() = Arc::new(segments);
+    }
+
+    /// Before a segment's file is replaced by one of `size` bytes: a start takes a file that is shorter than listed for a loss.
+    pub(super) fn list_shrinking(&self, base_offset: i64, size: u64) {
+        let mut list = contents::list_of(&self.segments());
+        if let Some((_, listed)) = list.iter_mut().find(|(base, listed)| *base == base_offset && *listed > size) {
+            *listed = size;
+            self.write_list(&list, false);
+        }
+    }
+
+    fn write_list(&self, list: &[(i64, u64)], grown: bool) {
+        if let Err(error) = contents::write_segments(&*self.env.disk, &self.dir, list, grown)
+            && !self.is_closed()
+        {
+            tracing::warn!(partition = %self.topic_partition, %error, "cannot write the list of segments");
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {

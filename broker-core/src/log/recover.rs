@@ -202,8 +202,8 @@ impl Loader<'_> {
             }
             let (from, cause) = match segments.iter().find(|segment| segment.base_offset == base_offset) {
                 None => (start, "the file is gone".to_owned()),
-                // Compaction makes segments smaller, and may have been interrupted before the list was written.
-                Some(segment) if segment.size() >= size || self.known.cleaned_to > base_offset => continue,
+                // Compaction lists the smaller size before it replaces a file.
+                Some(segment) if segment.size() >= size => continue,
                 Some(segment) => {
                     let mut end = start;
                     for found in segment.scan(0, segment.size())? {

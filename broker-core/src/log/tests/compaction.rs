@@ -63,6 +63,25 @@ async fn fill(sim: &SimEnv, log: &PartitionLog, rng: &SeededRng, model: &mut Mod
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_compacted_segment_that_was_emptied_is_missed() {
+    for clean in [true, false] {
+        let (sim, manager, log) = sim(1, config()).await;
+        fill(&sim, &log, &SeededRng::new(9), &mut Model::new(), &mut 0).await;
+        log.compact().await.unwrap();
+        manager.checkpoint().await;
+        let segments = log.inner.segments();
+        let pair = segments.windows(2).rfind(|pair| pair[0].size() > 0).unwrap();
+        let (from, to, path) = (pair[0].base_offset, pair[1].base_offset, pair[0].path(segment::LOG_SUFFIX));
+        if clean {
+            manager.shutdown().await;
+        }
+        let sim = sim.crash();
+        sim.disk.edit(&path, Vec::clear).unwrap();
+        assert_eq!(super::losses::only(&*open(&sim.env()).await), (LossKind::Missing, from, to, path));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_newest_value_of_each_key_stays_at_its_offset_and_tombstones_go_in_time() {
     let (sim, manager, log) = sim(1, config()).await;
     let (rng, mut model, mut counter) = (SeededRng::new(9), Model::new(), 0);
@@ -151,6 +170,7 @@ async fn a_crash_at_any_moment_of_compaction_loses_no_key() {
         let log = manager.get(&partition()).unwrap();
         log.update_config(config());
         assert_eq!(replay(&log).await.0, alive(&model), "seed {seed}");
+        assert_eq!(manager.losses(), [], "seed {seed}");
         log.set_high_watermark(log.log_end_offset());
         fill(&sim, &log, &rng, &mut model, &mut counter).await;
         log.compact().await.unwrap();
