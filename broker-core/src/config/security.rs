@@ -261,16 +261,23 @@ impl ListenerSecurity {
             self.read_jaas(keys, &mechanism, errors);
         }
         if self.mechanisms.iter().any(|mechanism| mechanism == "OAUTHBEARER") {
-            self.oauth = read_oauth(keys, errors);
+            // `read_jaas` has reported what cannot be read.
+            let entry = self.jaas(keys, "OAUTHBEARER").and_then(|text| parse_jaas(text).ok());
+            self.oauth = read_oauth(keys, &entry.unwrap_or_default().options, errors);
         }
+    }
+
+    /// The `sasl.jaas.config` of a mechanism.
+    fn jaas<'a>(&self, keys: &'a Lookup<'_>, mechanism: &str) -> Option<&'a str> {
+        let own = keys.of_listener(&format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()));
+        // Without a mechanism in its name the key is meant for the only one that there is.
+        let shared = || keys.get("sasl.jaas.config").filter(|_| self.mechanisms.len() == 1);
+        own.or_else(shared).filter(|text| !text.trim().is_empty())
     }
 
     /// The accounts of PLAIN; other modules have none.
     fn read_jaas(&mut self, keys: &Lookup<'_>, mechanism: &str, errors: &mut Vec<String>) {
-        let own = keys.of_listener(&format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()));
-        // Without a mechanism in its name the key is meant for the only one that there is.
-        let shared = || keys.get("sasl.jaas.config").filter(|_| self.mechanisms.len() == 1);
-        let Some(text) = own.or_else(shared).filter(|text| !text.trim().is_empty()) else { return };
+        let Some(text) = self.jaas(keys, mechanism) else { return };
         let entry = match parse_jaas(text) {
             Ok(entry) => entry,
             Err(cause) => return errors.push(format!("sasl.jaas.config for {mechanism}: {cause}")),
@@ -303,7 +310,7 @@ impl ListenerSecurity {
     }
 }
 
-fn read_oauth(keys: &Lookup<'_>, errors: &mut Vec<String>) -> Option<OauthConfig> {
+fn read_oauth(keys: &Lookup<'_>, jaas: &BTreeMap<String, String>, errors: &mut Vec<String>) -> Option<OauthConfig> {
     const NAME: &str = "OAUTHBEARER";
     let get = |key: &str| keys.of_mechanism(NAME, key).map(str::trim).filter(|text| !text.is_empty());
     let Some(url) = get("sasl.oauthbearer.jwks.endpoint.url") else {
@@ -316,7 +323,9 @@ fn read_oauth(keys: &Lookup<'_>, errors: &mut Vec<String>) -> Option<OauthConfig
     if !["http://", "https://", "file:"].iter().any(|scheme| url.starts_with(scheme)) {
         errors.push(format!("sasl.oauthbearer.jwks.endpoint.url={url} must begin with https://, http:// or file:"));
     }
-    let ssl = match SslConfig::from_keys(&|key| keys.of_mechanism(NAME, key).map(str::to_owned)) {
+    // As in Kafka, the listener's own `ssl.*` keys do not count: its trust store is about clients and nodes, not about the issuer of tokens.
+    let of_mechanism = |key: &str| keys.of_listener(&format!("oauthbearer.{key}")).map(str::to_owned);
+    let ssl = match SslConfig::from_keys(&|key| jaas.get(key).cloned().or_else(|| of_mechanism(key))) {
         Ok(config) => config,
         Err(wrong) => {
             errors.extend(wrong);
@@ -382,6 +391,23 @@ mod tests {
         let error = read(sasl, &[("sasl.enabled.mechanisms", "OAUTHBEARER")]).unwrap_err();
         assert!(error.contains("jwks.endpoint.url"), "{error}");
         assert!(read(SecurityProtocol::Plaintext, &[]).unwrap().mechanisms.is_empty());
+    }
+
+    #[test]
+    fn the_server_of_the_token_keys_is_not_checked_by_the_listeners_trust_store() {
+        let trusted = |key: &str, value: &str| {
+            let pairs = [
+                ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+                ("sasl.oauthbearer.jwks.endpoint.url", "https://issuer.example/keys"),
+                ("ssl.keystore.location", "node.pem"),
+                (key, value),
+            ];
+            read(SecurityProtocol::SaslSsl, &pairs).unwrap().oauth.unwrap().ssl.files().join(",")
+        };
+        assert_eq!(trusted("ssl.truststore.location", "clients.pem"), "");
+        assert_eq!(trusted("listener.name.out.oauthbearer.ssl.truststore.location", "issuer.pem"), "issuer.pem");
+        let jaas = "a.OAuthBearerLoginModule required ssl.truststore.location=\"issuer.pem\";";
+        assert_eq!(trusted("listener.name.out.oauthbearer.sasl.jaas.config", jaas), "issuer.pem");
     }
 
     #[test]

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use levada_env::disk::run;
+use levada_env::time::{Duration, timeout};
 use levada_env::{Env, Instant, IoClass};
+use parking_lot::Mutex;
 
 use super::http_get::http_get;
 use super::token::{Claims, Key, Token};
@@ -13,59 +15,80 @@ use crate::config::security::OauthConfig;
 /// Longest document that is taken.
 const LONGEST: u64 = 1 << 20;
 
-/// See the module.
+/// How long a login waits for fresh keys when an old one may have signed its token.
+const REFRESH_PATIENCE: Duration = Duration::from_secs(1);
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
 pub(super) struct Jwks {
     env: Env,
-    config: OauthConfig,
+    config: Arc<OauthConfig>,
+    known: Arc<Mutex<Known>>,
     /// Held while keys are fetched, so that one request serves all logins that need it.
-    known: tokio::sync::Mutex<Known>,
+    fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
 struct Known {
     keys: Arc<[Key]>,
     fetched: Option<Instant>,
+    /// When the last try ended.
     tried: Option<Instant>,
 }
 
 impl Jwks {
     pub fn new(env: Env, config: OauthConfig) -> Self {
-        Self { env, config, known: tokio::sync::Mutex::default() }
+        Self { env, config: Arc::new(config), known: Arc::default(), fetching: Arc::default() }
     }
 
     /// What a token says, if it is to be believed.
     pub async fn check(&self, token: &str) -> Result<Claims, String> {
         let token = Token::parse(token)?;
-        let keys = self.keys(&token).await?;
+        let keys = self.keys(&token).await;
+        if keys.is_empty() {
+            return Err(format!("the keys at {} cannot be read", self.config.jwks_url));
+        }
         token.check(&keys, &self.config, self.env.clock.wall_ms())
     }
 
-    /// The keys, fetched anew where they are old or none of them can have signed the token.
-    async fn keys(&self, token: &Token) -> Result<Arc<[Key]>, String> {
-        let mut known = self.known.lock().await;
+    /// The keys, fetched anew where they are old or none of them can have signed the token. A server that does not answer holds up only
+    /// the logins whose key is unknown.
+    async fn keys(&self, token: &Token) -> Arc<[Key]> {
         let now = self.env.clock.now();
+        let (keys, fetched) = {
+            let known = self.known.lock();
+            (known.keys.clone(), known.fetched)
+        };
         let is_file = self.config.jwks_url.starts_with("file:");
-        let is_fresh = known.fetched.is_some_and(|at| is_file || now.duration_since(at) < self.config.refresh);
-        let has_key = known.keys.iter().any(|key| token.may_be_of(key));
-        let may_try = known.tried.is_none_or(|at| now.duration_since(at) >= self.config.retry);
-        if (is_fresh && (has_key || is_file)) || !may_try {
-            return Ok(known.keys.clone());
+        let is_fresh = fetched.is_some_and(|at| is_file || now.duration_since(at) < self.config.refresh);
+        let has_key = keys.iter().any(|key| token.may_be_of(key));
+        if is_fresh && (has_key || is_file) {
+            return keys;
         }
+        // On a task of its own, so that it goes on when this login does. However it ends, the login takes the keys that are known then.
+        let refreshed = tokio::spawn(self.clone().refresh(now));
+        if has_key {
+            let _ = timeout(REFRESH_PATIENCE, refreshed).await;
+        } else {
+            let _ = refreshed.await;
+        }
+        self.known.lock().keys.clone()
+    }
+
+    /// Fetches the keys, unless a try has ended shortly before `asked`, or since.
+    async fn refresh(self, asked: Instant) {
+        let _one_at_a_time = self.fetching.lock().await;
+        let tried = self.known.lock().tried;
+        if tried.is_some_and(|at| at > asked || asked.duration_since(at) < self.config.retry) {
+            return;
+        }
+        let fetched = self.fetch().await;
+        let (now, mut known) = (self.env.clock.now(), self.known.lock());
         known.tried = Some(now);
-        match self.fetch().await {
-            Ok(keys) => {
-                known.keys = keys.into();
-                known.fetched = Some(now);
-            }
-            Err(cause) => {
-                let url = &self.config.jwks_url;
-                tracing::error!(url, cause, "the keys of OAUTHBEARER cannot be read");
-                if known.keys.is_empty() {
-                    return Err(format!("the keys at {url} cannot be read"));
-                }
-            }
+        match fetched {
+            Ok(keys) => (known.keys, known.fetched) = (keys.into(), Some(now)),
+            Err(cause) => tracing::error!(url = self.config.jwks_url, cause, "the keys of OAUTHBEARER cannot be read"),
         }
-        Ok(known.keys.clone())
     }
 
     async fn fetch(&self) -> Result<Vec<Key>, String> {
@@ -113,6 +136,22 @@ mod tests {
             assert!(jwks.check(&Signer::new("b").token(&claims())).await.is_err());
         }
         assert!(Jwks::new(Env::real(), config("file:/no/such")).check(&signer.token(&claims())).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_server_does_not_stop_logins_with_known_keys() {
+        let (env, signer) = (Env::real(), Signer::new("a"));
+        // Takes connections and never answers.
+        let listener = listen("127.0.0.1:0".parse().unwrap(), 8).unwrap();
+        let mut config = config(&format!("http://{}/keys", listener.local_addr().unwrap()));
+        (config.refresh, config.retry) = (Duration::ZERO, Duration::ZERO);
+        let jwks = Jwks::new(env.clone(), config);
+        let keys = Key::parse_set(signer.jwks().as_bytes()).unwrap().into();
+        *jwks.known.lock() = Known { keys, fetched: Some(env.clock.now()), tried: None };
+        for _ in 0..3 {
+            let token = signer.token(&claims());
+            timeout(REFRESH_PATIENCE * 2, jwks.check(&token)).await.unwrap().unwrap();
+        }
     }
 
     #[tokio::test]
