@@ -31,7 +31,8 @@ impl State {
     /// Deletes one version; answers its number.
     pub fn delete_version(&self, subject: &Subject, which: Which, permanent: bool) -> Result<Change<i32>> {
         self.check_writable(subject)?;
-        let found = self.version(subject, which, true)?;
+        // `latest` is the version that a reader gets under that name. Only a permanent deletion reaches a deleted one.
+        let found = self.version(subject, which, permanent || which != Which::Latest)?;
         let name = subject.as_str();
         match (found.deleted, permanent) {
             (true, false) => return Err(RegistryError::VersionDeleted(name.to_owned(), found.version)),

@@ -242,3 +242,14 @@ fn one_text_has_an_id_for_each_schema_type() {
     }
     assert_eq!(registry.state.by_id(1, None).unwrap().schema_type, SchemaType::Avro);
 }
+
+#[test]
+fn deleting_the_latest_version_twice_deletes_two_versions() {
+    let mut registry = Registry::default();
+    registry.register("s", r#""int""#).unwrap();
+    registry.register("s", r#""long""#).unwrap();
+    for version in [2, 1] {
+        let deleted = registry.state.delete_version(&subject("s"), Which::Latest, false);
+        assert_eq!(registry.made(deleted).unwrap(), version);
+    }
+}
