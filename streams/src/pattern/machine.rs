@@ -71,8 +71,13 @@ impl<V: Clone> Pattern<V> {
     /// Takes out the partial matches whose time is over at `now`; those that only had to wait for it are matches.
     pub(super) fn expire(&self, partial: &mut Vec<Partial<V>>, now: i64) -> Vec<Match<V>> {
         let Some(within) = self.within else { return Vec::new() };
-        let mut matches = Vec::new();
+        let mut matches: Vec<Match<V>> = Vec::new();
         partial.retain(|one| {
+            // Partial matches are in the order of their first records. A match of one record shares none with those behind it.
+            let may_share = |found: &Match<V>| found.records.len() > 1 && one.found.start <= found.end;
+            if !self.is_overlapping && matches.iter().any(may_share) {
+                return false;
+            }
             if now <= one.found.start.saturating_add(within) {
                 return true;
             }
@@ -81,9 +86,6 @@ impl<V: Clone> Pattern<V> {
             }
             false
         });
-        if !self.is_overlapping {
-            matches.truncate(1);
-        }
         matches
     }
 
@@ -116,30 +118,30 @@ impl<V: Clone> Pattern<V> {
         }
         let Some(current) = self.steps.get(one.step) else { return Fate::Ends };
         let fits = |step: &Step<V>, one: &Partial<V>| (step.condition)(value, &one.found);
-        let mut is_strict = one.count < current.least && current.is_consecutive;
+        // Whether a later record can still take the match further, if this one does not.
+        let mut can_wait = one.count < current.most && !current.is_consecutive;
         if one.count >= current.least {
+            can_wait |= self.only_waits(one);
             for (at, step) in self.steps.iter().enumerate().skip(one.step + 1) {
+                let is_looked_at = step.link == Link::Relaxed || !one.has_passed;
+                if is_looked_at && fits(step, one) {
+                    return if step.is_absence { Fate::Ends } else { self.take(one, at, value, time) };
+                }
                 if step.is_absence {
-                    let is_looked_at = step.link == Link::Relaxed || !one.has_passed;
-                    if is_looked_at && fits(step, one) {
-                        return Fate::Ends;
-                    }
                     continue;
                 }
-                if fits(step, one) {
-                    return self.take(one, at, value, time);
-                }
-                is_strict |= step.link == Link::Strict;
+                can_wait |= step.link == Link::Relaxed;
                 if step.least > 0 {
                     break;
                 }
             }
         }
-        if one.count < current.most && fits(current, one) {
+        let is_interrupted = current.is_consecutive && one.has_passed;
+        if one.count < current.most && !is_interrupted && fits(current, one) {
             return self.take(one, one.step, value, time);
         }
         one.has_passed = true;
-        if is_strict { Fate::Ends } else { Fate::Stays }
+        if can_wait { Fate::Stays } else { Fate::Ends }
     }
 }
 
@@ -181,6 +183,39 @@ mod tests {
         assert_eq!(find(&consecutive, "axaxbaab"), ["aab"]);
         let optional = Pattern::begin("a", is('a')).next("b", is('b')).times(0..=1).next("c", is('c'));
         assert_eq!(find(&optional, "acabcabbc"), ["ac", "abc"]);
+    }
+
+    #[test]
+    fn a_consecutive_step_ends_at_the_first_other_record() {
+        let run = Pattern::begin("a", is('a')).one_or_more().consecutive().followed_by("b", is('b'));
+        assert_eq!(find(&run, "aaxab"), ["aab"]);
+    }
+
+    #[test]
+    fn a_strict_step_ends_no_match_that_can_go_on_in_another_way() {
+        let begin = || Pattern::begin("s", is('s'));
+        let repeated = begin().followed_by("a", is('a')).one_or_more().next("b", is('b'));
+        assert_eq!([find(&repeated, "saxab"), find(&repeated, "saxb")], [vec!["saab"], vec![]]);
+        let strict_or_not = begin().next("a", is('a')).times(0..=1).followed_by("b", is('b'));
+        assert_eq!(find(&strict_or_not, "sxab"), ["sb"]);
+        let relaxed_or_not = begin().followed_by("a", is('a')).times(0..=1).next("b", is('b'));
+        assert_eq!([find(&relaxed_or_not, "sxab"), find(&relaxed_or_not, "sxb")], [vec!["sab"], vec![]]);
+    }
+
+    #[test]
+    fn absences_give_the_same_matches_whether_time_creeps_or_jumps() {
+        let unpaid = |start: Pattern<char>| start.not_followed_by("paid", is('p')).within(Duration::from_secs(5));
+        let order = || Pattern::begin("order", is('o'));
+        for (pattern, letters, wanted) in
+            [(unpaid(order()), "oo", 2), (unpaid(order().followed_by("bill", is('b'))), "oobob", 2)]
+        {
+            assert_eq!(find(&pattern, &format!("{letters}xxxxxxx")).len(), wanted, "{letters}");
+            let (mut partial, names) = (Vec::new(), pattern.names());
+            for (time, letter) in (0..).step_by(1000).zip(letters.chars()) {
+                pattern.advance(&mut partial, &names, &letter, time);
+            }
+            assert_eq!(pattern.expire(&mut partial, 60_000).len(), wanted, "{letters}");
+        }
     }
 
     #[test]

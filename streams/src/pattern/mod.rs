@@ -30,6 +30,7 @@
 //!   step. `not_followed_by` as the last step waits for the time of `within` to pass.
 //! - `within` counts from the first record. A record exactly that much later still belongs to the match.
 //! - After a match, partial matches of its key that began before are dropped, so that no record is in two matches. [`Pattern::overlapping`] keeps them.
+//!   A match that ends with an absence drops only those that began by the time of its last record.
 
 mod machine;
 mod matched;

@@ -52,7 +52,7 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
                 return Ok(());
             }
             store.put(log, &row, Some(&written), timestamp)?;
-            let waiting = partial.iter().find(|one| self.pattern.only_waits(one));
+            let waiting = partial.iter().filter(|one| self.pattern.only_waits(one)).min_by_key(|one| one.found.start);
             if let (Some(one), Some(within)) = (waiting, self.pattern.within) {
                 let due = one.found.start.saturating_add(within).max(0);
                 let row = [&[BY_TIME], due.to_be_bytes().as_slice(), key].concat();
