@@ -191,6 +191,8 @@ impl StreamsConfig {
                 let known = kinds.get(&*value.to_lowercase());
                 self.is_persistent = *known.ok_or("use `rocksDB` for stores on disk or `in_memory`")?;
             }
+            // In Kafka Streams this sends every update, as this library always does.
+            "statestore.cache.max.bytes" if value == "0" => {}
             "state.memory.bytes" | "statestore.cache.max.bytes" => self.state_memory = number(value, 1 << 20)? as u64,
             "auto.offset.reset" => {
                 self.starts_at_end = match value {
@@ -293,6 +295,12 @@ mod tests {
         assert!(security.tls.is_some() && security.login.unwrap().user == "a");
         let error = config.set("ssl.truststore.location", "/no/such").security().unwrap_err().to_string();
         assert!(error.contains("ssl.truststore.location: /no/such"), "{error}");
+    }
+
+    #[test]
+    fn turning_kafka_streams_cache_off_leaves_the_memory_of_the_stores() {
+        let config = StreamsConfig::new("app", "x:1").set("statestore.cache.max.bytes", 0);
+        assert_eq!((config.check(), config.state_memory), (Ok(()), 256 << 20));
     }
 
     #[test]
