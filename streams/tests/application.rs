@@ -3,7 +3,10 @@
 use levada_broker::{Broker, BrokerConfig};
 use levada_client::{Admin, PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions, Transport};
 use levada_env::{Env, Instant, thread::block_for};
-use levada_streams::{KafkaStreams, Reset, Serde, State, StreamsBuilder, StreamsConfig, StreamsError, Topology};
+use levada_streams::{
+    BufferConfig, EmitStrategy, KafkaStreams, Reset, Serde, SessionWindows, SlidingWindows, State, StreamsBuilder,
+    StreamsConfig, StreamsError, Suppressed, TimeWindows, Topology, TopologyTestDriver,
+};
 use levada_wire::records::Record;
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -295,6 +298,51 @@ fn records_of_two_topics_are_processed_in_the_order_of_their_timestamps() {
     let first_late = times.windows(2).position(|pair| pair[0] > pair[1]);
     assert_eq!(first_late, None, "{:?}", first_late.map(|at| &times[at.saturating_sub(3)..(at + 4).min(times.len())]));
     streams.close().unwrap();
+}
+
+/// Counts equal values in each kind of window, and sends one result for each window.
+fn final_counts() -> Topology {
+    let (builder, size, on_close) = (StreamsBuilder::new(), Duration::from_secs(10), EmitStrategy::OnWindowClose);
+    let lines = builder.stream::<Option<String>, String>("lines");
+    let words = lines.named("words").group_by(|_, word| word.clone());
+    let tumbling = || words.windowed_by(TimeWindows::of_size_with_no_grace(size));
+    let sliding = words.windowed_by_sliding(SlidingWindows::of_time_difference_with_no_grace(size));
+    let closing = Suppressed::until_window_closes(BufferConfig::unbounded());
+    for (kind, counts) in [
+        ("tumbling", tumbling().emit_strategy(on_close).count("tumbling")),
+        ("sliding", sliding.emit_strategy(on_close).count("sliding")),
+        ("suppressed", tumbling().count("updates").named("closed").suppress(closing)),
+    ] {
+        counts.to_stream().map(move |key, count| (format!("{kind} {}", key.window.start), *count)).to("finals");
+    }
+    let sessions = words.windowed_by_session(SessionWindows::of_inactivity_gap_with_no_grace(size));
+    let counts = sessions.emit_strategy(on_close).count("sessions").to_stream();
+    counts.map(|key, count| (format!("session {}", key.window.start), *count)).to("finals");
+    builder.build().unwrap()
+}
+
+#[test]
+fn closed_windows_stay_closed_when_another_instance_takes_over() {
+    let world = World::start();
+    world.create("lines", 1);
+    world.create("finals", 1);
+    let undisturbed = TopologyTestDriver::new(final_counts()).unwrap();
+    let mut wanted = Vec::new();
+    // The second instance has only the changelogs, and its first record is too late for its windows.
+    for (state, times) in [("one", vec![1_000, 2_000, 25_000]), ("two", vec![3_000, 50_000])] {
+        for time in &times {
+            undisturbed.input_topic::<Option<String>, String>("lines").pipe(None::<String>, "a", *time).unwrap();
+        }
+        wanted.extend(undisturbed.output_topic::<String, i64>("finals").read_key_values().unwrap());
+        world.write_at("lines", times.into_iter().map(|time| (time, "a".to_owned())));
+        let streams = KafkaStreams::start(final_counts(), world.config(&world.states.path().join(state))).unwrap();
+        wait_until("the windows have closed", || world.records("finals").len() >= wanted.len());
+        streams.close().unwrap();
+        let row = |record: Record| {
+            (String::decode(&record.key.unwrap()).unwrap(), i64::decode(&record.value.unwrap()).unwrap())
+        };
+        assert_eq!(world.records("finals").into_iter().map(row).collect::<Vec<_>>(), wanted);
+    }
 }
 
 #[test]

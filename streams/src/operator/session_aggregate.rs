@@ -88,6 +88,18 @@ impl<K: Nullable, V: Nullable, A: Serde> Operator for SessionAggregate<K, V, A> 
         }
         self.store.expire(ctx)
     }
+
+    fn window_time(&self) -> Option<(StoreId, i64)> {
+        Some((self.store.id(), self.stream_time))
+    }
+
+    fn resume(&mut self, ctx: Context<'_>, time: i64) -> Result<(), ProcessError> {
+        self.stream_time = time;
+        // The changelog does not say which results were sent.
+        self.store
+            .close(ctx, time.saturating_sub(self.windows.grace).saturating_sub(self.windows.gap).saturating_sub(1))
+            .map(drop)
+    }
 }
 
 /// Aggregates records with keys `K` and values `V` into `store`.

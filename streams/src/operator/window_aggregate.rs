@@ -62,6 +62,16 @@ impl<K: Nullable, V: Nullable, A: Serde> Operator for WindowAggregate<K, V, A> {
         }
         self.store.expire(ctx)
     }
+
+    fn window_time(&self) -> Option<(StoreId, i64)> {
+        Some((self.store.id(), self.stream_time))
+    }
+
+    fn resume(&mut self, ctx: Context<'_>, time: i64) -> Result<(), ProcessError> {
+        self.stream_time = time;
+        // The changelog does not say which results were sent.
+        self.store.close(ctx, time.saturating_sub(self.windows.grace).saturating_sub(self.windows.size)).map(drop)
+    }
 }
 
 /// Sends the results of windows that start at `until` or before, the earliest first.

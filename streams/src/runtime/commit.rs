@@ -3,6 +3,7 @@
 //! A crash between two of these steps repeats records and loses none. With `exactly_once_v2` the first two steps are one transaction.
 
 use super::{StreamsError, thread::StreamThread};
+use crate::task::WindowTimes;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use levada_client::{ClientError, offsets::CommittedOffset};
 use levada_env::Instant;
@@ -12,12 +13,36 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 /// How often records that have been processed are deleted from repartition topics.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The metadata of a committed offset, as Kafka Streams writes it: version 2, the partition's time, and no further entries.
-fn metadata(time: i64) -> String {
-    let mut bytes = vec![2];
-    bytes.extend_from_slice(&time.to_be_bytes());
-    bytes.extend_from_slice(&0_i32.to_be_bytes());
-    STANDARD.encode(bytes)
+/// Bytes of an offset's metadata before its entries: version, the partition's time, and the number of entries.
+const HEAD_BYTES: usize = 13;
+/// Most bytes of the entries. In base64 the metadata then fits the default of the brokers' `offset.metadata.max.bytes`.
+const MOST_ENTRY_BYTES: usize = 4096 / 4 * 3 - HEAD_BYTES;
+
+/// The metadata of a committed offset, in Kafka Streams' format: version 2, the partition's time, and as many of `times` as fit.
+fn metadata(time: i64, times: &WindowTimes) -> String {
+    let (mut entries, mut count) = (Vec::new(), 0_i32);
+    for (name, time) in times {
+        let entry = [(name.len() as u32).to_be_bytes().as_slice(), name.as_bytes(), &time.to_be_bytes()].concat();
+        if entries.len() + entry.len() <= MOST_ENTRY_BYTES {
+            entries.extend(entry);
+            count += 1;
+        }
+    }
+    STANDARD.encode([[2].as_slice(), &time.to_be_bytes(), &count.to_be_bytes(), &entries].concat())
+}
+
+/// The operators' times in a committed offset's metadata.
+pub(super) fn window_times_in(metadata: &str) -> WindowTimes {
+    let bytes = STANDARD.decode(metadata).unwrap_or_default();
+    let mut entries = bytes.get(HEAD_BYTES..).unwrap_or_default();
+    let next = || {
+        let (length, rest) = entries.split_first_chunk::<4>()?;
+        let (name, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        let (time, rest) = rest.split_first_chunk::<8>()?;
+        entries = rest;
+        Some((String::from_utf8_lossy(name).into_owned(), i64::from_be_bytes(*time)))
+    };
+    std::iter::from_fn(next).collect()
 }
 
 /// The partition's time in a committed offset's metadata; -1 if there is none.
@@ -68,12 +93,15 @@ impl StreamThread {
 
     /// How far the tasks have processed their partitions.
     fn offsets(&self) -> Vec<CommittedOffset> {
-        let inputs = self.tasks.values().flat_map(|running| running.task.inputs());
-        let offsets = inputs.filter_map(|input| {
-            let (topic, metadata) = (input.topic.clone(), metadata(input.processed_time));
-            Some(CommittedOffset { topic, partition: input.partition, offset: input.position?, metadata })
-        });
-        offsets.collect()
+        let mut offsets = Vec::new();
+        for running in self.tasks.values() {
+            let times = running.task.graph().window_times();
+            offsets.extend(running.task.inputs().iter().filter_map(|input| {
+                let (topic, metadata) = (input.topic.clone(), metadata(input.processed_time, &times));
+                Some(CommittedOffset { topic, partition: input.partition, offset: input.position?, metadata })
+            }));
+        }
+        offsets
     }
 
     /// Commits the offsets once the results are acknowledged. Returns false when the group did not take them.
@@ -156,6 +184,16 @@ mod tests {
 
     #[test]
     fn a_partitions_time_comes_back_from_its_offset() {
-        assert_eq!([time_in(&metadata(1_700_000_000_000)), time_in(""), time_in("x y")], [1_700_000_000_000, -1, -1]);
+        let written = metadata(1_700_000_000_000, &WindowTimes::new());
+        assert_eq!([time_in(&written), time_in(""), time_in("x y")], [1_700_000_000_000, -1, -1]);
+    }
+
+    #[test]
+    fn the_times_of_windows_come_back_as_far_as_a_broker_takes_them() {
+        let times = |count| (0..count).map(|time| (format!("store-{time}"), time)).collect::<WindowTimes>();
+        assert_eq!(window_times_in(&metadata(7, &times(3))), times(3));
+        assert_eq!([window_times_in(""), window_times_in("x y")], [times(0), times(0)]);
+        let full = metadata(7, &times(1000));
+        assert!(full.len() <= 4096 && window_times_in(&full).len() > 100);
     }
 }

@@ -234,6 +234,7 @@ impl StreamThread {
             let Some(source) = source else { continue };
             let input = running.task.add_input(partition.topic.clone(), partition.partition, source);
             running.task.set_time(input, super::commit::time_in(&partition.metadata));
+            running.task.graph().resume(&super::commit::window_times_in(&partition.metadata))?;
             self.routes.insert((partition.topic.clone(), partition.partition), (id, input));
             // What other tasks have written for this one must not be passed over.
             let is_internal = topology.nodes[source].body.reads_any(&topology.repartition_topics);

@@ -96,6 +96,10 @@ impl<K: Serde, V: Serde> Windows<K, V> {
         })
     }
 
+    pub fn id(self) -> StoreId {
+        self.0
+    }
+
     /// Writes the value of a key's window; false if the window has expired.
     pub fn put(
         self,
@@ -172,6 +176,10 @@ impl<K: Serde, V: Serde> Sessions<K, V> {
                 Ok(found)
             })
         })
+    }
+
+    pub fn id(self) -> StoreId {
+        self.0
     }
 
     /// The value of one session.

@@ -10,6 +10,7 @@ use crate::{
 use parking_lot::RwLock;
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     sync::Arc,
 };
 
@@ -53,6 +54,9 @@ pub(crate) struct Origin {
     pub partition: i32,
     pub offset: i64,
 }
+
+/// The stream time in ms of each operator that closes windows, by the name of its store. The second operator of a `cogroup` is `STORE/2`.
+pub(crate) type WindowTimes = BTreeMap<String, i64>;
 
 /// See the module's documentation.
 pub(crate) struct Graph {
@@ -114,6 +118,40 @@ impl Graph {
         for (id, node) in self.nodes.iter().enumerate() {
             if let Some(Node { work: Work::Operator(operator), .. }) = node {
                 operator.borrow_mut().init(Context::new(self, id))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The operators that close windows, each with its node and its time, by their names in [`WindowTimes`].
+    fn windowed(&self) -> BTreeMap<String, (NodeId, i64)> {
+        let mut found = BTreeMap::new();
+        for (id, node) in self.nodes.iter().enumerate() {
+            let Some(Node { work: Work::Operator(operator), .. }) = node else { continue };
+            let Some((store, time)) = operator.borrow().window_time() else { continue };
+            let Some(StoreSlot::Own(store)) = self.stores.get(store) else { continue };
+            let store = store.borrow();
+            let (mut name, mut number) = (store.name().to_string(), 1);
+            while found.contains_key(&name) {
+                number += 1;
+                name = format!("{}/{number}", store.name());
+            }
+            found.insert(name, (id, time));
+        }
+        found
+    }
+
+    /// What a commit keeps beside the offsets, for [`Graph::resume`].
+    pub fn window_times(&self) -> WindowTimes {
+        self.windowed().into_iter().map(|(name, (_, time))| (name, time)).collect()
+    }
+
+    /// Brings operators that are behind the times of the last commit up to them.
+    pub fn resume(&self, times: &WindowTimes) -> Result<(), ProcessError> {
+        for (name, (id, own)) in self.windowed() {
+            let Some(time) = times.get(&name).filter(|time| **time > own) else { continue };
+            if let Work::Operator(operator) = &self.node(id)?.work {
+                operator.borrow_mut().resume(Context::new(self, id), *time)?;
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! What a task asks of its nodes.
 
 use super::{Context, Row};
-use crate::{error::ProcessError, headers::Headers};
+use crate::{error::ProcessError, headers::Headers, topology::StoreId};
 
 /// A node that takes records of the nodes above it.
 pub(crate) trait Operator: Send {
@@ -15,6 +15,17 @@ pub(crate) trait Operator: Send {
 
     /// A timer of this node is due.
     fn punctuate(&mut self, _ctx: Context<'_>, _timer: usize, _time: i64) -> Result<(), ProcessError> {
+        Ok(())
+    }
+
+    /// For an operator that closes windows: its store, and the stream time in ms by which the windows close.
+    fn window_time(&self) -> Option<(StoreId, i64)> {
+        None
+    }
+
+    /// Goes on from the [`Operator::window_time`] of the last commit. Windows that had closed by then stay closed, and their results
+    /// were sent.
+    fn resume(&mut self, _ctx: Context<'_>, _time: i64) -> Result<(), ProcessError> {
         Ok(())
     }
 }
