@@ -24,6 +24,8 @@ const MAX_CREATED: usize = 100;
 const NOT_ASKED: i32 = i32::MIN;
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+    // A client that is sent back to a dead leader waits much longer before it asks again than the takeover takes.
+    services.cluster.wait_for_takeover().await;
     let with_operations = request.include_topic_authorized_operations;
     let topics = match request.topics {
         // Version 0 has no null; there an empty list asks for everything.
@@ -44,7 +46,7 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
     };
     let image = services.quorum.image();
     MetadataResponse {
-        brokers: brokers(&image, &ctx.listener),
+        brokers: brokers(services, ctx, &image),
         cluster_id: Some(image.cluster_id.to_string()),
         controller_id: services.quorum.controller_id(),
         topics,
@@ -67,9 +69,12 @@ pub(super) fn offline_replicas(image: &MetadataImage, partition: &PartitionImage
     partition.replicas.iter().copied().filter(|broker| !is_there(image, *broker)).collect()
 }
 
-fn brokers(image: &MetadataImage, listener: &str) -> Vec<MetadataResponseBroker> {
-    let brokers = image.brokers.values().filter(|broker| is_there(image, broker.id)).filter_map(|broker| {
-        let endpoint = broker.endpoint(listener)?;
+fn brokers(services: &Services, ctx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
+    // librdkafka loses a second if a former leader leaves the list in the answer that names its successor.
+    let lingers = |broker: i32| ctx.client_address.is_some() && services.cluster.was_just_there(broker);
+    let listed = image.brokers.values().filter(|broker| is_there(image, broker.id) || lingers(broker.id));
+    let brokers = listed.filter_map(|broker| {
+        let endpoint = broker.endpoint(&ctx.listener)?;
         Some(MetadataResponseBroker {
             node_id: broker.id,
             host: endpoint.host.clone(),

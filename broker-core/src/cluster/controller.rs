@@ -3,7 +3,6 @@
 //! Every node runs this loop; all but the leader only wait in it.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::sync::Arc;
 
 use levada_env::Instant;
@@ -13,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::calls::{NodeAnswer, NodeRequest};
-use super::links::Lane;
+use super::links::{Lane, is_refused};
 use super::node::Cluster;
 use super::voters::{MemberChange, next_change};
 use crate::quorum::cluster::{Replication, balance, change_states, drain, grow_replication, prefer_first_replicas};
@@ -79,6 +78,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             () = cluster.presence.changed.notified() => {}
+            () = raft.until_leader(), if reign.is_none() => {}
             () = sleep(LOOK) => {}
         }
         let now = cluster.env.clock.now();
@@ -221,8 +221,7 @@ async fn keep_asking(cluster: &Cluster, broker: i32) {
             }
             Ok(_) => sleep(WATCH).await,
             Err(_) => {
-                let connected = timeout(WATCH, TcpStream::connect(&address)).await;
-                if matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
+                if is_refused(&address).await {
                     cluster.presence.closed(broker);
                 }
                 sleep(LOOK).await;

@@ -1,13 +1,15 @@
 //! Connections to other nodes.
 //!
-//! Each node has up to three connections to each other one: for the consensus, whose messages must not wait for anything, for the watch, and
-//! for the rest. Followers that copy partitions have their own.
+//! Each node has up to four connections to each other one: for the consensus, whose messages must not wait for anything, for the controller's
+//! watch, for the lookout, and for the rest. Followers that copy partitions have their own.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_client::{Login, TcpOptions, TcpTransport, Transport, TransportError};
+use levada_env::net::TcpStream;
 use levada_env::time::{Duration, timeout};
 use levada_wire::messages::envelope::EnvelopeRequest;
 use levada_wire::{ErrorCode, ResponseKind};
@@ -19,13 +21,18 @@ use crate::quorum::raft::{Member, PeerAnswer, PeerError, PeerRequest, Peers};
 use crate::quorum::{BoxFuture, ImageListener, MetadataImage};
 use crate::replica::LinkError;
 
+/// How long another machine may take to refuse a connection.
+const REFUSAL: Duration = Duration::from_millis(250);
+
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
     /// Heartbeats and votes.
     Consensus,
-    /// Signs of life.
+    /// Signs of life for the controller, and leases.
     Watch,
+    /// Signs of life for every node.
+    Lookout,
     /// Everything that may take longer.
     Requests,
 }
@@ -34,7 +41,7 @@ impl Lane {
     /// A node that answers nothing for so long has its connection closed, and the next request makes a new one.
     fn patience(self) -> Duration {
         match self {
-            Self::Consensus | Self::Watch => Duration::from_secs(2),
+            Self::Consensus | Self::Watch | Self::Lookout => Duration::from_secs(2),
             Self::Requests => Duration::from_secs(30),
         }
     }
@@ -178,6 +185,12 @@ impl Links {
         let runtime = tokio::runtime::Handle::current();
         Ok(Arc::new(TcpTransport::new(&runtime, address, self.options(Duration::from_secs(10)))))
     }
+}
+
+/// Whether the machine at `address` says that nobody listens there.
+pub(super) async fn is_refused(address: &str) -> bool {
+    let connected = timeout(REFUSAL, TcpStream::connect(address)).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 fn cause(error: &TransportError) -> String {

@@ -3,7 +3,8 @@
 //! A node alone has a metadata log of its own. When another asks to join, the running node founds the consensus ([`founding`]) and lets the
 //! other in ([`admission`]). From then on each node keeps itself registered ([`registration`]), and the one that leads the consensus is the
 //! controller ([`controller`]): it watches over the others, elects leaders and gives topics their replicas. What it decides is in
-//! [`crate::quorum::cluster`]; this module does the waiting and asking.
+//! [`crate::quorum::cluster`]; this module does the waiting and asking. Each node also notices by itself when another one dies
+//! ([`lookout`]).
 
 mod admission;
 mod calls;
@@ -15,6 +16,7 @@ mod join;
 mod lag;
 mod lease;
 mod links;
+mod lookout;
 mod node;
 mod presence;
 mod probation;

@@ -15,11 +15,12 @@ use super::calls::{NodeAnswer, NodeCall, NodeRequest, Nodes};
 use super::in_sync_sets::InSyncSets;
 use super::lease::Lease;
 use super::links::Links;
+use super::lookout::{Doubts, LastAnswers};
 use super::presence::Presence;
 use super::probation::Probation;
 use super::rules::ConfiguredRules;
 use super::secret::JoinSecret;
-use super::{controller, registration};
+use super::{controller, lookout, registration};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::log::LogManager;
@@ -63,6 +64,8 @@ pub struct Cluster {
     pub(super) advertised: Vec<Endpoint>,
     pub(super) incarnation: Uuid,
     pub(super) presence: Presence,
+    pub(super) doubts: Doubts,
+    pub(super) last_answers: LastAnswers,
     pub(super) lease: Lease,
     /// True once the metadata are the consensus'.
     pub(super) founded: watch::Sender<bool>,
@@ -100,6 +103,8 @@ impl Cluster {
             advertised,
             incarnation,
             presence: Presence::default(),
+            doubts: Doubts::default(),
+            last_answers: LastAnswers::default(),
             founded: watch::Sender::new(is_member),
             active: watch::Sender::new(!is_member),
             admitting: tokio::sync::Mutex::default(),
@@ -115,6 +120,17 @@ impl Cluster {
         tokio::spawn(registration::run(self.clone(), stop.clone()));
         tokio::spawn(controller::run(self.clone(), stop.clone()));
         tokio::spawn(controller::keep_lease(self.clone(), stop.clone()));
+        tokio::spawn(lookout::run(self.clone(), stop.clone()));
+    }
+
+    /// If another node has just stopped answering, waits until other nodes lead in its place or it answers again: at most a second.
+    pub async fn wait_for_takeover(&self) {
+        self.doubts.settled().await;
+    }
+
+    /// Whether another node answered this one a moment ago. Clients may still take it for a leader.
+    pub fn was_just_there(&self, broker: i32) -> bool {
+        self.last_answers.is_recent(broker, self.env.clock.now())
     }
 
     /// Waits until this node takes part with all rights: at once when it is alone.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use levada_env::Env;
-use levada_env::time::{Duration, sleep, timeout};
+use levada_env::time::{Duration, sleep, sleep_until, timeout};
+use levada_env::{Env, Instant};
 use openraft::error::{ClientWriteError, RaftError as Consensus};
 use openraft::{ChangeMembers, Config, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
@@ -25,6 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Time between two looks for a leader.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// Voters that know their leader to be dead call the election one after the other, so far apart.
+const TURN: Duration = Duration::from_millis(30);
+
 /// Bytes of a snapshot that are sent at a time.
 const SNAPSHOT_CHUNK: u64 = 256 << 10;
 
@@ -37,7 +40,8 @@ pub struct RaftOptions {
     pub dir: PathBuf,
     /// Time between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// A member that hears nothing for a random time between once and twice this calls an election.
+    /// A voter refuses its vote for twice this time after it heard its leader. After a further random time between once and twice this, it
+    /// calls an election.
     pub election: Duration,
     /// Entries after which a snapshot is written.
     pub snapshot_after: u64,
@@ -95,6 +99,8 @@ pub struct RaftQuorum {
     raft: Raft<Types>,
     applied: Arc<Applied>,
     peers: Arc<dyn Peers>,
+    /// How long a voter refuses its vote after it heard its leader.
+    loyalty: Duration,
 }
 
 impl RaftQuorum {
@@ -123,7 +129,7 @@ impl RaftQuorum {
         };
         let config = Arc::new(config.validate().map_err(refused)?);
         let raft = Raft::new(options.id, config, Connections(peers.clone()), log, machine).await.map_err(refused)?;
-        Ok(Arc::new(Self { raft, applied, peers }))
+        Ok(Arc::new(Self { raft, applied, peers, loyalty: 2 * options.election }))
     }
 
     /// Makes this node the first and only member, and its metadata that of the cluster.
@@ -164,6 +170,35 @@ impl RaftQuorum {
     /// Whether this node leads the consensus, as far as it knows: see [`Self::confirm_leadership`].
     pub fn is_leader(&self) -> bool {
         self.raft.metrics().borrow().state == ServerState::Leader
+    }
+
+    /// Resolves when [`Self::is_leader`] is true.
+    pub async fn until_leader(&self) {
+        let mut metrics = self.raft.metrics();
+        if metrics.wait_for(|metrics| metrics.state == ServerState::Leader).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The node `broker_id` seems to be dead. If it leads the consensus, this calls an election as soon as the other voters take part in one.
+    /// A leader that is heard meanwhile stays. Raft is safe whenever an election is called, and no lease depends on that time.
+    pub async fn replace_leader(&self, broker_id: i32) {
+        let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) else { return };
+        let Some(heard) = self.vote_renewed().await else { return };
+        // The lowest id first: within a term a higher id outranks it, so a later candidate wins where the earlier one lacks entries.
+        let me = self.id();
+        let turn = self.members().iter().filter(|other| other.votes && other.id != leader && other.id <= me).count();
+        sleep_until(heard + self.loyalty + TURN * turn as u32).await;
+        if self.vote_renewed().await == Some(heard)
+            && let Err(error) = self.raft.trigger().elect().await
+        {
+            tracing::debug!(%error, "cannot call an election");
+        }
+    }
+
+    /// When this member last heard its leader, or voted.
+    async fn vote_renewed(&self) -> Option<Instant> {
+        self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok().flatten()
     }
 
     /// Asks the other voters whether this node still leads. True means that nobody else led when this was called.

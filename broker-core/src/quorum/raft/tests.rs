@@ -221,6 +221,58 @@ async fn a_late_member_gets_a_snapshot_and_restarts_from_it() {
     assert_eq!(start(&net, &machine, 2, MetadataImage::default()).await.image(), first.image());
 }
 
+/// Three voters that have just heard their leader, the first.
+async fn three_voters(net: &Arc<Net>) -> [Arc<RaftQuorum>; 3] {
+    let first = start(net, &SimEnv::new(1), 1, MetadataImage::default()).await;
+    first.found(1, member(1)).await.unwrap();
+    let second = start(net, &SimEnv::new(2), 2, MetadataImage::default()).await;
+    let third = start(net, &SimEnv::new(3), 3, MetadataImage::default()).await;
+    for id in [2, 3] {
+        first.add_observer(id, member(id)).await.unwrap();
+    }
+    first.set_voters([1, 2, 3].into()).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert!(first.confirm_leadership().await);
+    [first, second, third]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_known_to_be_dead_is_replaced_before_the_election_timeout() {
+    let _seeded = SeedGuard::new(Arc::new(SeededRng::new(1)));
+    for lacks_an_entry in [None, Some(2), Some(3)] {
+        let net = Arc::new(Net::default());
+        let [first, second, third] = three_voters(&net).await;
+        net.cut.lock().extend(lacks_an_entry.map(|id| member(id).address));
+        add(&first, "last").await.unwrap();
+        sleep(Duration::from_millis(5)).await;
+        *net.cut.lock() = [member(1).address].into();
+        let elected = async {
+            tokio::join!(second.replace_leader(1), third.replace_leader(1));
+            tokio::select! {
+                () = second.until_leader() => 2,
+                () = third.until_leader() => 3,
+            }
+        };
+        // The timeout alone takes 450 ms or more.
+        let elected: NodeId = timeout(Duration::from_millis(400), elected).await.unwrap();
+        assert_ne!(Some(elected), lacks_an_entry);
+        for quorum in [first, second, third] {
+            quorum.shutdown().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_still_heard_is_not_replaced() {
+    let _seeded = SeedGuard::new(Arc::new(SeededRng::new(1)));
+    let [first, second, third] = three_voters(&Arc::new(Net::default())).await;
+    let term = first.term();
+    tokio::join!(second.replace_leader(1), third.replace_leader(2));
+    sleep(Duration::from_secs(2)).await;
+    assert!(first.is_leader());
+    assert_eq!([second.term(), third.term()], [term; 2]);
+}
+
 /// A log with the entries 0 to 3, of which 0 to 2 are committed.
 async fn short_log(machine: &SimEnv) -> LogStore {
     let mut log = LogStore::open(&machine.env(), Path::new("/raft")).await.unwrap();
