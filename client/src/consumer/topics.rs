@@ -10,6 +10,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How often topics are looked up while one of a subscription is missing.
 const MISSING_AGE: Duration = Duration::from_secs(1);
+/// The same at first for a topic that the subscription names: a producer that starts with the consumer is about to make it.
+const FIRST_MISSING_AGE: Duration = Duration::from_millis(20);
+/// The pause between look-ups grows to [`MISSING_AGE`] as one part in so many of the time since the first look-up.
+const WAITED_PARTS: u32 = 4;
 
 /// The topics of a subscription as last looked up.
 pub(super) struct Topics {
@@ -17,12 +21,13 @@ pub(super) struct Topics {
     subscription: Subscription,
     timeout: Duration,
     known: BTreeMap<String, Topic>,
+    first_checked: Option<Instant>,
     checked: Option<Instant>,
 }
 
 impl Topics {
     pub(super) fn new(transport: Arc<dyn Transport>, subscription: Subscription, timeout: Duration) -> Self {
-        Self { transport, subscription, timeout, known: BTreeMap::new(), checked: None }
+        Self { transport, subscription, timeout, known: BTreeMap::new(), first_checked: None, checked: None }
     }
 
     /// Name and id of a topic; the id is nil while it is not known.
@@ -47,12 +52,17 @@ impl Topics {
 
     /// When it is time to look again; `None` when they were never looked up, or shall be with the next poll.
     pub(super) fn due(&self, max_age: Duration) -> Option<Instant> {
-        let complete = match &self.subscription {
-            Subscription::Topics(topics) => topics.iter().all(|topic| self.known.contains_key(topic)),
-            Subscription::Matching(_) => !self.known.is_empty(),
+        let checked = self.checked?;
+        let age = match &self.subscription {
+            Subscription::Topics(topics) if !topics.iter().all(|topic| self.known.contains_key(topic)) => {
+                let waited = checked.saturating_duration_since(self.first_checked?);
+                (waited / WAITED_PARTS).clamp(FIRST_MISSING_AGE, MISSING_AGE)
+            }
+            // Not sooner: the first match ends these look-ups, and topics that are made just after it would wait for `max_age`.
+            Subscription::Matching(_) if self.known.is_empty() => MISSING_AGE,
+            _ => max_age,
         };
-        let age = if complete { max_age } else { MISSING_AGE };
-        self.checked.map(|checked| checked + age)
+        Some(checked + age)
     }
 
     /// Whether it is time to look again.
@@ -81,6 +91,7 @@ impl Topics {
         };
         self.known = found.into_iter().map(|topic| (topic.name.to_string(), topic)).collect();
         self.checked = Some(Instant::now());
+        self.first_checked = self.first_checked.or(self.checked);
         Ok(())
     }
 
@@ -101,5 +112,33 @@ impl Topics {
         let grown = |(name, topic): (&String, &Topic)| led.get(name).is_none_or(|count| *count != topic.partitions);
         let gone = |name: &String| led.contains_key(name) && !self.known.contains_key(name);
         self.known.iter().any(grown) || before.iter().any(gone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BoxFuture, TransportError};
+    use levada_wire::{RequestKind, ResponseKind, messages::metadata::MetadataResponse};
+
+    struct NoTopics;
+
+    impl Transport for NoTopics {
+        fn call(&self, _request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
+            Box::pin(async { Ok(MetadataResponse::default().into()) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_topic_is_looked_for_often_at_first_and_then_each_second() {
+        let max_age = Duration::from_secs(30);
+        let mut topics = Topics::new(Arc::new(NoTopics), Subscription::Topics(vec!["t".to_owned()]), max_age);
+        topics.load().await.unwrap();
+        let first = topics.checked.unwrap();
+        for (waited_ms, pause_ms) in [(0, 20), (400, 100), (60_000, 1000)] {
+            let checked = first + Duration::from_millis(waited_ms);
+            topics.checked = Some(checked);
+            assert_eq!(topics.due(max_age), Some(checked + Duration::from_millis(pause_ms)));
+        }
     }
 }
