@@ -15,7 +15,12 @@ PROPERTIES = {"produce": ["acks=all", "linger.ms=5", "batch.size=131072"], "cons
 
 
 def load(verb, bootstrap, topic, records, properties=(), size=SIZE):
-    command = [str(levada.TOOLS / "load"), verb, bootstrap, topic, str(PARTITIONS), str(records), str(size), *PROPERTIES[verb], *properties]
+    return drive(verb, bootstrap, topic, PARTITIONS, records, size, [*PROPERTIES[verb], *properties])
+
+
+def drive(verb, bootstrap, topic, partitions, records, size, properties):
+    """Runs load.c and returns its figures."""
+    command = [str(levada.TOOLS / "load"), verb, bootstrap, topic, str(partitions), str(records), str(size), *properties]
     done = subprocess.run(command, capture_output=True, text=True, preexec_fn=levada.die_with_parent)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(command)}: {done.stderr}")

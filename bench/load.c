@@ -1,8 +1,11 @@
 /* load: a small librdkafka driver for the benches.
  *   load produce BOOTSTRAP TOPIC PARTITIONS RECORDS SIZE [property=value...]
  *   load consume BOOTSTRAP TOPIC PARTITIONS RECORDS SIZE [property=value...]
+ *   load transact BOOTSTRAP TOPIC PARTITIONS RECORDS SIZE transactional.id=ID [property=value...]
  * Prints one JSON line: records, bytes, wall seconds, CPU seconds of this process. Values are words in random order, the
- * same in every run; partitions take turns by the hundred. Produce counts acknowledged records only, and fails on any error. */
+ * same in every run; partitions take turns by the hundred. Produce counts acknowledged records only, and fails on any error.
+ * Transact commits transactions of 100 records one after the other. Each writes to all partitions. It also prints the
+ * median and the 99th percentile of the time from a transaction's begin to the answer to its commit. */
 #include <librdkafka/rdkafka.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -14,6 +17,7 @@
 
 #define BATCH 2000
 #define POOL 512
+#define TRANSACTION 100
 
 static const char *bootstrap, *topic_name;
 static long partitions, records, size;
@@ -37,9 +41,10 @@ static double cpu(void) {
   return used.ru_utime.tv_sec + used.ru_stime.tv_sec + (used.ru_utime.tv_usec + used.ru_stime.tv_usec) / 1e6;
 }
 
-static void report(const char *verb, long count, double seconds, double cpu_seconds) {
-  printf("{\"verb\": \"%s\", \"records\": %ld, \"bytes\": %ld, \"seconds\": %.4f, \"client_cpu_s\": %.3f}\n", verb, count, count * size,
-         seconds, cpu_seconds);
+/* `more` is further members of the JSON object, each with a comma in front. */
+static void report(const char *verb, long count, double seconds, double cpu_seconds, const char *more) {
+  printf("{\"verb\": \"%s\", \"records\": %ld, \"bytes\": %ld, \"seconds\": %.4f, \"client_cpu_s\": %.3f%s}\n", verb, count, count * size,
+         seconds, cpu_seconds, more);
 }
 
 static rd_kafka_t *client(rd_kafka_type_t type, rd_kafka_conf_t *conf, int count, char **properties) {
@@ -111,7 +116,49 @@ static void produce(int count, char **properties) {
   atomic_store(&finished, 1);
   pthread_join(poller, NULL);
   if (atomic_load(&refused) || atomic_load(&acknowledged) != records) die("not every record was acknowledged");
-  report("produce", records, seconds, used);
+  report("produce", records, seconds, used, "");
+  rd_kafka_topic_destroy(topic);
+  rd_kafka_destroy(handle);
+}
+
+static void check(rd_kafka_error_t *error) {
+  if (error) die(rd_kafka_error_string(error));
+}
+
+static int ascending(const void *a, const void *b) {
+  return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+static void transact(int count, char **properties) {
+  if (records % TRANSACTION) die("records is a multiple of 100");
+  rd_kafka_t *handle = client(RD_KAFKA_PRODUCER, rd_kafka_conf_new(), count, properties);
+  rd_kafka_topic_t *topic = rd_kafka_topic_new(handle, topic_name, NULL);
+  check(rd_kafka_init_transactions(handle, 60000));
+  const struct rd_kafka_metadata *metadata;
+  if (rd_kafka_metadata(handle, 0, topic, &metadata, 20000)) die("no metadata");
+  rd_kafka_metadata_destroy(metadata);
+  long transactions = records / TRANSACTION;
+  char *pool = values();
+  double *took = malloc(transactions * sizeof *took);
+  if (!took) die("out of memory");
+  double start = wall(), used = cpu();
+  for (long t = 0; t < transactions; t++) {
+    double begun = wall();
+    check(rd_kafka_begin_transaction(handle));
+    for (long i = t * TRANSACTION; i < (t + 1) * TRANSACTION; i++) {
+      if (rd_kafka_produce(topic, (int32_t)(i % partitions), RD_KAFKA_MSG_F_COPY, pool + i % POOL * size, (size_t)size, NULL, 0, NULL) == -1) {
+        die(rd_kafka_err2str(rd_kafka_last_error()));
+      }
+    }
+    check(rd_kafka_commit_transaction(handle, 60000)); /* fails if a record was refused */
+    took[t] = wall() - begun;
+  }
+  double seconds = wall() - start;
+  used = cpu() - used;
+  qsort(took, transactions, sizeof *took, ascending);
+  char more[96];
+  snprintf(more, sizeof more, ", \"p50_ms\": %.3f, \"p99_ms\": %.3f", took[transactions / 2] * 1e3, took[transactions * 99 / 100] * 1e3);
+  report("transact", records, seconds, used, more);
   rd_kafka_topic_destroy(topic);
   rd_kafka_destroy(handle);
 }
@@ -127,14 +174,14 @@ static void consume(int count, char **properties) {
   }
   long seen = 0;
   while (seen < records) {
-    ssize_t got = rd_kafka_consume_batch_queue(queue, 20000, batch, BATCH);
+    ssize_t got = rd_kafka_consume_batch_queue(queue, 20000, batch, records - seen < BATCH ? (size_t)(records - seen) : BATCH);
     if (got <= 0) die("no more records came");
     for (ssize_t i = 0; i < got; i++) {
       if (!batch[i]->err) seen++;
       rd_kafka_message_destroy(batch[i]);
     }
   }
-  report("consume", seen, wall() - start, cpu() - used);
+  report("consume", seen, wall() - start, cpu() - used, "");
   for (int32_t p = 0; p < partitions; p++) rd_kafka_consume_stop(topic, p);
   rd_kafka_queue_destroy(queue);
   rd_kafka_topic_destroy(topic);
@@ -142,7 +189,7 @@ static void consume(int count, char **properties) {
 }
 
 int main(int argc, char **argv) {
-  if (argc < 7) die("load produce|consume BOOTSTRAP TOPIC PARTITIONS RECORDS SIZE [property=value...]");
+  if (argc < 7) die("load produce|consume|transact BOOTSTRAP TOPIC PARTITIONS RECORDS SIZE [property=value...]");
   bootstrap = argv[2];
   topic_name = argv[3];
   partitions = atol(argv[4]);
@@ -153,8 +200,10 @@ int main(int argc, char **argv) {
     produce(argc - 7, argv + 7);
   } else if (!strcmp(argv[1], "consume")) {
     consume(argc - 7, argv + 7);
+  } else if (!strcmp(argv[1], "transact")) {
+    transact(argc - 7, argv + 7);
   } else {
-    die("produce or consume");
+    die("produce, consume or transact");
   }
   return 0;
 }

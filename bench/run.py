@@ -23,9 +23,11 @@ import s3  # noqa: E402
 import streams  # noqa: E402
 import three_nodes  # noqa: E402
 import tls  # noqa: E402
+import transactions  # noqa: E402
 
 SECTIONS = {"files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
-            "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams}
+            "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams,
+            "transactions": transactions}
 
 
 def main():
@@ -40,6 +42,7 @@ def main():
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
     parser.add_argument("--lines-of-words", type=int, default=1_000_000, help="lines of the streams section")
+    parser.add_argument("--transactions", type=int, default=1000, help="transactions of 100 records in each run of the transactions section")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave Apache Kafka and Connect out")
     options = parser.parse_args()
     print(f"{os.cpu_count()} cores, {platform.platform()}, release profile (no LTO); MB and GB are 1e6 and 1e9 bytes", flush=True)
