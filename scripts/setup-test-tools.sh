@@ -177,7 +177,7 @@ setup_debezium() {
   stamped debezium
 }
 
-# Kafka Streams and the application that `make bench` measures it with.
+# Kafka Streams and the application that the tests run and `make bench` measures.
 setup_kafka_streams() {
   local dir=bench/peers/streams
   stamp kafka-streams $dir/pom.xml $dir/*.java && [ -d "$TOOLS/kafka-streams/classes" ] && return
@@ -191,7 +191,7 @@ setup_kafka_streams() {
 case "${1:-test}" in
   build) want_build; apt_install; check_cargo ;;
   demo) want_build; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
-  test) want_build; want_demo; want_test; apt_install; check_cargo; setup_python; setup_java; setup_go; setup_postgres18; setup_postgis ;;
+  test) want_build; want_demo; want_test; apt_install; check_cargo; setup_python; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
   *) say "unknown: $1 (build, demo, test or bench)"; exit 2 ;;
 esac

@@ -6,7 +6,7 @@
 #   bench/peers/kafka.sh wipe                                 stop, and remove the data
 # `cluster` is node1 to node3, at 10, 20 and 30 above the broker's port; a second start brings back those that are gone.
 # PEER_PLUGINS (more of Connect's plugin.path), PEER_PROPERTIES (a file with further keys of the broker), PEER_DIR (default target/peers/kafka),
-# PEER_BROKER_PORT (29092), PEER_CONNECT_PORT (28083)
+# PEER_BROKER_PORT (29092), PEER_CONNECT_PORT (28083), PEER_EXACTLY_ONCE (the worker's exactly.once.source.support)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 TOOLS=$PWD/target/test-tools/kafka
@@ -94,6 +94,7 @@ config.storage.replication.factor=1
 status.storage.topic=connect-status
 status.storage.replication.factor=1
 offset.flush.interval.ms=${PEER_OFFSET_FLUSH_MS:-10000}
+exactly.once.source.support=${PEER_EXACTLY_ONCE:-disabled}
 listeners=HTTP://127.0.0.1:$REST
 rest.advertised.host.name=127.0.0.1
 plugin.path=$TOOLS/plugins${PEER_PLUGINS:+,$PEER_PLUGINS}

@@ -45,7 +45,8 @@ func main() {
 		name, value, _ := strings.Cut(word, "=")
 		args[name] = value
 	}
-	verbs := map[string]func(arguments) any{"produce": produce, "consume": consume, "group": group, "seek": seek}
+	verbs := map[string]func(arguments) any{"produce": produce, "consume": consume, "group": group, "seek": seek,
+		"transact": transact}
 	check(json.NewEncoder(os.Stdout).Encode(verbs[os.Args[1]](args)))
 }
 
