@@ -15,6 +15,8 @@ pub struct AvroSchema(pub(super) Arc<Node>);
 pub(super) struct Node {
     pub schema: Arc<Schema>,
     pub form: Arc<Form>,
+    /// The unit of time that Avro's logical type names. Connect's schemas have no name for most of these types.
+    pub time_unit: Option<&'static str>,
 }
 
 #[derive(Debug)]
@@ -71,7 +73,7 @@ impl AvroSchema {
             return self;
         }
         let schema = Schema { version: Some(version), ..(*self.0.schema).clone() };
-        Self(Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&self.0.form) }))
+        Self(Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&self.0.form), ..*self.0 }))
     }
 
     /// Whether values are bytes and nothing else: those come without their length in messages.

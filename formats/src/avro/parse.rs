@@ -6,6 +6,7 @@ use super::{
     anything::ANYTHING,
     default,
     node::{Form, Node, wrong},
+    units,
 };
 use crate::Result;
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value, logical};
@@ -121,7 +122,9 @@ impl Parser {
             }
         };
         self.attributes(object, &mut schema);
-        let node = with_default(node_of(schema, form), object.get("connect.default"));
+        let time_unit = text("logicalType").and_then(|logical| units::of_logical_type(logical, schema.kind));
+        let node = Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), time_unit });
+        let node = with_default(node, object.get("connect.default"));
         if let Some(name) = name {
             self.named.insert(name, Some(Arc::clone(&node)));
         }
@@ -204,7 +207,7 @@ impl Parser {
         }
         let mut schema = (*node.schema).clone();
         schema.parameters.insert(FIELD_DEFAULT.to_owned(), "true".to_owned());
-        Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form) })
+        Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form), ..*node })
     }
 
     /// What Avro's logical types and AvroData's own attributes say.
@@ -250,7 +253,7 @@ impl Parser {
 }
 
 fn node_of(schema: Schema, form: Form) -> Arc<Node> {
-    Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form) })
+    Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), time_unit: None })
 }
 
 /// The same type with a default, where that is one of it.
@@ -258,7 +261,7 @@ fn with_default(node: Arc<Node>, json: Option<&Json>) -> Arc<Node> {
     let Some(default) = json.and_then(|json| default::from_json(&node, json)) else { return node };
     let default = Some(default).filter(|default| *default != Value::Null);
     let schema = Schema { default, ..(*node.schema).clone() };
-    Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form) })
+    Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form), ..*node })
 }
 
 fn primitive(name: &str) -> Option<(SchemaType, Form)> {

@@ -245,7 +245,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
         let branch = i64::from(*null == 0);
         return Ok(What::Optional(*null, branch, Box::new(step(other, &inner, mapping)?)));
     }
-    units::check(schema, &node.schema)?;
+    units::check(schema, node)?;
     use SchemaType::{Array, Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, Map, String, Struct};
     Ok(match (&*node.form, schema.kind) {
         (Form::Boolean, Boolean) => What::Boolean,
@@ -365,6 +365,30 @@ mod tests {
         let mut bytes = Vec::new();
         AvroPlan::new(&avro, Some(schema), mapping).unwrap().write(value, &mut bytes).unwrap();
         (avro.connect().unwrap(), avro.read(Bytes::from(bytes)).unwrap())
+    }
+
+    #[test]
+    fn a_time_is_written_only_in_its_own_unit() {
+        let mapping = AvroMapping::default();
+        let units = [
+            ("millis", logical::TIMESTAMP),
+            ("micros", "io.debezium.time.MicroTimestamp"),
+            ("nanos", "io.debezium.time.NanoTimestamp"),
+        ];
+        for (kind, (wanted, _)) in
+            ["timestamp", "local-timestamp"].into_iter().flat_map(|kind| units.map(|unit| (kind, unit)))
+        {
+            let at = serde_json::json!([{"type": "long", "logicalType": format!("{kind}-{wanted}")}, "null"]);
+            let row = serde_json::json!({"type": "record", "name": "Row", "fields": [{"name": "at", "type": at, "default": 0}]});
+            let avro = AvroSchema::parse(&row.to_string(), &[], mapping).unwrap();
+            let plan = |own: Schema| AvroPlan::new(&avro, Some(&Schema::structure([("at", Arc::new(own))])), mapping);
+            assert!(plan(Schema::new(SchemaType::Int64)).is_ok());
+            for (found, name) in units {
+                let refused = plan(Schema::new(SchemaType::Int64).named(name)).err().map(|error| error.to_string());
+                assert_eq!(refused.is_some(), found != wanted, "{name} as {kind}-{wanted}");
+                assert!(refused.is_none_or(|text| text.contains("field at: the record has")));
+            }
+        }
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Refuses a value whose bytes would mean another amount under the Avro schema: another scale, or another unit of time.
 
+use super::node::Node;
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, logical};
 
-/// Checks the value's schema `own` against `wanted`, which is the Avro type as a Connect schema.
-pub(super) fn check(own: &Schema, wanted: &Schema) -> Result<()> {
-    let (found, expected) = match (unit(own), unit(wanted)) {
+/// Checks the value's schema `own` against the Avro type `avro`.
+pub(super) fn check(own: &Schema, avro: &Node) -> Result<()> {
+    let wanted = &*avro.schema;
+    let (found, expected) = match (unit(own), unit(wanted).or_else(|| avro.time_unit.map(str::to_owned))) {
         (Some(found), Some(expected)) if found != expected => (found, expected),
         (None, Some(expected)) if own.kind == SchemaType::String && is_decimal(wanted) => ("text".to_owned(), expected),
         _ => return Ok(()),
@@ -13,6 +15,19 @@ pub(super) fn check(own: &Schema, wanted: &Schema) -> Result<()> {
     Err(FormatError::record(format!(
         "the record has {found}, and the Avro schema wants {expected}; register a schema with the record's type"
     )))
+}
+
+/// The unit of time of an Avro logical type. Avro ignores a logical type on another type than its own.
+pub(super) fn of_logical_type(logical: &str, kind: SchemaType) -> Option<&'static str> {
+    Some(match (logical, kind) {
+        ("date", SchemaType::Int32) => "days",
+        ("time-millis", SchemaType::Int32) | ("timestamp-millis" | "local-timestamp-millis", SchemaType::Int64) => {
+            "milliseconds"
+        }
+        ("time-micros" | "timestamp-micros" | "local-timestamp-micros", SchemaType::Int64) => "microseconds",
+        ("timestamp-nanos" | "local-timestamp-nanos", SchemaType::Int64) => "nanoseconds",
+        _ => return None,
+    })
 }
 
 /// Whether values are the unscaled bytes of a decimal number.
