@@ -302,8 +302,14 @@ fn records_of_two_topics_are_processed_in_the_order_of_their_timestamps() {
 
 /// Counts equal values in each kind of window, and sends one result for each window.
 fn final_counts() -> Topology {
+    final_counts_failing_at(None)
+}
+
+fn final_counts_failing_at(bad: Option<&'static str>) -> Topology {
     let (builder, size, on_close) = (StreamsBuilder::new(), Duration::from_secs(10), EmitStrategy::OnWindowClose);
     let lines = builder.stream::<Option<String>, String>("lines");
+    let lines =
+        lines.try_map_values(move |line| if bad == Some(line.as_str()) { Err("a crash") } else { Ok(line.clone()) });
     let words = lines.named("words").group_by(|_, word| word.clone());
     let tumbling = || words.windowed_by(TimeWindows::of_size_with_no_grace(size));
     let sliding = words.windowed_by_sliding(SlidingWindows::of_time_difference_with_no_grace(size));
@@ -343,6 +349,34 @@ fn closed_windows_stay_closed_when_another_instance_takes_over() {
         };
         assert_eq!(world.records("finals").into_iter().map(row).collect::<Vec<_>>(), wanted);
     }
+}
+
+#[test]
+fn a_window_that_closed_since_the_last_commit_keeps_its_records_after_a_crash() {
+    let world = World::start();
+    world.create("lines", 1);
+    world.create("finals", 1);
+    let config = |state: &str| world.config(&world.states.path().join(state)).set("commit.interval.ms", 3_600_000);
+    let run = |times: [i64; 2]| {
+        world.write_at("lines", times.map(|time| (time, "a".to_owned())));
+        let streams = KafkaStreams::start(final_counts_failing_at(Some("crash")), config("one")).unwrap();
+        wait_until("the instance runs", || streams.state() == State::Running);
+        for store in ["tumbling", "sliding", "updates", "sessions"] {
+            let changes = || world.records(&format!("words-{store}-changelog"));
+            wait_until("the changelog has the records", || changes().iter().any(|change| change.timestamp == times[1]));
+        }
+        streams
+    };
+    run([1_000, 2_000]).close().unwrap();
+    let crashing = run([3_000, 500_000]);
+    world.write_at("lines", [(500_000, "crash".to_owned())]);
+    crashing.wait().unwrap_err();
+
+    // The record at 3 s is repeated, and so each of its windows counts it twice.
+    let streams = KafkaStreams::start(final_counts(), config("two")).unwrap();
+    let sliding = [("sliding 0", 4), ("sliding 1001", 3), ("sliding 2001", 2)];
+    world.wait_for("finals", &[sliding, [("tumbling 0", 4), ("suppressed 0", 4), ("session 1000", 4)]].concat());
+    streams.close().unwrap();
 }
 
 #[test]

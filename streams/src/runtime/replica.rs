@@ -141,11 +141,15 @@ impl Replica {
         Ok(())
     }
 
-    /// The stores, ready for a task, and the position of each changelog.
-    pub fn finish(mut self) -> Result<(Vec<StoreSlot>, BTreeMap<StoreId, i64>), StreamsError> {
+    /// The stores, ready for a task, and the position of each changelog. `committed` gives a store's time at the last commit.
+    pub fn finish(
+        mut self,
+        committed: impl Fn(&str) -> Option<i64>,
+    ) -> Result<(Vec<StoreSlot>, BTreeMap<StoreId, i64>), StreamsError> {
         for store in 0..self.slots.len() {
             if let Some(state) = self.store(store) {
-                state.restored()?;
+                let time = committed(state.name());
+                state.restored(time)?;
             }
         }
         let positions = self.positions();

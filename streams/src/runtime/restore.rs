@@ -3,26 +3,36 @@
 use super::{
     StreamsError,
     assign::TaskId,
+    commit::window_times_in,
     readiness::Readiness,
     replica::Replica,
     standby::MOST_UNCOMMITTED,
     thread::{Running, StreamThread},
 };
-use crate::task::Task;
+use crate::task::{Task, expiry_name};
+use levada_client::consumer::Added;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// How long a read of a changelog waits for records.
 const WAIT: Duration = Duration::from_millis(500);
 
+/// The time by which the rows of `store` expired at the task's last commit: -1 before the first commit, `None` if the commit does not say.
+fn committed_time(partitions: &[Added], store: &str) -> Option<i64> {
+    if partitions.iter().all(|partition| partition.committed.is_none()) {
+        return Some(-1);
+    }
+    partitions.iter().filter_map(|partition| window_times_in(&partition.metadata).remove(&expiry_name(store))).max()
+}
+
 impl StreamThread {
     /// Makes a task, with the state of its last commit or what its changelogs have beyond it. A standby replica has most of that already.
-    pub async fn restore(&mut self, id: TaskId) -> Result<Running, StreamsError> {
+    pub async fn restore(&mut self, id: TaskId, partitions: &[Added]) -> Result<Running, StreamsError> {
         let mut replica = match self.shared.standbys.take(id).await {
             Some(replica) => replica,
             None => Replica::open(&self.shared, id).await?,
         };
         self.replay(id, &mut replica).await?;
-        let (stores, changelogs) = replica.finish()?;
+        let (stores, changelogs) = replica.finish(|store| committed_time(partitions, store))?;
         let topology = &self.shared.topology;
         let nodes = &topology.sub_topologies[id.0].nodes;
         let mut task = Task::new(topology, nodes, stores, id.1, self.shared.config.policy.clone());

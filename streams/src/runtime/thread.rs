@@ -199,7 +199,7 @@ impl StreamThread {
         self.paused.clear();
         for (task, partitions) in &wanted {
             if !self.tasks.contains_key(task) {
-                let running = self.restore(*task).await?;
+                let running = self.restore(*task, partitions).await?;
                 self.tasks.insert(*task, running);
             }
             self.connect(*task, partitions).await?;

@@ -23,9 +23,7 @@ impl StateStore {
                 });
                 let (key, start, sequence) = parts.ok_or_else(short)?;
                 self.sequence = self.sequence.max(i32::from_be_bytes(sequence));
-                if !self.advance(start) {
-                    return Ok(());
-                }
+                self.stream_time = self.stream_time.max(start);
                 let segment = self.segment(start);
                 row(&mut self.key, segment, key, &[&start.to_be_bytes(), &sequence]);
                 self.write_row(value, timestamp)?;
@@ -37,9 +35,7 @@ impl StateStore {
                     Some((key, SessionWindow { start: i64::from_be_bytes(*start), end: i64::from_be_bytes(*end) }))
                 });
                 let (key, session) = parts.ok_or_else(short)?;
-                if !self.advance(session.end) {
-                    return Ok(());
-                }
+                self.stream_time = self.stream_time.max(session.end);
                 let (segment, start) = (self.segment(session.end), session.start.to_be_bytes());
                 row(&mut self.key, segment, key, &[&session.end.to_be_bytes(), &start]);
                 self.write_row(value, timestamp)?;
@@ -82,8 +78,11 @@ impl StateStore {
         if exists { self.bytes.put(&self.key, &[]) } else { self.bytes.remove(&self.key) }
     }
 
-    /// Call once the changelog has been applied to its end.
-    pub fn restored(&mut self) -> Result<(), StoreError> {
+    /// Call once the changelog has been applied to its end. `committed` is the [`StateStore::expiry_time`] of the last commit, if known.
+    pub fn restored(&mut self, committed: Option<i64>) -> Result<(), StoreError> {
+        if let Some(time) = committed.filter(|_| self.expiry_time().is_some()) {
+            self.hold_time(time)?;
+        }
         self.totals = super::buffer::Totals::default();
         self.reopen_buffer()?;
         self.reopen_unmatched()?;
@@ -139,10 +138,40 @@ mod tests {
         for change in log.records() {
             restored.restore(log.key(change).unwrap(), log.value(change), change.timestamp).unwrap();
         }
-        restored.restored().unwrap();
+        restored.restored(None).unwrap();
         assert!(!rows(&written).is_empty());
         assert_eq!(rows(&restored), rows(&written), "{kind:?}");
         assert_eq!(restored.held(), written.held(), "{kind:?}");
+    }
+
+    #[test]
+    fn rows_expire_by_the_committed_time_until_the_repeated_records_have_passed() {
+        let kind = StoreKind::Window { retention: 10, duplicates: true, emits_on_close: false, size: 10 };
+        let (mut written, mut log) = (store(kind), Outputs::default());
+        for time in [600_000, 600_020, 900_000] {
+            written.put_window(&mut log, b"k", time, Some(b"v"), time).unwrap();
+        }
+        let times = |store: &StateStore| {
+            let mut times = Vec::new();
+            let mut note = |time, _: crate::store::state::Stamped<'_>| {
+                times.push(time);
+                Ok(())
+            };
+            store.windows(b"k", 0, i64::MAX, Order::Forward, &mut note).unwrap();
+            times
+        };
+        for (committed, seen) in [(-1, vec![600_000, 600_020, 900_000]), (600_020, vec![600_020, 900_000])] {
+            let mut restored = store(kind);
+            for change in log.records() {
+                restored.restore(log.key(change).unwrap(), log.value(change), change.timestamp).unwrap();
+            }
+            restored.restored(Some(committed)).unwrap();
+            assert_eq!(restored.expiry_time(), Some(committed.max(600_000)));
+            restored.put_window(&mut Outputs::default(), b"other", 900_000, Some(b"v"), 900_000).unwrap();
+            assert_eq!(times(&restored), seen);
+            restored.put_window(&mut Outputs::default(), b"other", 900_001, Some(b"v"), 900_001).unwrap();
+            assert_eq!(times(&restored), [900_000]);
+        }
     }
 
     #[test]

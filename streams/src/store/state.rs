@@ -16,6 +16,8 @@ pub(crate) struct StateStore {
     pub(super) bytes: Box<dyn ByteStore>,
     /// Largest time written, in ms; -1 before the first row. Windows and sessions expire by it.
     pub(super) stream_time: i64,
+    /// Windows and sessions expire by this earlier time, in ms, while the task repeats records whose changes the store already has.
+    pub(super) held_time: Option<i64>,
     /// Tells rows with equal key and time apart.
     pub(super) sequence: i32,
     /// Segments before this one have been removed.
@@ -61,6 +63,7 @@ impl StateStore {
             spec,
             bytes,
             stream_time,
+            held_time: None,
             sequence,
             first_segment: 0,
             first_open: 0,
@@ -106,6 +109,7 @@ impl StateStore {
     /// Removes all rows.
     pub fn clear(&mut self) -> Result<(), StoreError> {
         (self.stream_time, self.sequence, self.first_segment, self.first_open) = (-1, 0, 0, 0);
+        self.held_time = None;
         self.bytes.clear()
     }
 

@@ -43,24 +43,57 @@ impl StateStore {
         }
     }
 
+    fn segment_length(&self) -> i64 {
+        (self.retention() / 2).max(MIN_SEGMENT)
+    }
+
     pub(super) fn segment(&self, time: i64) -> i64 {
-        time.max(0) / (self.retention() / 2).max(MIN_SEGMENT)
+        time.max(0) / self.segment_length()
+    }
+
+    /// The time by which rows expire, in ms; `None` for a store that has neither windows nor sessions.
+    pub fn expiry_time(&self) -> Option<i64> {
+        let expires = matches!(self.spec.kind, StoreKind::Window { .. } | StoreKind::Session { .. });
+        expires.then(|| self.held_time.unwrap_or(self.stream_time))
+    }
+
+    /// Rows at this time and before have expired.
+    fn expired_until(&self) -> i64 {
+        self.held_time.unwrap_or(self.stream_time).saturating_sub(self.retention())
+    }
+
+    /// Lets rows expire by `committed`, the [`StateStore::expiry_time`] of the last commit, until a write is later than all restored rows.
+    ///
+    /// After a crash the changelog is ahead of the offsets. The records that the task repeats must find the rows that they found before.
+    pub(super) fn hold_time(&mut self, committed: i64) -> Result<(), StoreError> {
+        // Reads visit each segment from the held time on, so the time is not earlier than the first row's segment.
+        let mut first = self.stream_time;
+        self.bytes.scan(&[ROW], &[ROW + 1], Order::Forward, &mut |key, _| {
+            if let Some(segment) = key.get(1..).and_then(|rest| rest.first_chunk::<8>()) {
+                first = i64::from_be_bytes(*segment).saturating_mul(self.segment_length());
+            }
+            false
+        })?;
+        self.held_time = Some(committed.max(first)).filter(|time| *time < self.stream_time);
+        Ok(())
     }
 
     /// The earliest time that reads still see.
     pub(super) fn visible_from(&self) -> i64 {
-        self.stream_time.saturating_sub(self.retention()).saturating_add(1).max(0)
+        self.expired_until().saturating_add(1).max(0)
     }
 
     /// Notes a write at `time`; whether its segment is still kept.
     pub(super) fn advance(&mut self, time: i64) -> bool {
-        self.stream_time = self.stream_time.max(time);
-        self.segment(time) >= self.segment(self.stream_time.saturating_sub(self.retention()))
+        if time > self.stream_time {
+            (self.stream_time, self.held_time) = (time, None);
+        }
+        self.segment(time) >= self.segment(self.expired_until())
     }
 
     /// Removes segments that no read can see any more.
     pub fn expire(&mut self) -> Result<(), StoreError> {
-        let first = self.segment(self.stream_time.saturating_sub(self.retention()));
+        let first = self.segment(self.expired_until());
         if first <= self.first_segment {
             return Ok(());
         }

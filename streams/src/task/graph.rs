@@ -56,7 +56,13 @@ pub(crate) struct Origin {
 }
 
 /// The stream time in ms of each operator that closes windows, by the name of its store. The second operator of a `cogroup` is `STORE/2`.
+/// The time by which a store's rows expire is under [`expiry_name`].
 pub(crate) type WindowTimes = BTreeMap<String, i64>;
+
+/// The name of a store's own time in [`WindowTimes`]. It sorts behind the operators, so a commit that has no room for all keeps theirs.
+pub(crate) fn expiry_name(store: &str) -> String {
+    format!("~{store}")
+}
 
 /// See the module's documentation.
 pub(crate) struct Graph {
@@ -141,9 +147,14 @@ impl Graph {
         found
     }
 
-    /// What a commit keeps beside the offsets, for [`Graph::resume`].
+    /// What a commit keeps beside the offsets, for [`Graph::resume`] and for the restore of the stores.
     pub fn window_times(&self) -> WindowTimes {
-        self.windowed().into_iter().map(|(name, (_, time))| (name, time)).collect()
+        let stores = self.stores.iter().filter_map(|slot| {
+            let StoreSlot::Own(store) = slot else { return None };
+            let store = store.borrow();
+            Some((expiry_name(store.name()), store.expiry_time()?))
+        });
+        self.windowed().into_iter().map(|(name, (_, time))| (name, time)).chain(stores).collect()
     }
 
     /// Brings operators that are behind the times of the last commit up to them.

@@ -13,7 +13,7 @@ mod run;
 mod timers;
 
 pub(crate) use context::Context;
-pub(crate) use graph::{OnError, StoreSlot, WindowTimes};
+pub(crate) use graph::{OnError, StoreSlot, WindowTimes, expiry_name};
 pub(crate) use inputs::Input;
 #[cfg(test)]
 pub(crate) use inputs::Waiting;
