@@ -15,6 +15,7 @@ mod errors;
 mod failing;
 mod failure;
 mod handle;
+mod huge_pages;
 mod metrics;
 mod problems;
 mod recent;

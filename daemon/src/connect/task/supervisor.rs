@@ -8,6 +8,7 @@ use super::{
     TaskStatus,
     call::{CallGuard, CallWatch},
     failing::FailingCalls,
+    huge_pages::CountedThread,
     problems::Problems,
     signals::{SignalError, Signals as TaskSignals},
     wait::block_on,
@@ -440,7 +441,7 @@ pub(in crate::connect) fn start_thread(
         ThreadKind::Sink => format!("sink-{id}"),
     };
     let thread = levada_env::thread::spawn(&name, move || {
-        let shared = thread_shared;
+        let (shared, _counted) = (thread_shared, CountedThread::new());
         // Invariant 10: a panic, also one while the task is dropped, ends this task alone.
         let result = catch_unwind(AssertUnwindSafe(|| body(&shared)));
         let result = result.unwrap_or_else(|payload| {
