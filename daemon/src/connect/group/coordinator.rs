@@ -1,6 +1,7 @@
 //! A worker's requests to the coordinator of its group: JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
 
 use super::protocol::{Claim, PROTOCOL, PROTOCOL_TYPE, Plan};
+use crate::connect::bus::{self, BusError};
 use bytes::Bytes;
 use levada_client::{ClientError, Transport, call};
 use levada_env::time::Duration;
@@ -33,6 +34,13 @@ pub struct GroupOptions {
     pub heartbeat_interval: Duration,
     /// `rebalance.timeout.ms`.
     pub rebalance_timeout: Duration,
+}
+
+impl GroupOptions {
+    /// The transactional id of a worker of this group. It ends in no number, so no task has the same one.
+    pub(super) fn transactional_id(&self, worker_id: &str) -> String {
+        format!("{}-{worker_id}-worker", self.group_id)
+    }
 }
 
 /// A failed request to the coordinator.
@@ -135,13 +143,30 @@ impl Coordinator {
     }
 
     pub(super) async fn heartbeat(&self, identity: Identity) -> Result<(), GroupError> {
+        self.check(self.send_heartbeat(identity).await?)
+    }
+
+    /// Asks whether the coordinator still knows the member; [`BusError::Revoked`] if it does not.
+    pub(super) async fn confirm(&self, member_id: String) -> bus::Result<()> {
+        let answer = self.send_heartbeat(Identity { member_id, ..self.identity() }).await;
+        let cause = match answer.map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)) {
+            // A coordinator looks for the member first, and a member keeps its tasks through a rebalance.
+            Ok(ErrorCode::None | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => return Ok(()),
+            Ok(ErrorCode::UnknownMemberId) => return Err(BusError::Revoked),
+            Ok(code) => GroupError::Refused(code).to_string(),
+            Err(error) => error.to_string(),
+        };
+        Err(BusError::Retriable { action: "the worker's heartbeat".to_owned(), cause })
+    }
+
+    async fn send_heartbeat(&self, identity: Identity) -> Result<i16, ClientError> {
         let request = HeartbeatRequest {
             group_id: self.options.group_id.clone(),
             generation_id: identity.generation,
             member_id: identity.member_id,
             group_instance_id: None,
         };
-        self.check(call(&*self.transport, request, self.options.session_timeout).await?.error_code)
+        Ok(call(&*self.transport, request, self.options.session_timeout).await?.error_code)
     }
 
     /// Leaves, so that the other workers need not wait for the session to end.

@@ -1,14 +1,18 @@
 //! A worker's life in its group: it joins, hands each plan to the herder, and joins again when the plan is out of date.
 //!
 //! Tasks keep running through a rebalance. A worker that the coordinator has dropped, or that has had no answer for a whole
-//! session, stops all its tasks at once and without a last commit: other workers may run them by now (invariant 8).
+//! session, stops all its tasks at once and without a last commit: other workers may run them by now (invariant 8). Until it
+//! notices, its [`Tenure`] keeps it from writing as their owner.
 
 use super::{
     assignor,
     coordinator::{Coordinator, GroupError, GroupOptions, Identity},
     protocol::{Claim, Placement, Plan, TaskSet},
 };
-use crate::connect::herder::{Assignment, Duty, HerderHandle};
+use crate::connect::{
+    herder::{Assignment, Duty, HerderHandle},
+    store::{OwnerCheck, Tenure, fence_producer},
+};
 use levada_client::Transport;
 use levada_env::time::{self, Duration, Instant};
 use levada_wire::ErrorCode;
@@ -20,22 +24,27 @@ const FIRST_RETRY: Duration = Duration::from_millis(20);
 const LONGEST_RETRY: Duration = Duration::from_secs(1);
 /// Time between heartbeats after one has failed, and while tasks are moving, when the next round is near.
 const QUICK_HEARTBEAT: Duration = Duration::from_millis(200);
+/// A start that takes longer may be waiting for a transaction that the worker's last process left open.
+const SLOW_START: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 pub struct Member {
-    coordinator: Coordinator,
+    coordinator: Arc<Coordinator>,
     herder: HerderHandle,
 }
 
 impl Member {
     /// A member that has not joined yet. `transport` finds the group's coordinator.
     pub fn new(transport: Arc<dyn Transport>, options: GroupOptions, herder: HerderHandle) -> Self {
-        Self { coordinator: Coordinator::new(transport, options), herder }
+        Self { coordinator: Arc::new(Coordinator::new(transport, options)), herder }
     }
 
     /// Takes part in the group until the future is dropped.
     pub async fn run(&self) {
-        self.herder.view().wait_ready().await;
+        if time::timeout(SLOW_START, self.herder.view().wait_ready()).await.is_err() {
+            self.fence(&self.coordinator.options.worker_id);
+            self.herder.view().wait_ready().await;
+        }
         let mut running = self.end_time_alone().await;
         loop {
             let worker_id = self.coordinator.options.worker_id.clone();
@@ -68,10 +77,14 @@ impl Member {
     async fn session(&self, mut claim: Claim) {
         let Some(mut plan) = self.next_plan(&claim).await else { return };
         let ended_generation = watch::Sender::new(None);
+        let tenure = self.begin_tenure();
         let rounds = async {
             loop {
-                self.follow(plan, &mut claim, ended_generation.subscribe()).await;
+                self.follow(plan.clone(), &tenure, &mut claim, ended_generation.subscribe()).await;
                 let Some(next) = self.next_plan(&claim).await else { return };
+                for worker_id in lost_workers(&plan, &next) {
+                    self.fence(worker_id);
+                }
                 plan = next;
             }
         };
@@ -79,8 +92,30 @@ impl Member {
             // A process that was frozen must see the end of its session before it acts on a plan that waited in a socket.
             biased;
             () = self.heartbeats(&ended_generation) => {}
+            () = tenure.ended() => {}
             () = rounds => {}
         }
+        tenure.end();
+    }
+
+    fn begin_tenure(&self) -> Tenure {
+        let (coordinator, member_id) = (Arc::clone(&self.coordinator), self.coordinator.identity().member_id);
+        let check: OwnerCheck = Arc::new(move || {
+            let (coordinator, member_id) = (Arc::clone(&coordinator), member_id.clone());
+            Box::pin(async move { coordinator.confirm(member_id).await })
+        });
+        let options = &self.coordinator.options;
+        Tenure::begin(self.herder.bus(), options.transactional_id(&options.worker_id), check)
+    }
+
+    /// Aborts the transaction that a worker may have left open, so that readers need not wait for its timeout. Nothing waits for this.
+    fn fence(&self, worker_id: &str) {
+        let (bus, id) = (self.herder.bus(), self.coordinator.options.transactional_id(worker_id));
+        tokio::spawn(async move {
+            if let Err(error) = fence_producer(&*bus, id.clone()).await {
+                tracing::debug!(transactional_id = id, %error, "a lost worker could not be fenced");
+            }
+        });
     }
 
     /// Tries rounds until one gives a plan. `None` when the coordinator has dropped this member.
@@ -111,7 +146,13 @@ impl Member {
     }
 
     /// Has the herder carry out `plan`, and keeps `claim` true. Returns when a new round is needed.
-    async fn follow(&self, plan: Plan, claim: &mut Claim, mut ended_generation: watch::Receiver<Option<i32>>) {
+    async fn follow(
+        &self,
+        plan: Plan,
+        tenure: &Tenure,
+        claim: &mut Claim,
+        mut ended_generation: watch::Receiver<Option<i32>>,
+    ) {
         let Identity { member_id, generation } = self.coordinator.identity();
         let own = plan.member(&member_id).map(|own| own.tasks.clone()).unwrap_or_default();
         if own != claim.running || claim.is_new {
@@ -126,9 +167,12 @@ impl Member {
         claim.running = own;
         claim.is_new &= !plan.moving.is_empty();
         claim.generation = generation;
-        let assignment = Arc::new(Assignment { generation, member_id, plan });
+        let assignment = Arc::new(Assignment { generation, member_id, plan, tenure: Some(tenure.clone()) });
         let others_can_take_over = async {
             self.herder.assign(Duty::Member(Arc::clone(&assignment))).await;
+            if !claim.stopping.is_empty() {
+                self.herder.flush_statuses().await;
+            }
             if std::mem::take(&mut claim.stopping).is_disjoint(&assignment.plan.moving) {
                 std::future::pending::<()>().await;
             }
@@ -171,4 +215,10 @@ impl Member {
             pause = if is_settled { heartbeat_interval } else { quick };
         }
     }
+}
+
+/// The workers of the `former` plan that have no part in the `next`.
+fn lost_workers<'a>(former: &'a Plan, next: &Plan) -> Vec<&'a str> {
+    let worker_ids = former.workers.iter().map(|worker| worker.worker_id.as_str());
+    worker_ids.filter(|id| next.workers.iter().all(|worker| worker.worker_id != *id)).collect()
 }

@@ -16,8 +16,8 @@ use super::{
     view::View,
 };
 use crate::connect::{
-    bus,
-    store::{ConfigChange, ConfigStore, ConnectorEntry, StatusKey, TargetState},
+    bus::{self, Bus},
+    store::{ConfigChange, ConfigStore, ConnectorEntry, OffsetStore, StatusKey, TargetState, WriteRight},
     task::TaskId,
     worker::{Worker, WorkerOptions},
 };
@@ -33,6 +33,8 @@ use tokio::sync::{Notify, mpsc};
 pub(super) struct Actor {
     pub options: WorkerOptions,
     pub worker: Arc<dyn Worker>,
+    pub bus: Arc<dyn Bus>,
+    pub offsets: Arc<OffsetStore>,
     pub store: ConfigStore,
     pub view: Arc<View>,
     pub reports: Arc<TaskReports>,
@@ -175,10 +177,7 @@ impl Actor {
             Command::RestartTask { name, task, reply } => self.restart_task(name, task, reply),
             Command::HoldStopped { name, reply } => self.hold_stopped(name, reply),
             Command::ResetTopics { name, reply } => {
-                for topic in self.view.topics(&name) {
-                    self.view.statuses.remove(StatusKey::Topic { connector: name.clone(), topic });
-                }
-                let _ = reply.send(Ok(()));
+                let _ = reply.send(self.reset_topics(&name));
             }
             Command::Assign { duty, reply } => self.assign(duty, reply).await,
             Command::CatchUp { reply } => {
@@ -191,6 +190,16 @@ impl Actor {
                 let _ = reply.send(Ok(()));
             }
         }
+    }
+
+    fn reset_topics(&self, name: &str) -> Result<(), HerderError> {
+        for topic in self.view.topics(name) {
+            if self.view.duty().right().has_ended() {
+                return Err(HerderError::Conflict);
+            }
+            self.view.statuses.remove(StatusKey::Topic { connector: name.to_owned(), topic });
+        }
+        Ok(())
     }
 
     async fn put(
@@ -251,7 +260,7 @@ impl Actor {
         let mut changes = Vec::new();
         let written = async {
             if !entry.tasks.is_empty() {
-                changes.extend(self.store.put_tasks(&name, &[]).await?);
+                changes.extend(self.store.put_tasks(&name, &[], &WriteRight::Plain).await?);
             }
             changes.extend(self.store.put_target(&name, TargetState::Stopped).await?);
             Ok::<(), bus::BusError>(())
@@ -342,7 +351,9 @@ impl Actor {
         }
         loop {
             let entry = self.entry(name);
+            let has_generations = entry.as_ref().is_some_and(|entry| self.has_generations(entry));
             let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.busy) else { return };
+            slot.has_generations = has_generations;
             match next_step(entry.as_ref(), slot) {
                 Step::Nothing => return self.settled(name),
                 Step::Forget => return self.forget(name),
@@ -402,7 +413,12 @@ impl Actor {
                     let id = TaskId { connector: name.into(), task: *number };
                     self.reports.set_version(&id, version_of(&self.view, &entry));
                 }
-                tokio::spawn(operation.start_tasks(entry, numbers, done));
+                let admission = self.admission(name, &entry);
+                tokio::spawn(operation.start_tasks(entry, numbers, admission, done));
+            }
+            Step::Fence => {
+                let Some(entry) = entry else { return };
+                self.begin_fencing(name, &entry);
             }
             Step::Nothing | Step::Forget | Step::SetPaused(..) => {}
         }

@@ -7,6 +7,7 @@ use super::{
     slot::Instance,
 };
 use crate::connect::{
+    bus,
     store::TargetState,
     worker::{Failure, RunningConnector, RunningTask},
 };
@@ -79,6 +80,13 @@ pub(super) enum Outcome {
     },
     TasksStopped(Vec<usize>),
     TasksStarted(Vec<StartedTask>),
+    /// The tasks before this generation were fenced, or not.
+    Fenced {
+        generation: u64,
+        result: bus::Result<()>,
+    },
+    /// A task asks the herder to read the config topic; the answer says whether it reached the end.
+    ReadAsked(oneshot::Sender<bool>),
     Released,
     /// A wait before an automatic restart is over.
     RestartDue(Option<usize>),
@@ -95,6 +103,7 @@ pub(super) struct StartedTask {
     pub number: usize,
     pub config: Config,
     pub connector: Config,
+    pub generation: u64,
     pub paused: bool,
     pub started: Result<Arc<dyn RunningTask>, Failure>,
 }

@@ -1,6 +1,9 @@
 //! Which connectors and tasks this worker has to run. Pure; `handover` acts on a change.
 
-use crate::connect::{group::Plan, store::StatusKey};
+use crate::connect::{
+    group::Plan,
+    store::{StatusKey, Tenure, WriteRight},
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// What this worker has to run.
@@ -24,6 +27,8 @@ pub struct Assignment {
     pub member_id: String,
     /// Where all tasks run.
     pub plan: Plan,
+    /// This worker's membership. `None` while a node that ran alone keeps its tasks and joins.
+    pub tenure: Option<Tenure>,
 }
 
 /// The tasks of one connector that run on this worker.
@@ -59,6 +64,15 @@ impl Duty {
         match self {
             Self::Member(assignment) => Some(assignment),
             Self::Alone | Self::Waiting => None,
+        }
+    }
+
+    /// How this worker writes as the owner of tasks.
+    pub(super) fn right(&self) -> WriteRight {
+        match self {
+            Self::Alone => WriteRight::Plain,
+            Self::Waiting => WriteRight::Missing,
+            Self::Member(assignment) => assignment.tenure.clone().map_or(WriteRight::Plain, WriteRight::Fenced),
         }
     }
 

@@ -7,12 +7,17 @@ use super::{
     duty::Duty,
     view::View,
 };
-use crate::connect::store::{State, StatusKey, TargetState};
+use crate::connect::{
+    bus::Bus,
+    store::{State, StatusKey, TargetState},
+};
 use levada_env::time::{self, Duration};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Longest wait for the end of the config topic, where what is known so far will do.
 const CATCH_UP: Duration = Duration::from_secs(2);
+/// Longest wait for the last statuses of tasks that go to other workers.
+const LAST_STATUSES: Duration = Duration::from_secs(2);
 /// Longest wait for tasks on other workers to stop, and the time between two looks at their statuses.
 const REMOTE_STOP: Duration = Duration::from_secs(30);
 const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
@@ -46,6 +51,8 @@ impl Actor {
             self.follow().await;
             self.view.statuses.set_generation(assignment.generation.into());
         }
+        self.view.statuses.set_right(duty.right());
+        self.offsets.set_right(duty.right());
         let former = self.view.duty.send_replace(duty.clone());
         self.reset_statuses(&former, &duty);
         let changed = self.slots.keys().filter(|name| former.share(name) != duty.share(name));
@@ -90,6 +97,16 @@ impl HerderHandle {
     pub async fn assign(&self, duty: Duty) {
         // A herder that has ended runs nothing.
         let _ = self.ask(|reply| Command::Assign { duty, reply }).await;
+    }
+
+    /// Waits until the statuses are written, unless that takes long: they belong before those of a task's next owner.
+    pub async fn flush_statuses(&self) {
+        let _ = time::timeout(LAST_STATUSES, self.view().statuses.flush()).await;
+    }
+
+    /// The log that the herder uses.
+    pub fn bus(&self) -> Arc<dyn Bus> {
+        Arc::clone(&self.bus)
     }
 
     /// Takes the right to write from all tasks now, even while the herder waits for a log that does not answer.

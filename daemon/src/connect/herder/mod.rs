@@ -8,6 +8,7 @@ mod command;
 mod duty;
 mod error;
 mod events;
+mod fencing;
 mod handle;
 mod handover;
 mod health_watch;
@@ -99,6 +100,8 @@ impl Herder {
         let topic = || InternalTopic::new(Arc::clone(&self.bus), self.options.config_topic.clone());
         let written = Arc::new(Notify::new());
         let follower = tokio::spawn(topic().follow(Arc::clone(&written)));
+        self.statuses.set_right(self.duty.right());
+        self.offsets.set_right(self.duty.right());
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
@@ -115,6 +118,8 @@ impl Herder {
         let actor = actor::Actor {
             options: self.options.clone(),
             worker: Arc::clone(&worker),
+            bus: Arc::clone(&self.bus),
+            offsets: Arc::clone(&self.offsets),
             store: ConfigStore::new(topic(), config),
             view: Arc::clone(&view),
             reports: self.reports,

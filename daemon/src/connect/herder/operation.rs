@@ -9,7 +9,7 @@ use crate::connect::{
     plugin::{Plugin, Registry},
     store::{ConnectorEntry, TargetState},
     task::{self, TaskId},
-    worker::{Failure, RunningTask, TaskLaunch, Worker},
+    worker::{Admission, Failure, RunningTask, TaskLaunch, Worker},
 };
 use levada_connector_api::{Config, ConnectorContext};
 use levada_env::time::{Duration, Instant};
@@ -87,12 +87,19 @@ impl Operation {
         self.report(Outcome::TasksStopped(numbers), &done).await;
     }
 
-    pub(super) async fn start_tasks(self, entry: ConnectorEntry, numbers: Vec<usize>, done: Sender<Done>) {
+    pub(super) async fn start_tasks(
+        self,
+        entry: ConnectorEntry,
+        numbers: Vec<usize>,
+        admission: Option<Admission>,
+        done: Sender<Done>,
+    ) {
         let connector = entry.config.unwrap_or_default();
         let mut tasks = Vec::with_capacity(numbers.len());
         for number in numbers {
             let config = entry.tasks.get(number).cloned().unwrap_or_default();
             let (operation, of_connector, of_task) = (self.clone(), connector.clone(), config.clone());
+            let admission = admission.clone();
             let start = async move {
                 let launch = TaskLaunch {
                     id: TaskId { connector: operation.name.as_str().into(), task: number },
@@ -100,12 +107,20 @@ impl Operation {
                     connector: of_connector,
                     config: of_task,
                     target: task_target(entry.target),
+                    admission,
                 };
                 operation.worker.start_task(launch).await
             };
             let started = guarded("start of the task", start).await.and_then(|started| started);
             let paused = entry.target == TargetState::Paused;
-            tasks.push(StartedTask { number, config, connector: connector.clone(), paused, started });
+            tasks.push(StartedTask {
+                number,
+                config,
+                connector: connector.clone(),
+                generation: entry.generation,
+                paused,
+                started,
+            });
         }
         self.report(Outcome::TasksStarted(tasks), &done).await;
     }

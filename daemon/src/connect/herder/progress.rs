@@ -29,11 +29,23 @@ impl Actor {
             }
             return self.reconcile(&name);
         }
+        if let Outcome::ReadAsked(reply) = outcome {
+            if !reply.is_closed() && self.follow_retry.is_none() {
+                self.follow().await;
+            }
+            let _ = reply.send(self.follow_retry.is_none());
+            return;
+        }
         self.view.operations.write().remove(&name);
         let Some(slot) = self.slots.get_mut(&name) else { return };
         slot.busy = false;
         match outcome {
-            Outcome::InstanceStopped | Outcome::Released | Outcome::RestartDue(_) | Outcome::DivisionAsked => {}
+            Outcome::InstanceStopped
+            | Outcome::Released
+            | Outcome::RestartDue(_)
+            | Outcome::DivisionAsked
+            | Outcome::ReadAsked(_) => {}
+            Outcome::Fenced { generation, result } => self.fenced(&name, generation, result).await,
             Outcome::Divided { instance, tasks } => self.divided(&name, instance, tasks).await,
             Outcome::InstanceStarted { config, started } => self.instance_started(&name, config, started).await,
             Outcome::TasksStopped(numbers) => self.tasks_stopped(&name, &numbers),
@@ -66,7 +78,7 @@ impl Actor {
                 self.view.statuses.put(key, State::Running, None, Some(version));
                 self.view.events.add(name, "running", None, format!("connector runs, {} task(s)", tasks.len()));
                 if tasks != entry.tasks && entry.target == TargetState::Started {
-                    match self.store.put_tasks(name, &tasks).await {
+                    match self.store.put_tasks(name, &tasks, &self.view.duty().right()).await {
                         Ok(changes) => self.changed(changes),
                         Err(error) => self.connector_failed(name, &config, bus_failure(&error)),
                     }
@@ -99,7 +111,7 @@ impl Actor {
             Ok(tasks) if tasks == entry.tasks || entry.target != TargetState::Started => {}
             Ok(tasks) => {
                 self.view.events.add(name, "divided", None, format!("work divided anew, {} task(s)", tasks.len()));
-                match self.store.put_tasks(name, &tasks).await {
+                match self.store.put_tasks(name, &tasks, &self.view.duty().right()).await {
                     Ok(changes) => self.changed(changes),
                     Err(error) => self.not_divided(name, &config, bus_failure(&error)),
                 }
@@ -144,7 +156,7 @@ impl Actor {
     }
 
     fn tasks_started(&mut self, name: &str, tasks: Vec<StartedTask>) {
-        for StartedTask { number, config, connector, paused, started } in tasks {
+        for StartedTask { number, config, connector, generation, paused, started } in tasks {
             let id = TaskId { connector: name.into(), task: number };
             let Some(slot) = self.slots.get_mut(name) else { return };
             let failure = started.as_ref().err().cloned();
@@ -153,7 +165,8 @@ impl Actor {
                 self.view.tasks.write().insert(id.clone(), Arc::clone(running));
             }
             let failed = failure.is_some();
-            slot.tasks.insert(number, TaskSlot { config, connector, running, paused, failed, restart: false });
+            slot.tasks
+                .insert(number, TaskSlot { config, connector, generation, running, paused, failed, restart: false });
             if let Some(failure) = failure {
                 tracing::error!(connector = name, task = number, trace = failure.trace, "task could not be started");
                 let version = self.entry(name).map(|entry| version_of(&self.view, &entry));

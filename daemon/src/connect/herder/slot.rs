@@ -22,6 +22,8 @@ pub(super) struct TaskSlot {
     pub config: Config,
     /// The connector's configuration at that time.
     pub connector: Config,
+    /// The commit of task configurations that it was started from.
+    pub generation: u64,
     /// `None` when it could not even be started.
     pub running: Option<Arc<dyn RunningTask>>,
     /// Whether it was last told to be paused.
@@ -46,6 +48,10 @@ pub(super) struct Slot {
     pub restart: bool,
     /// Whether the connector has asked for its work to be divided anew.
     pub divide: bool,
+    /// Whether all tasks end with each commit of task configurations, and new ones wait for the fencing: see [`super::fencing`].
+    pub has_generations: bool,
+    /// Whether the last try to fence failed.
+    pub fencing_failed: bool,
     pub tasks: BTreeMap<usize, TaskSlot>,
     /// Whether an operation is under way; there is at most one per connector.
     pub busy: bool,
@@ -74,6 +80,8 @@ pub(super) enum Step {
     Divide,
     /// Ends these tasks and forgets them.
     StopTasks(Vec<usize>),
+    /// Fences the tasks of the former generation, on whichever worker they are.
+    Fence,
     /// Starts these tasks.
     StartTasks(Vec<usize>),
     /// Pauses (`true`) or resumes these tasks.
@@ -90,6 +98,7 @@ impl Step {
             Self::StartInstance => Some("start"),
             Self::Divide => Some("division of its work"),
             Self::StopTasks(_) => Some("stop of its tasks"),
+            Self::Fence => Some("fencing of its former tasks"),
             Self::StartTasks(_) => Some("start of its tasks"),
             Self::Nothing | Self::SetPaused(..) | Self::Forget => None,
         }
@@ -110,10 +119,14 @@ pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
         Some(entry) if target != TargetState::Stopped => &entry.tasks,
         _ => &[],
     };
+    let generation = wanted.filter(|_| slot.has_generations).map(|entry| entry.generation);
+    let is_former = |task: &TaskSlot| generation.is_some_and(|generation| generation != task.generation);
     let stop: Vec<usize> = slot
         .tasks
         .iter()
-        .filter(|(number, task)| !slot.share.has_task(**number) || is_outdated(task, tasks.get(**number), config))
+        .filter(|(number, task)| {
+            !slot.share.has_task(**number) || is_former(task) || is_outdated(task, tasks.get(**number), config)
+        })
         .map(|(n, _)| *n)
         .collect();
     // Tasks that go for good go first, so that STOPPED and deletion are quick; changed ones only after the connector
@@ -131,9 +144,13 @@ pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
     if !stop.is_empty() {
         return Step::StopTasks(stop);
     }
+    let is_fencing_due = slot.has_generations && wanted.is_some_and(|entry| entry.is_fencing_due);
+    if is_fencing_due && slot.share.has_instance() {
+        return Step::Fence;
+    }
     let start: Vec<usize> =
         (0..tasks.len()).filter(|number| slot.share.has_task(*number) && !slot.tasks.contains_key(number)).collect();
-    if !start.is_empty() {
+    if !start.is_empty() && !is_fencing_due {
         return Step::StartTasks(start);
     }
     let pause = target == TargetState::Paused;
@@ -204,7 +221,7 @@ mod tests {
 
     fn task(connector: &Config, config: &Config) -> TaskSlot {
         let (config, connector) = (config.clone(), connector.clone());
-        TaskSlot { config, connector, running: None, paused: false, failed: false, restart: false }
+        TaskSlot { config, connector, generation: 1, running: None, paused: false, failed: false, restart: false }
     }
 
     fn running(connector: &Config, tasks: &[Config]) -> Slot {
@@ -240,6 +257,23 @@ mod tests {
         assert_eq!(next_step(Some(&entry), &slot), Step::StartInstance);
         slot.instance = Some(Instance { running: Box::new(Fake), config: new.clone() });
         assert_eq!(next_step(Some(&entry), &slot), Step::StopTasks(vec![1]));
+    }
+
+    #[test]
+    fn a_new_generation_ends_all_tasks_and_starts_none_before_the_owner_has_fenced() {
+        let connector = config(&[("name", "c")]);
+        let tasks = [config(&[("t", "0")]), config(&[("t", "1")])];
+        let mut entry = wanted(&connector, &tasks, TargetState::Started);
+        entry.generation += 1;
+        let mut owner = running(&connector, &tasks);
+        assert_eq!(next_step(Some(&entry), &owner), Step::Nothing, "unchanged at-least-once tasks go on");
+        owner.has_generations = true;
+        assert_eq!(next_step(Some(&entry), &owner), Step::StopTasks(vec![0, 1]));
+        owner.tasks.clear();
+        let other = Slot { share: Share::Only([1].into()), has_generations: true, ..Slot::default() };
+        assert_eq!((next_step(Some(&entry), &owner), next_step(Some(&entry), &other)), (Step::Fence, Step::Nothing));
+        entry.is_fencing_due = false;
+        assert_eq!(next_step(Some(&entry), &other), Step::StartTasks(vec![1]));
     }
 
     #[test]

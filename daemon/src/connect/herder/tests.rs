@@ -2,13 +2,16 @@
 
 use super::*;
 use crate::connect::{
+    bus::{BusError, OwnerToken},
     group::{Placement, Plan},
-    store::{State, StatusKey},
+    store::{OwnerCheck, State, StatusKey, Tenure},
     testing::{FakeWorker, MOST_HANGING, MemoryBus, eventually, herder_on_duty, herder_with, options},
     validate::RawConfig,
     worker::RestartPolicy,
 };
+use levada_connector_api::OffsetMap;
 use levada_env::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const CONFIGS: &str = "connect-configs";
 
@@ -95,6 +98,64 @@ async fn two_workers_run_their_shares_and_hand_them_over() {
     first.view().statuses.flush().await;
     assert_eq!(task_states(&second, "c"), [State::Running; 2]);
     runs(&first, "c", 2).await;
+}
+
+/// `MemoryBus` has no transactions, as a cluster that refuses them.
+#[tokio::test]
+async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
+    let (bus, is_member) = (MemoryBus::new(), Arc::new(AtomicBool::new(true)));
+    let member = || {
+        let is_member = Arc::clone(&is_member);
+        let check: OwnerCheck = Arc::new(move || {
+            let answer = if is_member.load(Ordering::Acquire) { Ok(()) } else { Err(BusError::Revoked) };
+            Box::pin(async move { answer })
+        });
+        let tenure = Some(Tenure::begin(bus.clone(), "id".to_owned(), check));
+        Duty::Member(Arc::new(Assignment { tenure, ..duty(&[0, 1]).assignment().unwrap().clone() }))
+    };
+    let (handle, worker) = herder_on_duty(&bus, options(), member()).await;
+    let commit = async |position: i64| {
+        let offset = OffsetMap::from_iter([("position".to_owned(), position.into())]);
+        handle.offset_store.put("c", &[(OffsetMap::new(), Some(offset))], Some(&OwnerToken::new())).await
+    };
+    let written = async || {
+        handle.view().statuses.flush().await;
+        [CONFIGS, "connect-offsets", "connect-status"].map(|topic| bus.records(topic))
+    };
+    handle.create("c", &config("c", &[]), None).await.unwrap();
+    runs(&handle, "c", 1).await;
+    commit(1).await.unwrap();
+    let before = written().await;
+
+    is_member.store(false, Ordering::Release);
+    worker.divide_into(2);
+    eventually(|| state(&handle, "c") == Some(State::Failed)).await;
+    assert_eq!(commit(2).await, Err(BusError::Revoked));
+    handle.assign(Duty::Waiting).await;
+    assert_eq!(written().await, before);
+
+    is_member.store(true, Ordering::Release);
+    handle.assign(member()).await;
+    runs(&handle, "c", 2).await;
+    commit(3).await.unwrap();
+    let [.., statuses] = written().await;
+    assert!(statuses.iter().all(|(_, value)| !value.as_ref().unwrap().contains("FAILED")), "{statuses:?}");
+}
+
+/// `MemoryBus` can't fence.
+#[tokio::test]
+async fn no_exactly_once_task_starts_while_the_former_ones_are_not_fenced() {
+    let (bus, mut options) = (MemoryBus::new(), options());
+    options.policy.exactly_once_sources = true;
+    let (handle, worker) = herder_with(&bus, options).await;
+    handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    runs(&handle, "c", 2).await;
+    assert_eq!(bus.records(CONFIGS).pop(), Some(("tasks-fencing-c".into(), Some(r#"{"task-count":2}"#.into()))));
+    worker.take_log();
+    worker.divide_into(1);
+    eventually(|| task_states(&handle, "c") == [State::Failed]).await;
+    assert_eq!(worker.take_log(), ["stop c-0", "stop c-1"]);
+    handle.delete("c").await.unwrap();
 }
 
 #[tokio::test]

@@ -174,7 +174,7 @@ impl View {
         config.ok_or_else(|| HerderError::connector_not_found(name))
     }
 
-    fn kind(&self, config: &Config) -> &'static str {
+    pub(super) fn kind(&self, config: &Config) -> &'static str {
         self.registry.kind_name(config.get("connector.class").map(|class| class.trim()))
     }
 }

@@ -29,6 +29,12 @@ use std::sync::Arc;
 /// Where source offsets are kept: the worker's offsets topic, whose records have the JSON array
 /// `["NAME",{partition}]` as key. Implemented by the herder's offset store.
 pub trait OffsetStore: Send + Sync {
+    /// An exactly-once task asks this after it has taken its transactional id. [`bus::BusError::Revoked`] if a newer generation of
+    /// tasks or another worker has replaced the task meanwhile (invariant 8).
+    fn admit(&self) -> BoxFuture<'_, bus::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// The committed offset of each partition of `connector`, in order.
     fn read<'a>(
         &'a self,

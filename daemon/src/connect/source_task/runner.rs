@@ -54,6 +54,9 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     let Some(producer) = shared.open_bus("producer", open)? else { return Ok(()) };
     let offsets = spec.offsets.clone();
     let exactly_once = spec.options.producer.transactional_id.is_some();
+    if exactly_once && shared.open_bus("check of the task's generation", || spec.offsets.admit())?.is_none() {
+        return Ok(());
+    }
     let context = Arc::new(Context {
         shared: shared.clone(),
         offsets,

@@ -16,6 +16,10 @@ pub struct ConnectorEntry {
     pub tasks: Vec<Config>,
     /// Whether it shall run.
     pub target: TargetState,
+    /// Names the last commit of task configurations within this replay.
+    pub generation: u64,
+    /// Whether no task count record has followed that commit: tasks of an earlier generation may still be able to write.
+    pub is_fencing_due: bool,
     /// Task configurations without a commit.
     pending: HashMap<usize, Config>,
 }
@@ -27,7 +31,7 @@ pub enum ConfigChange {
     Connector(String),
     /// A connector is gone.
     Removed(String),
-    /// A connector's task set was committed.
+    /// A connector's task set was committed, or its former tasks were fenced.
     Tasks(String),
     /// A connector's target state was written.
     Target(String),
@@ -48,6 +52,9 @@ pub enum ConfigChange {
 #[derive(Clone, Debug, Default)]
 pub struct ConfigState {
     connectors: BTreeMap<String, ConnectorEntry>,
+    /// The last task count records. They outlive their connectors: a new one of that name has the same transactional ids.
+    task_counts: HashMap<String, usize>,
+    commits: u64,
 }
 
 impl ConfigState {
@@ -64,6 +71,11 @@ impl ConfigState {
     /// A connector's configuration.
     pub fn config(&self, name: &str) -> Option<&Config> {
         self.connectors.get(name)?.config.as_ref()
+    }
+
+    /// How many tasks of a connector were last allowed to start as exactly-once tasks.
+    pub fn task_count(&self, name: &str) -> usize {
+        self.task_counts.get(name).copied().unwrap_or_default()
     }
 
     /// How many connectors there are.
@@ -91,6 +103,11 @@ impl ConfigState {
                 None
             }
             (ConfigKey::Commit(name), Some(value)) => self.commit(name, record::parse_commit(value)?),
+            (ConfigKey::TaskCount(name), Some(value)) => self.count_tasks(name, record::parse_task_count(value)?),
+            (ConfigKey::TaskCount(name), None) => {
+                self.task_counts.remove(&name);
+                None
+            }
             (ConfigKey::TargetState(name), Some(value)) => {
                 self.entry(&name).target = record::parse_target_state(value)?;
                 Some(ConfigChange::Target(name))
@@ -121,6 +138,14 @@ impl ConfigState {
         removed.config.is_some().then_some(ConfigChange::Removed(name))
     }
 
+    /// A count that does not fit the tasks was meant for an earlier commit, and lets no task start.
+    fn count_tasks(&mut self, name: String, count: usize) -> Option<ConfigChange> {
+        self.task_counts.insert(name.clone(), count);
+        let entry = self.connectors.get_mut(&name).filter(|entry| entry.tasks.len() == count)?;
+        entry.is_fencing_due = false;
+        entry.config.is_some().then_some(ConfigChange::Tasks(name))
+    }
+
     /// Makes the task configs before this commit the effective ones. Configs of an unchanged task need not be
     /// written again; a set with a hole is left as it was (compaction or a crash tore it), and the connector's next
     /// start computes it anew.
@@ -136,6 +161,10 @@ impl ConfigState {
             (0..count).map(|number| pending.remove(&number).or_else(|| former.get(number).cloned())).collect();
         let whole = tasks.is_some();
         entry.tasks = tasks.unwrap_or(former);
+        if whole {
+            self.commits += 1;
+            (entry.generation, entry.is_fencing_due) = (self.commits, true);
+        }
         (whole && entry.config.is_some()).then_some(ConfigChange::Tasks(name))
     }
 }
@@ -185,6 +214,27 @@ mod tests {
         assert_eq!(state.apply(&key.encode(), None), None);
         put(&mut state, &key, &record::properties(&config(&[("name", "c")])));
         assert_eq!(state.connector("c").unwrap().target, TargetState::Started);
+    }
+
+    #[test]
+    fn each_commit_makes_fencing_due_and_the_count_outlives_the_connector() {
+        let mut state = ConfigState::default();
+        let (connector, count) = (ConfigKey::Connector("c".into()), ConfigKey::TaskCount("c".into()));
+        let mut generations = Vec::new();
+        for _ in 0..2 {
+            put(&mut state, &connector, &record::properties(&Config::new()));
+            put(&mut state, &ConfigKey::Task("c".into(), 0), &record::properties(&Config::new()));
+            put(&mut state, &ConfigKey::Commit("c".into()), &record::commit(1));
+            assert_eq!(put(&mut state, &count, &record::task_count(3)), None);
+            assert!(state.connector("c").unwrap().is_fencing_due);
+            assert_eq!(put(&mut state, &count, &record::task_count(1)), Some(ConfigChange::Tasks("c".into())));
+            assert!(!state.connector("c").unwrap().is_fencing_due);
+            generations.push(state.connector("c").unwrap().generation);
+            state.apply(&connector.encode(), None);
+            put(&mut state, &count, br#"{"task-count":9007199254740993}"#);
+            assert_eq!(state.task_count("c"), 1);
+        }
+        assert_ne!(generations[0], generations[1]);
     }
 
     #[test]

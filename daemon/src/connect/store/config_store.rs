@@ -6,6 +6,7 @@
 use super::{
     config_state::{ConfigChange, ConfigState},
     record::{self, ConfigKey, TargetState},
+    tenure::WriteRight,
     topic::InternalTopic,
 };
 use crate::connect::bus::{self, TopicReader, TopicRecord, WriteRecord};
@@ -80,13 +81,28 @@ impl ConfigStore {
     }
 
     /// Writes task configurations and then the commit that makes them effective.
-    pub async fn put_tasks(&mut self, name: &str, tasks: &[Config]) -> bus::Result<Vec<ConfigChange>> {
+    pub async fn put_tasks(
+        &mut self,
+        name: &str,
+        tasks: &[Config],
+        right: &WriteRight,
+    ) -> bus::Result<Vec<ConfigChange>> {
         let configs = tasks
             .iter()
             .enumerate()
             .map(|(number, config)| (ConfigKey::Task(name.to_owned(), number), Some(record::properties(config))));
         let commit = (ConfigKey::Commit(name.to_owned()), Some(record::commit(tasks.len())));
-        self.append(configs.chain([commit])).await
+        self.append_as(right, configs.chain([commit])).await
+    }
+
+    /// Writes that the connector's former tasks are fenced, and how many tasks may start.
+    pub async fn put_task_count(
+        &mut self,
+        name: &str,
+        tasks: usize,
+        right: &WriteRight,
+    ) -> bus::Result<Vec<ConfigChange>> {
+        self.append_as(right, [(ConfigKey::TaskCount(name.to_owned()), Some(record::task_count(tasks)))]).await
     }
 
     /// Writes a target state.
@@ -105,17 +121,26 @@ impl ConfigStore {
         self.append([(ConfigKey::Restart(name.to_owned()), Some(value))]).await
     }
 
-    /// Appends and reads back. The reader is made before the first append, so that a topic which is made by it is
-    /// read from its start.
+    /// Appends what a user has asked for, which any worker may do.
     async fn append(
         &mut self,
+        records: impl IntoIterator<Item = (ConfigKey, Option<Bytes>)> + Send,
+    ) -> bus::Result<Vec<ConfigChange>> {
+        self.append_as(&WriteRight::Plain, records).await
+    }
+
+    /// Appends and reads back. The reader is made before the first append, so that a topic which is made by it is
+    /// read from its start.
+    async fn append_as(
+        &mut self,
+        right: &WriteRight,
         records: impl IntoIterator<Item = (ConfigKey, Option<Bytes>)> + Send,
     ) -> bus::Result<Vec<ConfigChange>> {
         let records = records
             .into_iter()
             .map(|(key, value)| WriteRecord { partition: Some(0), key: key.encode(), value })
             .collect();
-        let written = self.topic.write(records).await;
+        let written = self.topic.write_as(right, records, None).await;
         let changes = self.refresh().await;
         if let Err(error) = written {
             // It may have been appended all the same; then it is in effect, and the caller learns of both.

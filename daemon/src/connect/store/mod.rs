@@ -5,10 +5,12 @@
 
 mod config_state;
 mod config_store;
+mod fenced_writer;
 mod offset_store;
 pub mod record;
 mod status_state;
 mod status_store;
+mod tenure;
 mod topic;
 
 pub use config_state::{ConfigChange, ConfigState, ConnectorEntry};
@@ -17,4 +19,5 @@ pub use offset_store::OffsetStore;
 pub use record::TargetState;
 pub use status_state::{State, Status, StatusKey, StatusState, StatusValue};
 pub use status_store::StatusStore;
+pub use tenure::{OwnerCheck, Tenure, WriteRight, fence_producer};
 pub use topic::{InternalTopic, TopicSpec};

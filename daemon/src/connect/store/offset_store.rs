@@ -5,7 +5,7 @@
 //! partitions are compared as parsed objects: where one was stored under several orders of its fields, the newest record
 //! counts.
 
-use super::{record, topic::InternalTopic};
+use super::{record, tenure::WriteRight, topic::InternalTopic};
 use crate::connect::bus::{self, OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use bytes::Bytes;
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
@@ -17,6 +17,8 @@ use std::{collections::HashMap, sync::Arc};
 pub struct OffsetStore {
     topic: Arc<InternalTopic>,
     replay: tokio::sync::Mutex<Replay>,
+    /// For the commits of tasks.
+    right: Mutex<WriteRight>,
     /// One writer or reader per connector at a time: a former incarnation's write is either done before the next
     /// incarnation reads, or refused (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
@@ -51,7 +53,17 @@ struct Entry {
 impl OffsetStore {
     /// Over `topic`.
     pub fn new(topic: InternalTopic) -> Self {
-        Self { topic: Arc::new(topic), replay: tokio::sync::Mutex::default(), turns: Mutex::default() }
+        Self {
+            topic: Arc::new(topic),
+            replay: tokio::sync::Mutex::default(),
+            right: Mutex::default(),
+            turns: Mutex::default(),
+        }
+    }
+
+    /// Sets how tasks commit from now on.
+    pub fn set_right(&self, right: WriteRight) {
+        *self.right.lock() = right;
     }
 
     /// All offsets of a connector.
@@ -84,14 +96,16 @@ impl OffsetStore {
         offsets: &[(SourcePartition, Option<SourceOffset>)],
         owner: Option<&OwnerToken>,
     ) -> bus::Result<()> {
+        // Any worker may write what a user asks for.
+        let right = if owner.is_some() { self.right.lock().clone() } else { WriteRight::Plain };
         let turn = self.turn(connector).lock_owned().await;
         let (records, former) = self.records(connector, offsets).await?;
         let (topic, owner) = (Arc::clone(&self.topic), owner.cloned());
         let write = tokio::spawn(async move {
             let _turn = turn;
-            topic.write_as(records, owner.as_ref()).await?;
+            topic.write_as(&right, records, owner.as_ref()).await?;
             // Only now: a crash in between must leave one of the forms.
-            if former.is_empty() { Ok(()) } else { topic.write_as(former, owner.as_ref()).await }
+            if former.is_empty() { Ok(()) } else { topic.write_as(&right, former, owner.as_ref()).await }
         });
         // It only fails to be joined when the runtime ends.
         write.await.unwrap_or(Err(bus::BusError::Closed))

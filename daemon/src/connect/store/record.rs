@@ -44,6 +44,8 @@ pub enum ConfigKey {
     Task(String, usize),
     /// `commit-NAME`.
     Commit(String),
+    /// `tasks-fencing-NAME`.
+    TaskCount(String),
     /// `target-state-NAME`.
     TargetState(String),
     /// `restart-connector-NAME`.
@@ -53,7 +55,7 @@ pub enum ConfigKey {
 }
 
 impl ConfigKey {
-    /// Reads a key; `None` for one that is not ours to act on (session keys, fencing, unknown ones).
+    /// Reads a key; `None` for one that is not ours to act on (session keys, unknown ones).
     pub fn parse(key: &[u8]) -> Option<Self> {
         let key = std::str::from_utf8(key).ok()?;
         let rest = |prefix: &str| key.strip_prefix(prefix).filter(|rest| !rest.is_empty()).map(str::to_owned);
@@ -66,6 +68,7 @@ impl ConfigKey {
         }
         rest("commit-")
             .map(Self::Commit)
+            .or_else(|| rest("tasks-fencing-").map(Self::TaskCount))
             .or_else(|| rest("target-state-").map(Self::TargetState))
             .or_else(|| rest("restart-connector-").map(Self::Restart))
             .or_else(|| rest("logger-cluster-").map(Self::Logger))
@@ -77,6 +80,7 @@ impl ConfigKey {
             Self::Connector(name) => format!("connector-{name}"),
             Self::Task(name, number) => format!("task-{name}-{number}"),
             Self::Commit(name) => format!("commit-{name}"),
+            Self::TaskCount(name) => format!("tasks-fencing-{name}"),
             Self::TargetState(name) => format!("target-state-{name}"),
             Self::Restart(name) => format!("restart-connector-{name}"),
             Self::Logger(namespace) => format!("logger-cluster-{namespace}"),
@@ -109,6 +113,17 @@ pub fn commit(tasks: usize) -> Bytes {
 pub fn parse_commit(value: &[u8]) -> Option<usize> {
     let value: Value = serde_json::from_slice(value).ok()?;
     value.get("tasks")?.as_u64()?.try_into().ok()
+}
+
+/// `{"task-count":N}`: all earlier tasks are fenced, and so many may start.
+pub fn task_count(tasks: usize) -> Bytes {
+    to_bytes(&json!({ "task-count": tasks }))
+}
+
+/// Reads `{"task-count":N}`. A count that no connector can have is no count (invariant 9).
+pub fn parse_task_count(value: &[u8]) -> Option<usize> {
+    let value: Value = serde_json::from_slice(value).ok()?;
+    u16::try_from(value.get("task-count")?.as_u64()?).ok().map(usize::from)
 }
 
 /// The value of a target state; workers from before STOPPED read it as PAUSED.
@@ -170,13 +185,14 @@ mod tests {
             ConfigKey::Connector("a-b".into()),
             ConfigKey::Task("my-source".into(), 12),
             ConfigKey::Commit("x".into()),
+            ConfigKey::TaskCount("x".into()),
             ConfigKey::TargetState("x".into()),
             ConfigKey::Restart("connector-y".into()),
             ConfigKey::Logger("a.b".into()),
         ] {
             assert_eq!(ConfigKey::parse(&key.encode()), Some(key));
         }
-        for foreign in ["session-key", "tasks-fencing-x", "task-x-y", "connector-", "", "commit"] {
+        for foreign in ["session-key", "tasks-fencing-", "task-x-y", "connector-", "", "commit"] {
             assert_eq!(ConfigKey::parse(foreign.as_bytes()), None, "{foreign}");
         }
         assert_eq!(ConfigKey::parse(b"\xff"), None);
@@ -188,6 +204,7 @@ mod tests {
         assert_eq!(properties(&config), r#"{"properties":{"name":"x","a":"1"}}"#);
         assert_eq!(parse_properties(&properties(&config)), Some(config));
         assert_eq!(commit(2), r#"{"tasks":2}"#);
+        assert_eq!(task_count(2), r#"{"task-count":2}"#);
         assert_eq!(target_state(TargetState::Stopped), r#"{"state":"PAUSED","state.v2":"STOPPED"}"#);
         assert_eq!(parse_target_state(br#"{"state":"PAUSED"}"#), Some(TargetState::Paused));
         assert_eq!(parse_target_state(br#"{"state":"PAUSED","state.v2":"STOPPED"}"#), Some(TargetState::Stopped));

@@ -3,9 +3,12 @@
 //! A status is in effect in memory at once, and a writer of its own brings it to the topic: only the last value of
 //! each key, so that the backlog is bounded by the number of keys however slow the log is (invariant 9). Task threads
 //! call in here, so nothing blocks.
+//!
+//! A worker that is no member of its group writes no status (invariant 8). What it sets meanwhile is forgotten when it joins.
 
 use super::{
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
+    tenure::WriteRight,
     topic::InternalTopic,
 };
 use crate::connect::bus::{self, TopicRecord, WriteRecord};
@@ -32,6 +35,8 @@ pub struct StatusStore {
     topic: InternalTopic,
     worker_id: String,
     state: RwLock<StatusState>,
+    /// What the topic says, as far as it is read.
+    logged: Mutex<StatusState>,
     generation: AtomicI64,
     backlog: Mutex<Backlog>,
     wake: Notify,
@@ -44,6 +49,8 @@ struct Backlog {
     dirty: BTreeSet<StatusKey>,
     /// Whether an append of keys that are not dirty any more is under way.
     writing: bool,
+    /// How they are written.
+    right: WriteRight,
 }
 
 impl Backlog {
@@ -77,6 +84,7 @@ impl StatusStore {
             topic,
             worker_id,
             state: RwLock::default(),
+            logged: Mutex::default(),
             generation: AtomicI64::new(1),
             backlog: Mutex::default(),
             wake: Notify::new(),
@@ -95,8 +103,20 @@ impl StatusStore {
             StatusValue::Topic { .. } => None,
         });
         self.generation.store(newest.max().unwrap_or_default().saturating_add(1), Ordering::Release);
+        self.logged.lock().clone_from(&loaded);
         *self.state.write() = loaded;
         Ok(())
+    }
+
+    /// Sets how statuses are written from now on. A worker that regains the right goes on from what the topic says.
+    pub fn set_right(&self, right: WriteRight) {
+        let mut all = self.state.write();
+        let mut backlog = self.backlog.lock();
+        if backlog.right.has_ended() && !right.has_ended() {
+            all.clone_from(&self.logged.lock());
+            backlog.dirty.clear();
+        }
+        backlog.right = right;
     }
 
     /// Sets the generation that statuses carry to that of the workers' group.
@@ -113,9 +133,15 @@ impl StatusStore {
     fn take_in(&self, record: &TopicRecord, owns: impl Fn(&StatusKey) -> bool) {
         let Some(key) = record.key.as_deref().and_then(StatusKey::parse) else { return };
         let value = record.value.as_deref().and_then(|value| status_state::parse(&key, value));
-        let is_unreadable = value.is_none() && record.value.is_some();
+        if value.is_none() && record.value.is_some() {
+            return;
+        }
         let mut all = self.state.write();
-        if is_unreadable || all.get(&key) == value.as_ref() || self.backlog.lock().dirty.contains(&key) {
+        match &value {
+            Some(value) => self.logged.lock().put(key.clone(), value.clone()),
+            None => self.logged.lock().remove(&key),
+        }
+        if all.get(&key) == value.as_ref() || self.backlog.lock().dirty.contains(&key) {
             return;
         }
         match value {
@@ -215,18 +241,27 @@ impl StatusStore {
     pub async fn run_writer(self: Arc<Self>) {
         let mut failures = 0usize;
         loop {
-            let keys = self.backlog.lock().take();
+            let (keys, right) = {
+                let mut backlog = self.backlog.lock();
+                (backlog.take(), backlog.right.clone())
+            };
             if keys.is_empty() {
                 self.drained.notify_waiters();
                 self.wake.notified().await;
                 continue;
             }
             let records = self.records(&keys);
-            let outcome = self.topic.write(records).await;
-            self.backlog.lock().wrote(keys, outcome.is_ok());
-            match outcome {
-                Ok(()) => failures = 0,
-                Err(error) => {
+            let outcome = self.topic.write_as(&right, records, None).await;
+            let error = {
+                // Decided under the lock: statuses of a tenure that has ended must not get into the backlog of the next.
+                let mut backlog = self.backlog.lock();
+                let error = outcome.err().filter(|_| !right.has_ended());
+                backlog.wrote(keys, error.is_none());
+                error
+            };
+            match error {
+                None => failures = 0,
+                Some(error) => {
                     tracing::warn!(topic = self.topic.name(), %error, "statuses could not be written, will try again");
                     let wait = BACKOFF.get(failures).or(BACKOFF.last()).copied().unwrap_or_default();
                     failures += 1;

@@ -1,5 +1,6 @@
 //! One internal topic: made on first use with the configs it needs, written with all acknowledgements, read whole.
 
+use super::tenure::WriteRight;
 use crate::connect::bus::{self, Bus, BusError, NewTopic, OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
 use std::collections::HashMap;
@@ -102,13 +103,24 @@ impl InternalTopic {
 
     /// Appends records; done when all are acknowledged.
     pub async fn write(&self, records: Vec<WriteRecord>) -> bus::Result<()> {
-        self.write_as(records, None).await
+        self.write_as(&WriteRight::Plain, records, None).await
     }
 
-    /// As [`InternalTopic::write`]; with an owner that is revoked nothing is written (invariant 8).
-    pub async fn write_as(&self, records: Vec<WriteRecord>, owner: Option<&OwnerToken>) -> bus::Result<()> {
+    /// As [`InternalTopic::write`]; nothing is written once the worker's `right` has ended, or the task's `owner` is revoked (invariant 8).
+    pub async fn write_as(
+        &self,
+        right: &WriteRight,
+        records: Vec<WriteRecord>,
+        owner: Option<&OwnerToken>,
+    ) -> bus::Result<()> {
+        if right.has_ended() {
+            return Err(BusError::Revoked);
+        }
         self.ensure().await?;
-        self.bus.write_as(&self.spec.name, records, owner).await
+        match right {
+            WriteRight::Fenced(tenure) => tenure.write(&self.spec.name, records, owner.cloned()).await,
+            WriteRight::Plain | WriteRight::Missing => self.bus.write_as(&self.spec.name, records, owner).await,
+        }
     }
 
     /// A reader from the start; `None` while there is no topic.

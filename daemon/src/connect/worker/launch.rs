@@ -1,7 +1,8 @@
 //! The worker that runs real plugins.
 
 use super::{
-    ConverterDefaults, Failure, PluginCalls, RunningConnector, RunningTask, TaskLaunch, Worker, WorkerOptions,
+    Admission, ConverterDefaults, Failure, PluginCalls, RunningConnector, RunningTask, TaskLaunch, Worker,
+    WorkerOptions,
     connector::{Instance, PluginConnector, Stored},
 };
 use crate::connect::{
@@ -96,9 +97,7 @@ impl ConnectWorker {
         let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
         warn_ignored(launch, &options.ignored);
-        // The same id as in Kafka Connect: GROUP-CONNECTOR-TASK.
-        options.producer.transactional_id =
-            exactly_once.then(|| format!("{}-{}", self.options.policy.worker_group, launch.id));
+        options.producer.transactional_id = exactly_once.then(|| self.options.transactional_id(&launch.id));
         let spec = SourceTaskSpec {
             id: launch.id.clone(),
             config: launch.config.clone(),
@@ -107,7 +106,7 @@ impl ConnectWorker {
             value_converter: self.converter(launch, "value.converter", &self.options.value_converter)?,
             header_converter: self.header_converter(launch)?,
             transforms: chain(launch)?,
-            offsets: Arc::new(Offsets(Arc::clone(&self.offsets))),
+            offsets: Arc::new(Offsets { store: Arc::clone(&self.offsets), admission: launch.admission.clone() }),
         };
         spec.spawn(self.runtime.clone(), task, launch.target).map_err(start_failure)
     }
@@ -226,15 +225,25 @@ fn warn_ignored(launch: &TaskLaunch, ignored: &[String]) {
 }
 
 /// The store as source tasks see it.
-struct Offsets(Arc<OffsetStore>);
+struct Offsets {
+    store: Arc<OffsetStore>,
+    admission: Option<Admission>,
+}
 
 impl source_task::OffsetStore for Offsets {
+    fn admit(&self) -> BoxFuture<'_, bus::Result<()>> {
+        match &self.admission {
+            Some(Admission(ask)) => ask(),
+            None => Box::pin(async { Ok(()) }),
+        }
+    }
+
     fn read<'a>(
         &'a self,
         connector: &'a str,
         partitions: &'a [SourcePartition],
     ) -> BoxFuture<'a, bus::Result<Vec<Option<SourceOffset>>>> {
-        Box::pin(self.0.get(connector, partitions))
+        Box::pin(self.store.get(connector, partitions))
     }
 
     fn records<'a>(
@@ -242,7 +251,7 @@ impl source_task::OffsetStore for Offsets {
         connector: &'a str,
         offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
     ) -> BoxFuture<'a, bus::Result<(Arc<str>, Vec<bus::WriteRecord>)>> {
-        Box::pin(self.0.transaction_records(connector, offsets))
+        Box::pin(self.store.transaction_records(connector, offsets))
     }
 
     fn write<'a>(
@@ -254,7 +263,7 @@ impl source_task::OffsetStore for Offsets {
         Box::pin(async move {
             let offsets: Vec<_> =
                 offsets.iter().map(|(partition, offset)| ((**partition).clone(), Some(offset.clone()))).collect();
-            self.0.put(connector, &offsets, Some(owner)).await
+            self.store.put(connector, &offsets, Some(owner)).await
         })
     }
 }

@@ -17,11 +17,12 @@ pub use options::{ConverterDefaults, RestartPolicy, WorkerOptions};
 use super::{
     bus::BoxFuture,
     plugin::Plugin,
+    store::OwnerCheck,
     task::{SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
 };
 use levada_connector_api::{Config, ConnectorContext, OffsetChange, Progress, TaskSignal};
 use levada_env::time::Duration;
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 /// Why a connector or task could not be started, as its status will tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,6 +117,18 @@ pub struct TaskLaunch {
     pub config: Config,
     /// Whether it moves records from the start.
     pub target: TargetState,
+    /// For a task that shares its connector with other workers, if it writes in transactions.
+    pub admission: Option<Admission>,
+}
+
+/// Answers [`super::source_task::OffsetStore::admit`].
+#[derive(Clone)]
+pub struct Admission(pub OwnerCheck);
+
+impl fmt::Debug for Admission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Admission")
+    }
 }
 
 /// Starts connectors and tasks.

@@ -1,7 +1,12 @@
 //! What the worker's own configuration says about connectors and tasks.
 
 use super::ClientDefaults;
-use crate::connect::{config_provider::Providers, store::TopicSpec, task::TaskTimes, validate::Policy};
+use crate::connect::{
+    config_provider::Providers,
+    store::TopicSpec,
+    task::{TaskId, TaskTimes},
+    validate::Policy,
+};
 use levada_connector_api::Config;
 use levada_env::time::Duration;
 
@@ -61,6 +66,13 @@ pub struct WorkerOptions {
     pub restart: RestartPolicy,
     /// `topic.tracking.enable`.
     pub topic_tracking: bool,
+}
+
+impl WorkerOptions {
+    /// The transactional id of an exactly-once task, as in Kafka Connect: `GROUP-CONNECTOR-TASK`.
+    pub fn transactional_id(&self, task: &TaskId) -> String {
+        format!("{}-{task}", self.policy.worker_group)
+    }
 }
 
 impl Default for WorkerOptions {

@@ -132,7 +132,9 @@ impl Runner<'_> {
                 "the transaction timed out, or another producer has taken the task's transactional id {id} ({error}); if this \
                  repeats, raise producer.override.transaction.timeout.ms"
             );
-            return TaskFailure::call("commit", &ConnectorError::retriable(text));
+            // The connector's owner may fence a former generation before its tasks have stopped.
+            let cancelled = self.shared.stopping();
+            return TaskFailure { cancelled, ..TaskFailure::call("commit", &ConnectorError::retriable(text)) };
         }
         let mut failure = TaskFailure::bus("could not commit the transaction", error);
         failure.cancelled |= error.is_retriable() && self.shared.stopping();

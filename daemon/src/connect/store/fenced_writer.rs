@@ -1,0 +1,263 @@
+//! The writer of a [`super::Tenure`]: it gathers the writes that wait into one transaction of the worker's transactional id.
+//!
+//! A transaction has three steps: append, ask the group's coordinator whether the worker is still a member, commit. The group gives a
+//! worker's tasks away only after it has dropped the worker. So whatever commits is in the log before all that a later owner writes, and
+//! the later owner waits for it when it reads to the end (invariant 8). This holds wherever the process is frozen.
+//!
+//! Where the cluster gives the worker no transactions, the writer warns and asks the coordinator before a plain write. A process that is
+//! frozen between the two can then write late.
+
+use super::tenure::Membership;
+use crate::connect::bus::{self, Bus, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, WriteRecord};
+use levada_env::time::{self, Duration, Instant};
+use std::sync::Arc;
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::{JoinHandle, JoinSet},
+};
+
+/// Most requests in one transaction.
+const ROUND: usize = 256;
+/// Bytes of a batch. The records are small and spread over many partitions.
+const BATCH_BYTES: usize = 16 * 1024;
+/// Readers of the worker's topics wait this long for a transaction whose worker has died, unless another worker fences it.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long writes wait for the first producer, before they go on without it.
+const FIRST_PRODUCER: Duration = Duration::from_secs(5);
+/// How long a write is tried, and the pause between two tries.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_millis(200);
+/// Longest wait for an abort. The next producer aborts too.
+const ABORT: Duration = Duration::from_secs(1);
+
+/// Records for one topic, and where the answer goes.
+pub(super) struct Request {
+    pub topic: Arc<str>,
+    pub records: Vec<WriteRecord>,
+    /// The task that writes.
+    pub owner: Option<OwnerToken>,
+    pub done: oneshot::Sender<bus::Result<()>>,
+}
+
+impl Request {
+    fn is_revoked(&self) -> bool {
+        self.owner.as_ref().is_some_and(OwnerToken::is_revoked)
+    }
+}
+
+/// Whether the cluster gives the worker transactions.
+enum Mode {
+    /// Nothing was written yet.
+    Unknown,
+    /// The first producer is on its way. A cluster that can't make `__transaction_state` says "try again" for ever.
+    Opening(JoinHandle<bus::Result<Box<dyn BusProducer>>>),
+    Transactional,
+    Plain,
+}
+
+/// See the module's documentation.
+pub(super) struct FencedWriter {
+    bus: Arc<dyn Bus>,
+    options: ProducerOptions,
+    membership: Membership,
+    mode: Mode,
+    /// `None` after a transaction has failed.
+    producer: Option<Box<dyn BusProducer>>,
+}
+
+impl FencedWriter {
+    pub(super) fn new(bus: Arc<dyn Bus>, transactional_id: String, membership: Membership) -> Self {
+        let options = ProducerOptions {
+            client_id: "connect-worker".to_owned(),
+            batch_bytes: BATCH_BYTES,
+            transactional_id: Some(transactional_id),
+            transaction_timeout: TRANSACTION_TIMEOUT,
+            ..ProducerOptions::default()
+        };
+        Self { bus, options, membership, mode: Mode::Unknown, producer: None }
+    }
+
+    /// Answers requests until the last sender is dropped.
+    pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+        let mut round = Vec::new();
+        while requests.recv_many(&mut round, ROUND).await > 0 {
+            self.find_mode().await;
+            let mut rounds = vec![std::mem::take(&mut round)];
+            while let Some(next) = rounds.pop() {
+                let together = self.write(next).await;
+                rounds.extend(together.into_iter().rev().map(|request| vec![request]));
+            }
+        }
+        self.membership.token.revoke();
+    }
+
+    async fn find_mode(&mut self) {
+        let is_first = matches!(self.mode, Mode::Unknown);
+        if is_first {
+            let opening = first_producer(Arc::clone(&self.bus), self.options.clone(), self.membership.token.clone());
+            self.mode = Mode::Opening(tokio::spawn(opening));
+        }
+        let Mode::Opening(opening) = &mut self.mode else { return };
+        if !is_first && !opening.is_finished() {
+            return;
+        }
+        match time::timeout(FIRST_PRODUCER, opening).await.map(|joined| joined.unwrap_or(Err(BusError::Closed))) {
+            Ok(Ok(producer)) => {
+                if !is_first {
+                    tracing::info!("the worker has transactions now, and its writes are fenced");
+                }
+                (self.mode, self.producer) = (Mode::Transactional, Some(producer));
+            }
+            Ok(Err(error)) => self.give_up_transactions(&error),
+            Err(_) => {
+                self.warn(&BusError::Timeout { action: "start of the producer".to_owned(), after: FIRST_PRODUCER });
+            }
+        }
+    }
+
+    fn give_up_transactions(&mut self, error: &BusError) {
+        self.mode = Mode::Plain;
+        if *error != BusError::Revoked {
+            self.warn(error);
+        }
+    }
+
+    fn warn(&self, error: &BusError) {
+        tracing::warn!(
+            transactional_id = self.options.transactional_id.as_deref(), %error,
+            "the worker goes on without transactions, so it may write stale offsets, statuses and task configurations after a \
+             freeze. Its user needs the permission Write on the transactional id, and the cluster needs a transaction coordinator"
+        );
+    }
+
+    /// Answers the requests. Gives them back if the log refused one of them for good: each must then be written alone.
+    async fn write(&mut self, mut round: Vec<Request>) -> Vec<Request> {
+        let (give_up, token) = (Instant::now() + DELIVERY_TIMEOUT, self.membership.token.clone());
+        loop {
+            let revoked = round.extract_if(.., |request| token.is_revoked() || request.is_revoked()).collect();
+            answer(revoked, &Err(BusError::Revoked));
+            if round.is_empty() {
+                return round;
+            }
+            if !matches!(self.mode, Mode::Transactional) {
+                self.write_plainly(round).await;
+                return Vec::new();
+            }
+            let result = match self.attempt(&round).await {
+                Err(error) if error == BusError::Revoked || !matches!(self.mode, Mode::Transactional) => continue,
+                Err(error) if error.is_retriable() && Instant::now() < give_up => {
+                    tracing::debug!(%error, "a transaction of the worker is tried again");
+                    time::sleep(RETRY).await;
+                    continue;
+                }
+                Err(error) if !error.is_retriable() && round.len() > 1 => return round,
+                result => result,
+            };
+            answer(round, &result);
+            return Vec::new();
+        }
+    }
+
+    async fn write_plainly(&mut self, round: Vec<Request>) {
+        // Only a clear no stops the write: without transactions, a coordinator that is away proves nothing.
+        if self.membership.confirm().await == Err(BusError::Revoked) {
+            return answer(round, &Err(BusError::Revoked));
+        }
+        let mut writes = JoinSet::new();
+        for Request { topic, records, owner, done } in round {
+            let (bus, owner) = (Arc::clone(&self.bus), owner.unwrap_or_else(|| self.membership.token.clone()));
+            writes.spawn(async move { drop(done.send(bus.write_as(&topic, records, Some(&owner)).await)) });
+        }
+        while writes.join_next().await.is_some() {}
+    }
+
+    /// One transaction. A failure leaves no producer.
+    async fn attempt(&mut self, round: &[Request]) -> bus::Result<()> {
+        let token = self.membership.token.clone();
+        let late = || Err(BusError::Timeout { action: "the transaction".to_owned(), after: TRANSACTION_TIMEOUT });
+        let result = tokio::select! {
+            biased;
+            result = time::timeout(TRANSACTION_TIMEOUT, self.transact(round)) => result.unwrap_or_else(|_| late()),
+            () = token.revoked() => Err(BusError::Revoked),
+        };
+        if let Some(mut producer) = self.producer.take_if(|_| result.is_err()) {
+            let _ = time::timeout(ABORT, producer.abort_transaction()).await;
+        }
+        match result {
+            // The transaction timed out, or the others fenced an earlier tenure late. A member takes its id back.
+            Err(BusError::Fenced { cause }) => Err(BusError::Retriable { action: "the transaction".to_owned(), cause }),
+            result => result,
+        }
+    }
+
+    async fn transact(&mut self, round: &[Request]) -> bus::Result<()> {
+        if self.producer.is_none() {
+            self.membership.confirm().await?;
+            let opened = self.bus.producer(self.options.clone(), self.membership.token.clone()).await;
+            if let Err(error @ BusError::Refused { .. }) = &opened {
+                self.give_up_transactions(error);
+            }
+            self.producer = Some(opened?);
+        }
+        let producer = self.producer.as_deref_mut().ok_or(BusError::Closed)?;
+        append(producer, round, &self.membership.token).await?;
+        self.membership.confirm().await?;
+        // The worker gives up a task only after it has revoked the task's token.
+        if round.iter().any(Request::is_revoked) {
+            return Err(BusError::Revoked);
+        }
+        producer.commit_transaction().await?;
+        producer.rest();
+        Ok(())
+    }
+}
+
+fn answer(round: Vec<Request>, result: &bus::Result<()>) {
+    for request in round {
+        let _ = request.done.send(result.clone());
+    }
+}
+
+async fn first_producer(
+    bus: Arc<dyn Bus>,
+    options: ProducerOptions,
+    token: OwnerToken,
+) -> bus::Result<Box<dyn BusProducer>> {
+    while !token.is_revoked() {
+        let opened = tokio::select! {
+            opened = bus.producer(options.clone(), token.clone()) => opened,
+            () = token.revoked() => break,
+        };
+        if !opened.as_ref().is_err_and(|error| error.is_retriable() || matches!(error, BusError::Fenced { .. })) {
+            return opened;
+        }
+        time::sleep(RETRY).await;
+    }
+    Err(BusError::Revoked)
+}
+
+/// Appends all records and waits until the log has acknowledged them.
+async fn append(producer: &mut dyn BusProducer, round: &[Request], token: &OwnerToken) -> bus::Result<()> {
+    let mut waiting = 0u64;
+    for Request { topic, records, .. } in round {
+        producer.load_topic(topic, false).await?;
+        for record in records {
+            let (partition, key, value) = (record.partition, Some(&*record.key), record.value.as_deref());
+            producer.append(ProducerRecord { topic, partition, key, value, timestamp: None, headers: &[] })?;
+            waiting += 1;
+        }
+    }
+    producer.flush()?;
+    while !token.is_revoked() {
+        let mut report = producer.acks();
+        if let Some(failure) = report.failures.drain(..).next() {
+            return Err(failure.error);
+        }
+        waiting = waiting.saturating_sub(report.written);
+        if waiting == 0 {
+            return Ok(());
+        }
+        producer.progress().await;
+    }
+    Err(BusError::Revoked)
+}

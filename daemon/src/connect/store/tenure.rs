@@ -1,0 +1,114 @@
+//! A worker's right to write source offsets, statuses and task configurations as the owner of tasks (invariant 8).
+//!
+//! A member of the group has this right for one [`Tenure`]: from its join until the coordinator drops it. The group's member
+//! begins and ends a tenure, and the herder hands it to the stores as a [`WriteRight`].
+
+use super::fenced_writer::{FencedWriter, Request};
+use crate::connect::bus::{self, BoxFuture, Bus, BusError, OwnerToken, ProducerOptions, WriteRecord};
+use std::{fmt, sync::Arc};
+use tokio::sync::{mpsc, oneshot};
+
+/// Writes that may wait for the writer.
+const QUEUE: usize = 1024;
+
+/// Asks others whether a worker or a task is still the owner that it was; [`BusError::Revoked`] if it is not.
+pub type OwnerCheck = Arc<dyn Fn() -> BoxFuture<'static, bus::Result<()>> + Send + Sync>;
+
+/// How a worker writes what only the owner of a task may write.
+#[derive(Clone, Debug, Default)]
+pub enum WriteRight {
+    /// Without transactions: there is no other worker.
+    #[default]
+    Plain,
+    /// Not at all: the worker is no member of its group.
+    Missing,
+    /// In transactions that commit only while the tenure lasts.
+    Fenced(Tenure),
+}
+
+impl WriteRight {
+    /// Whether every write is refused.
+    pub fn has_ended(&self) -> bool {
+        match self {
+            Self::Plain => false,
+            Self::Missing => true,
+            Self::Fenced(tenure) => tenure.membership.token.is_revoked(),
+        }
+    }
+}
+
+/// Whether the worker is still the member that it was when its tenure began.
+#[derive(Clone)]
+pub(super) struct Membership {
+    /// Revoked once the worker knows that it is not.
+    pub token: OwnerToken,
+    check: OwnerCheck,
+}
+
+impl Membership {
+    /// Succeeds if the coordinator knows the member at a moment after this call began.
+    pub(super) async fn confirm(&self) -> bus::Result<()> {
+        let answer = if self.token.is_revoked() { Err(BusError::Revoked) } else { (self.check)().await };
+        if answer == Err(BusError::Revoked) {
+            self.token.revoke();
+        }
+        answer
+    }
+}
+
+/// One membership of a worker in its group. Clones share it.
+#[derive(Clone)]
+pub struct Tenure {
+    membership: Membership,
+    queue: mpsc::Sender<Request>,
+}
+
+impl Tenure {
+    /// Begins a tenure. Its writer runs on the current runtime until the last clone is dropped.
+    pub fn begin(bus: Arc<dyn Bus>, transactional_id: String, check: OwnerCheck) -> Self {
+        let membership = Membership { token: OwnerToken::new(), check };
+        let (queue, requests) = mpsc::channel(QUEUE);
+        tokio::spawn(FencedWriter::new(bus, transactional_id, membership.clone()).run(requests));
+        Self { membership, queue }
+    }
+
+    /// Refuses all writes from now on, also those that wait.
+    pub fn end(&self) {
+        self.membership.token.revoke();
+    }
+
+    /// Waits for the end. A write can be the first to learn that the coordinator has dropped the worker.
+    pub async fn ended(&self) {
+        self.membership.token.revoked().await;
+    }
+
+    /// Asks the coordinator whether the tenure lasts; [`BusError::Revoked`] if it does not.
+    pub async fn confirm(&self) -> bus::Result<()> {
+        self.membership.confirm().await
+    }
+
+    /// Appends the records; done when they are committed.
+    pub(super) async fn write(
+        &self,
+        topic: &str,
+        records: Vec<WriteRecord>,
+        owner: Option<OwnerToken>,
+    ) -> bus::Result<()> {
+        let (done, answer) = oneshot::channel();
+        self.queue.send(Request { topic: topic.into(), records, owner, done }).await.map_err(|_| BusError::Closed)?;
+        answer.await.unwrap_or(Err(BusError::Closed))
+    }
+}
+
+impl fmt::Debug for Tenure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tenure").field("has_ended", &self.membership.token.is_revoked()).finish_non_exhaustive()
+    }
+}
+
+/// Fences the producer that has `transactional_id`: the log aborts its open transaction and refuses its further ones.
+pub async fn fence_producer(bus: &dyn Bus, transactional_id: String) -> bus::Result<()> {
+    let (client_id, transactional_id) = ("connect-worker-fencing".to_owned(), Some(transactional_id));
+    let options = ProducerOptions { client_id, transactional_id, ..ProducerOptions::default() };
+    bus.producer(options, OwnerToken::new()).await.map(drop)
+}
