@@ -17,6 +17,7 @@ import converters  # noqa: E402
 import csv_source  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
+import many  # noqa: E402
 import postgres_bench  # noqa: E402
 import postgres_sink  # noqa: E402
 import s3  # noqa: E402
@@ -27,7 +28,7 @@ import transactions  # noqa: E402
 
 SECTIONS = {"files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams,
-            "transactions": transactions}
+            "transactions": transactions, "many": many}
 
 
 def main():
