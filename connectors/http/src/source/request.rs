@@ -62,6 +62,12 @@ impl RequestTemplate {
         let mut variables = fixed.clone();
         variables.extend(position.named.iter().cloned());
         variables.extend(position.at.clone().map(|at| ("offset".to_owned(), at)));
+        // The parameter is left out for the first page. A place in a text can't be.
+        if let Paging::Page { first, .. } | Paging::Count { first } = paging
+            && self.mentions(&["offset"])
+        {
+            variables.entry("offset".to_owned()).or_insert_with(|| first.to_string());
+        }
         if matches!(paging, Paging::Window(_)) {
             let Some((from, to)) = paging.window(position, now) else { return Ok(None) };
             variables.insert("from".to_owned(), self.window.2.write(from));

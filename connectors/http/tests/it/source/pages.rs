@@ -62,6 +62,16 @@ fn pages_by_number() {
 }
 
 #[test]
+fn a_place_for_the_position_is_filled_from_the_first_page_on() {
+    for (mode, first) in [("page", "/list/1"), ("offset", "/list/0")] {
+        let server = Server::start(move |asked, _| Reply::new(200, list(0, usize::from(asked.path == first))));
+        let url = format!("{}/list/${{offset}}", server.url);
+        let mut source = run(OWN, &url, &[("pagination.mode", mode)], &Offsets::default()).unwrap();
+        assert_eq!(source.take_texts(1), [r#"{"id":0}"#]);
+    }
+}
+
+#[test]
 fn pages_by_offset() {
     reads_all(&[("pagination.mode", "offset"), ("pagination.param", "skip")], |asked, total| {
         let from = number(asked, "skip").unwrap_or(0);
