@@ -179,6 +179,6 @@ impl FormatWriter for AvroWriter {
 fn no_schema() -> FormatError {
     FormatError::record(
         "the record has no schema, which Avro needs; use a value.converter that gives one, such as JsonConverter with \
-         schemas.enable=true",
+         schemas.enable=true, or set schemaless.schema.file or schemaless.schema.infer=true",
     )
 }

@@ -44,6 +44,14 @@ fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
     (above <= ABOVE && below.iter().all(|(_, row)| row.len() == most)).then_some(above)
 }
 
+/// The separator that a first line such as `sep=;` declares, as files for Excel have it.
+pub fn declared_separator(sample: &str) -> Option<u8> {
+    let line = sample.split(['\r', '\n']).next()?;
+    SEPARATORS
+        .into_iter()
+        .find(|separator| line.strip_prefix("sep=").is_some_and(|rest| rest.as_bytes() == [*separator]))
+}
+
 /// The separator that makes rows of equal length; an error where several do.
 pub fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
     // Rows are no title where another separator splits them and the row below: `a;b` above `1,5;2`.

@@ -80,17 +80,18 @@ impl CsvReader {
         };
         let shown = String::from_utf8_lossy(&sample);
         let mut dialect = options.dialect;
-        let skipped = options.skip_lines.unwrap_or(0);
-        let below =
-            shown.split_inclusive('\n').skip(usize::try_from(skipped).unwrap_or(usize::MAX)).collect::<String>();
+        let declared = detect::declared_separator(&shown);
+        let skipped = options.skip_lines.unwrap_or(0).max(declared.map_or(0, |_| 1));
+        let line_end = if shown.contains('\r') && !shown.contains('\n') { b'\r' } else { b'\n' };
+        let lines = shown.split_inclusive(char::from(line_end));
+        let below = lines.skip(usize::try_from(skipped).unwrap_or(usize::MAX)).collect::<String>();
         if !options.separator_given {
-            dialect.separator = detect::separator(&below, complete, dialect)?;
+            dialect.separator = declared.map_or_else(|| detect::separator(&below, complete, dialect), Ok)?;
         }
         let title = match options.skip_lines {
-            None if options.header => detect::header_line(&below, complete, dialect) - 1,
+            None if options.header => skipped + detect::header_line(&below, complete, dialect) - 1,
             _ => skipped,
         };
-        let line_end = if shown.contains('\r') && !shown.contains('\n') { b'\r' } else { b'\n' };
         drop(shown);
         let mut reader = Self {
             input: BufReader::with_capacity(SAMPLE, Cursor::new(sample).chain(text)),
@@ -245,6 +246,16 @@ mod tests {
 
     fn with_header() -> CsvReadOptions {
         CsvReadOptions { header: true, ..CsvReadOptions::default() }
+    }
+
+    #[test]
+    fn a_line_that_declares_the_separator_is_no_row() {
+        let (columns, rows) = read(b"sep=,\r\nemail\r\na@x.org\r\n", &with_header()).unwrap();
+        assert_eq!(columns, ["email"]);
+        assert_eq!(rows, [["a@x.org"]]);
+        let (_, rows) = read(b"sep=;\n1;2,5\n2;3,5\n", &CsvReadOptions::default()).unwrap();
+        assert_eq!(rows, [["1", "2,5"], ["2", "3,5"]]);
+        assert_eq!(read(b"sep=;\rSales\ra;b\r1;2\r", &with_header()).unwrap().0, ["a", "b"]);
     }
 
     #[test]
