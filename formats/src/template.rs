@@ -1,7 +1,11 @@
 //! Names of files out of templates, with the rules of Aiven's connectors: `{{topic}}-{{partition}}-{{start_offset}}`.
 
-use crate::{FormatError, Result, partition::DatePattern};
-use levada_connector_api::SinkRecord;
+use crate::{
+    FormatError, Result,
+    partition::DatePattern,
+    sink::{Piece, Territory},
+};
+use levada_connector_api::{SinkRecord, TopicPartition};
 use std::{fmt::Write, sync::Arc};
 
 /// A template of file names.
@@ -89,6 +93,32 @@ impl NameTemplate {
         self.0.iter().any(|part| matches!(part, Part::UtcDate(_) | Part::LocalDate(_)))
     }
 
+    /// The names of a topic partition's files. `None` where a name does not tell its partition: a key can be any text.
+    pub fn territory(&self, place: &TopicPartition) -> Option<Territory> {
+        if !self.has_partition() {
+            return None;
+        }
+        let mut pieces = Vec::new();
+        for part in &self.0 {
+            match part {
+                Part::Text(text) => pieces.push(Piece::Text(text.clone())),
+                Part::Topic => pieces.push(Piece::Text(place.topic.to_string())),
+                Part::Partition { padding: true } => pieces.push(Piece::Text(format!("{:010}", place.partition))),
+                Part::Partition { padding: false } => pieces.push(Piece::Text(place.partition.to_string())),
+                Part::StartOffset { padding: true } => pieces.resize(pieces.len() + 20, Piece::Digit),
+                Part::StartOffset { padding: false } => pieces.extend([Piece::Digit, Piece::Digits]),
+                // All times have their digits at the same places.
+                Part::Timestamp(pattern) | Part::UtcDate(pattern) | Part::LocalDate(pattern) => {
+                    let piece =
+                        |letter: char| if letter.is_ascii_digit() { Piece::Digit } else { Piece::Text(letter.into()) };
+                    pieces.extend(pattern.format(0, 0).chars().map(piece));
+                }
+                Part::Key => return None,
+            }
+        }
+        Some(Territory(pieces))
+    }
+
     /// The name of a file.
     pub fn name(&self, values: &NameValues<'_>) -> Arc<str> {
         let mut name = String::new();
@@ -137,6 +167,24 @@ fn variable_part(variable: &str) -> Result<Part> {
 mod tests {
     use super::*;
     use levada_connector_api::{Headers, TimestampType, Value};
+
+    #[test]
+    fn a_territory_holds_the_names_of_its_partition_only() {
+        let place = TopicPartition { topic: "a".into(), partition: 1 };
+        let territory = |template: &str| NameTemplate::parse(template).unwrap().territory(&place);
+        let plain = territory("x/{{topic}}-{{partition}}-{{start_offset}}.gz").unwrap();
+        assert_eq!(plain.prefix(), "x/a-1-");
+        assert!(plain.holds("x/a-1-0.gz") && plain.holds("x/a-1-250.gz"));
+        for other in ["x/a-10-0.gz", "x/a-1-2-0.gz", "x/a-1-.gz", "x/a-1-0.gz.copy", "y/a-1-0.gz", "x/a-1-é.gz"] {
+            assert!(!plain.holds(other), "{other}");
+        }
+        let dated = "{{utc_date}}/{{timestamp:unit=HH}}/{{topic}}{{partition}}{{start_offset:padding=true}}";
+        let dated = territory(dated).unwrap();
+        assert_eq!(dated.prefix(), "");
+        assert!(dated.holds("2024-02-29/07/a100000000000000000042"));
+        assert!(!dated.holds("2024-02-29/07/a1000000000000000000042"), "it is of partition 10");
+        assert!(territory("{{key}}").is_none() && territory("{{topic}}-{{partition}}-{{key}}").is_none());
+    }
 
     #[test]
     fn names_are_made_of_their_variables() {

@@ -1,9 +1,12 @@
 """CSV files that are moved into a directory -> topic -> Parquet files below another, while the daemon is killed with SIGKILL: the examples as they are."""
 import collections
+import contextlib
 import json
+import pathlib
 import random
 import time
 
+import confluent_kafka
 import duckdb
 import pytest
 
@@ -67,3 +70,28 @@ def test_csv_files_become_parquet_files_across_kill9(daemons):
     assert [(region, ids) for region, _, ids, _ in found] == [(f"région {rest}", FILES * len(range(rest, ROWS, 3))) for rest in range(3)]
     assert max(amount for *_, amount in found) == ROWS - 0.5
     assert daemon.stop() == 0
+
+
+def test_records_that_do_not_fit_into_memory_wait_in_the_data_directory(daemons):
+    daemon = daemons()
+    (daemon.directory / "lake").mkdir()
+    # One large file would be encoded as it grows. The records of many small ones must wait.
+    admin.create_topic(daemon.bootstrap, "lines", 16)
+    producer = confluent_kafka.Producer({"bootstrap.servers": daemon.bootstrap})
+    for number in range(640):
+        producer.produce("lines", b"x" * 10_000, partition=number % 16)
+    assert producer.flush(60) == 0
+    worker = connect.Connect(daemon.rest_url)
+    sink = {"connector.class": "DirectorySink", "path": str(daemon.directory / "lake"), "topics": "lines", "format.class": "JsonFormat",
+            "flush.size": "1000", "buffer.memory.bytes": "16777216", "key.converter": connect.STRING, "value.converter": connect.STRING}
+    assert worker.create("out", sink).status == 201
+
+    def spill_files():
+        found = []
+        for link in pathlib.Path(f"/proc/{daemon.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # it was closed meanwhile
+                found.append(link.readlink())
+        return [path for path in found if path.name.startswith("levada-sink-")]
+
+    found = levada.wait_for(spill_files, 60, lambda: f"records wait on disk: {worker.get('/connectors/out/status')}")
+    assert {path.parent for path in found} == {daemon.data_dir.resolve()}

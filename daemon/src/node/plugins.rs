@@ -20,6 +20,7 @@ const HANGS: &str = "plugin.path.hangs";
 pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
     let mut registry = Registry::default();
     builtin(&mut registry);
+    levada_formats::use_data_directory(PathBuf::from(settings.text(Table::Node, "data.dir")));
     #[cfg(feature = "s3")]
     levada_connector_s3::use_instance_metadata(settings.boolean(Table::Worker, "aws.instance.metadata"));
     let paths = |key| -> Vec<PathBuf> { settings.list(Table::Worker, key).into_iter().map(PathBuf::from).collect() };

@@ -27,6 +27,7 @@ mod settings;
 mod spill;
 mod target;
 mod task;
+mod territory;
 mod writers;
 
 pub use compatibility::Compatibility;
@@ -34,3 +35,5 @@ pub use content::{Content, Field};
 pub use settings::{FileKind, Layout, Nulls, Rotation, Settings, TypingRule};
 pub use target::{Origin, Output, Patience, Range, Target};
 pub use task::{Begin, FilesTask};
+pub(crate) use territory::Piece;
+pub use territory::Territory;

@@ -1,6 +1,6 @@
 //! Which file a record belongs to, and what it is called.
 
-use super::Layout;
+use super::{Layout, Piece, Territory};
 use crate::{Result, template::NameValues};
 use levada_connector_api::{SinkRecord, TopicPartition};
 use std::sync::Arc;
@@ -25,16 +25,18 @@ impl Layout {
         }
     }
 
-    /// Where the files of a topic partition are: a prefix of their names, and a text inside of them. `None` where names do
-    /// not tell.
-    pub fn territory(&self, place: &TopicPartition) -> Option<(String, String)> {
-        let Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, .. } = self else {
-            return None;
-        };
-        let TopicPartition { topic, partition } = place;
-        let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
-        let file = format!("{delimiter}{topic}{file_delimiter}{partition}{file_delimiter}");
-        Some((format!("{top}{topic}{delimiter}"), file))
+    /// The names that the files of a topic partition have. `None` where names do not tell.
+    pub fn territory(&self, place: &TopicPartition) -> Option<Territory> {
+        match self {
+            Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, .. } => {
+                let TopicPartition { topic, partition } = place;
+                let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
+                let directory = Piece::Text(format!("{top}{topic}{delimiter}"));
+                let file = Piece::Text(format!("{delimiter}{topic}{file_delimiter}{partition}{file_delimiter}"));
+                Some(Territory(vec![directory, Piece::Any, file, Piece::Any]))
+            }
+            Self::Template { template, .. } => template.territory(place),
+        }
     }
 
     /// Whether the names of all files have the offset at which the files of their partition begin.

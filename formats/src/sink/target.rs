@@ -1,6 +1,6 @@
 //! What holds the files: an object store, a directory.
 
-use super::writers::Shared;
+use super::{Territory, writers::Shared};
 use levada_connector_api::Result;
 use std::{sync::atomic::Ordering, thread, time::Duration};
 
@@ -27,9 +27,8 @@ pub trait Target: Send + Sync {
     /// Begins a file. Nobody sees anything of it before it is finished.
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output>;
 
-    /// Gives up what earlier tasks have left unfinished. Files that are surely of this task's partitions have a name with one
-    /// of these prefixes and the text beside it.
-    fn clear(&self, names: &[(String, String)]);
+    /// Gives up what earlier tasks have left unfinished. Files with these names are surely of this task's partitions.
+    fn clear(&self, names: &[Territory]);
 }
 
 /// A file on its way.

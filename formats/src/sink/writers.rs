@@ -4,8 +4,8 @@
 //! target may take later is tried again until the task stops; meanwhile the trouble stands in the connector's health.
 
 use super::{
-    FileKind, Origin, Output, Patience, Range, Settings, Target, batch::Batch, content::Rows, partition::OpenFile,
-    pool::Pool,
+    FileKind, Origin, Output, Patience, Range, Settings, Target, Territory, batch::Batch, content::Rows,
+    partition::OpenFile, pool::Pool,
 };
 use crate::{FileEncoder, FormatError, read::Datum};
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
@@ -52,8 +52,8 @@ struct Job {
 enum Message {
     Write(Box<Job>),
     Drop(u64),
-    /// Gives up what an earlier task has left behind, by prefixes and texts of names.
-    Clear(Vec<(String, String)>),
+    /// Gives up what an earlier task has left behind under these names.
+    Clear(Vec<Territory>),
 }
 
 /// The threads.
@@ -153,8 +153,8 @@ impl Writers {
         self.send(&file, batch, Some((range, left)));
     }
 
-    /// Gives up what earlier tasks have left of files of these names: a prefix and a text inside.
-    pub fn clear(&self, names: Vec<(String, String)>) {
+    /// Gives up what earlier tasks have left of files of these names.
+    pub fn clear(&self, names: Vec<Territory>) {
         if !names.is_empty() {
             self.post("", Message::Clear(names));
         }

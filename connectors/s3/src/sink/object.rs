@@ -3,13 +3,14 @@
 use crate::{
     config::{ObjectSettings, StoreSettings},
     doctor,
-    store::{Client, Completed, Error, ObjectInfo, Result as StoreResult, TAGS, encoded_query},
+    store::{Client, Completed, Error, ObjectInfo, OpenUpload, Result as StoreResult, TAGS, encoded_query},
 };
 use levada_connector_api::{Bytes, ConnectorError, Result};
-use levada_formats::sink::{Origin, Output, Patience, Range, Target};
+use levada_formats::sink::{Origin, Output, Patience, Range, Target, Territory};
 use std::{
+    collections::BTreeSet,
     mem,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -29,13 +30,15 @@ struct Place {
     client: Client,
     store: StoreSettings,
     settings: ObjectSettings,
+    /// Uploads that were found open and may still be somebody's. They are given up once their object is complete.
+    young: Mutex<Vec<OpenUpload>>,
 }
 
 impl Bucket {
     /// Of these settings; waits end when `stop` is set.
     pub fn new(store: StoreSettings, settings: ObjectSettings, stop: Arc<AtomicBool>) -> Result<Self> {
         let client = store.client(stop)?;
-        Ok(Self(Arc::new(Place { client, store, settings })))
+        Ok(Self(Arc::new(Place { client, store, settings, young: Mutex::default() })))
     }
 }
 
@@ -46,23 +49,21 @@ impl Target for Bucket {
 
     /// Parts that nobody completes take room in the bucket for ever. Who may not list uploads leaves that to the bucket's
     /// lifecycle rules.
-    fn clear(&self, names: &[(String, String)]) {
-        let client = &self.0.client;
+    fn clear(&self, names: &[Territory]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-        let mut prefixes: Vec<_> = names.iter().map(|(prefix, _)| prefix).collect();
-        prefixes.dedup();
+        let prefixes: BTreeSet<_> = names.iter().map(Territory::prefix).collect();
         for prefix in prefixes {
-            let uploads = match client.open_uploads(prefix) {
+            let uploads = match self.0.client.open_uploads(&prefix) {
                 Ok(uploads) => uploads,
                 Err(error) => return tracing::debug!(%error, "uploads that were left behind are not looked for"),
             };
-            let ours = |key: &str| names.iter().any(|(prefix, inside)| key.starts_with(prefix) && key.contains(inside));
-            for upload in uploads.iter().filter(|upload| now - upload.begun > STALE_MS && ours(&upload.key)) {
-                match client.abort_upload(&upload.key, &upload.id) {
-                    Ok(()) => {
-                        tracing::info!(key = upload.key, "parts of an object that was never completed are removed");
-                    }
-                    Err(error) => tracing::debug!(%error, "an upload that was left behind stays"),
+            for upload in uploads.into_iter().filter(|upload| names.iter().any(|names| names.holds(&upload.key))) {
+                if now - upload.begun > STALE_MS {
+                    self.0.remove(&upload);
+                } else {
+                    let mut young = self.0.young.lock().unwrap_or_else(PoisonError::into_inner);
+                    young.retain(|known| known.id != upload.id && now - known.begun <= STALE_MS);
+                    young.push(upload);
                 }
             }
         }
@@ -98,7 +99,9 @@ impl Output for Object {
     }
 
     fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, patience: &Patience<'_>) -> Result<()> {
-        self.complete(last, range, patience).map_err(|error| self.place.failed(error))
+        self.complete(last, range, patience).map_err(|error| self.place.failed(error))?;
+        self.place.supersede(&self.name);
+        Ok(())
     }
 
     fn abort(self: Box<Self>) -> Result<()> {
@@ -108,6 +111,24 @@ impl Output for Object {
 }
 
 impl Place {
+    /// Gives up the uploads that a crash left of an object which is complete now.
+    fn supersede(&self, name: &str) {
+        let mut young = self.young.lock().unwrap_or_else(PoisonError::into_inner);
+        let left: Vec<_> = young.extract_if(.., |upload| upload.key == name).collect();
+        drop(young);
+        for upload in &left {
+            self.remove(upload);
+        }
+    }
+
+    /// One try: a bucket's lifecycle rules remove what is left.
+    fn remove(&self, upload: &OpenUpload) {
+        match self.client.abort_upload(&upload.key, &upload.id) {
+            Ok(()) => tracing::info!(key = upload.key, "parts of an object that was never completed are removed"),
+            Err(error) => tracing::debug!(%error, "an upload that was left behind stays"),
+        }
+    }
+
     /// The error for which the task fails: with the key to set, where the store says what is wrong.
     fn failed(&self, error: Error) -> ConnectorError {
         match error {

@@ -26,7 +26,7 @@ pub use endpoint::Endpoint;
 pub use error::{Error, Result};
 pub use listing::Listed;
 pub use metadata::use_instance_metadata;
-pub use multipart::Completed;
+pub use multipart::{Completed, OpenUpload};
 pub use objects::{ObjectInfo, TAGS, WriteOptions, customer_key_headers};
 pub use sign::encoded_query;
 pub use sts::{AssumeRole, Sts};

@@ -2,7 +2,7 @@
 
 use crate::{
     sink::{commit_until, partition, start},
-    store::{Bucket, confluent, numbered},
+    store::{Bucket, aiven, confluent, numbered},
 };
 use levada_connector_api::{
     Value,
@@ -31,6 +31,8 @@ enum Fault {
     Half,
     /// The answer comes late.
     Late,
+    /// Uploads in the answer are young. The server itself says that each was begun in 2010.
+    Young,
 }
 
 /// Stands before the server of a bucket, on loopback, and asks `script` what becomes of each request: it gets the request's
@@ -115,6 +117,9 @@ fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) ->
     match fault {
         Fault::Lost => Ok(()),
         Fault::Half => (&*client).write_all(&answer[..answer.len() * 3 / 4]),
+        Fault::Young => {
+            (&*client).write_all(String::from_utf8_lossy(&answer).replace(">2010-11-10T", ">2999-11-10T").as_bytes())
+        }
         Fault::Late => {
             thread::sleep(Duration::from_millis(300));
             (&*client).write_all(&answer)
@@ -180,6 +185,40 @@ fn an_upload_in_parts_goes_on_where_it_failed() {
     assert_eq!(bucket.read(&bucket.keys()[0]).len(), 70 * 100_003);
     assert!(proxy.seen(Fault::Cut) && proxy.seen(Fault::Lost));
     assert_eq!(group[&partition(0)].0, 70);
+}
+
+/// The uploads that are still open, of `left`, after Aiven's sink has written the object `t-0-0.csv`.
+fn uploads_after_a_crash(left: &[&'static str], script: fn(&str, usize, usize) -> Fault) -> Vec<&'static str> {
+    let bucket = Bucket::new();
+    for key in left {
+        assert_eq!(bucket.request("POST", &format!("/{key}?uploads"), b"").0, 200);
+    }
+    let url = Proxy::new(&bucket, script).url();
+    let keys = [
+        ("aws.s3.endpoint", url.as_str()),
+        ("file.name.template", "{{topic}}-{{partition}}-{{start_offset}}.csv"),
+        // One thread looks for uploads first, and writes then.
+        ("upload.threads", "1"),
+    ];
+    let mut group = GroupOffsets::new();
+    let mut run = start(&mut *aiven(), bucket.aiven(&keys), &group);
+    run.put(&[record("t", 0, 0, Value::string("a"))]).unwrap();
+    commit_until(&mut run, &mut group, &[(0, 1)]);
+    run.stop();
+    assert_eq!(bucket.keys(), ["t-0-0.csv"]);
+    let open = String::from_utf8(bucket.request("GET", "?uploads", b"").2).unwrap();
+    left.iter().copied().filter(|key| open.contains(&format!("<Key>{key}</Key>"))).collect()
+}
+
+#[test]
+fn old_uploads_of_the_tasks_partitions_are_given_up() {
+    let left = ["t-0-0.csv", "t-1-70.csv", "t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"];
+    assert_eq!(uploads_after_a_crash(&left, |_, _, _| Fault::None), ["t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"]);
+}
+
+#[test]
+fn a_young_upload_is_given_up_once_its_object_is_complete() {
+    assert_eq!(uploads_after_a_crash(&["t-0-0.csv", "t-1-70.csv"], |_, _, _| Fault::Young), ["t-1-70.csv"]);
 }
 
 #[test]

@@ -175,7 +175,7 @@ pub struct OwnKeys {
     /// Bytes of records that may wait in files. Past them files are closed early, which makes them smaller.
     #[config(key = "buffer.spill.max.bytes", default = "10737418240", min = 0, importance = "low", group = "Levada")]
     pub spill: i64,
-    /// Directory of these files; without it, where the system has such files.
+    /// Directory of these files; without it, the node's data directory.
     #[config(key = "buffer.spill.directory", importance = "low", group = "Levada")]
     pub spill_directory: Option<String>,
     /// A file with a JSON Schema, by which values without a schema get one: plain JSON for Parquet and Avro.

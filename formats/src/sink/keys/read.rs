@@ -131,7 +131,7 @@ impl Settings {
         self.memory = (own.memory.max(0) as usize / tasks).max(16 * 1024 * 1024);
         self.spill = own.spill.max(0) as u64 / tasks as u64;
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
-        self.spill_directory = directory.map_or_else(std::env::temp_dir, PathBuf::from);
+        self.spill_directory = directory.map_or_else(crate::spill_directory, PathBuf::from);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer);
         // Several row groups must fit at the same time.
         for kind in &mut self.kinds {
