@@ -22,6 +22,8 @@ const ROUND: usize = 256;
 const BATCH_BYTES: usize = 16 * 1024;
 /// Readers of the worker's topics wait this long for a transaction whose worker has died, unless another worker fences it.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for the first try of a transaction. A partition's leader waits longer for a coordinator that is frozen; a new producer finds its successor.
+const FIRST_TRY: Duration = Duration::from_secs(3);
 /// How long writes wait for the first producer, before they go on without it.
 const FIRST_PRODUCER: Duration = Duration::from_secs(5);
 /// How long a write is tried, and the pause between two tries.
@@ -133,6 +135,7 @@ impl FencedWriter {
     /// Answers the requests. Gives them back if the log refused one of them for good: each must then be written alone.
     async fn write(&mut self, mut round: Vec<Request>) -> Vec<Request> {
         let (give_up, token) = (Instant::now() + DELIVERY_TIMEOUT, self.membership.token.clone());
+        let mut patience = FIRST_TRY;
         loop {
             let revoked = round.extract_if(.., |request| token.is_revoked() || request.is_revoked()).collect();
             answer(revoked, &Err(BusError::Revoked));
@@ -143,10 +146,13 @@ impl FencedWriter {
                 self.write_plainly(round).await;
                 return Vec::new();
             }
-            let result = match self.attempt(&round).await {
+            let result = match self.attempt(&round, patience).await {
                 Err(error) if error == BusError::Revoked || !matches!(self.mode, Mode::Transactional) => continue,
                 Err(error) if error.is_retriable() && Instant::now() < give_up => {
                     tracing::debug!(%error, "a transaction of the worker is tried again");
+                    if matches!(error, BusError::Timeout { .. }) {
+                        patience = TRANSACTION_TIMEOUT;
+                    }
                     time::sleep(RETRY).await;
                     continue;
                 }
@@ -172,12 +178,12 @@ impl FencedWriter {
     }
 
     /// One transaction. A failure leaves no producer.
-    async fn attempt(&mut self, round: &[Request]) -> bus::Result<()> {
+    async fn attempt(&mut self, round: &[Request], patience: Duration) -> bus::Result<()> {
         let token = self.membership.token.clone();
-        let late = || Err(BusError::Timeout { action: "the transaction".to_owned(), after: TRANSACTION_TIMEOUT });
+        let late = || Err(BusError::Timeout { action: "the transaction".to_owned(), after: patience });
         let result = tokio::select! {
             biased;
-            result = time::timeout(TRANSACTION_TIMEOUT, self.transact(round)) => result.unwrap_or_else(|_| late()),
+            result = time::timeout(patience, self.transact(round)) => result.unwrap_or_else(|_| late()),
             () = token.revoked() => Err(BusError::Revoked),
         };
         if let Some(mut producer) = self.producer.take_if(|_| result.is_err()) {
