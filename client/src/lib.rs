@@ -30,7 +30,7 @@ pub use error::ClientError;
 pub use partition_reader::{PartitionReader, ReaderOptions};
 pub use producer::{BatchProducer, Producer, ProducerOptions, ProducerRecord};
 pub use security::{ClientSecurity, is_security_key};
-pub use tcp::{Login, LoginMechanism, TcpOptions, TcpTransport};
+pub use tcp::{Login, LoginMechanism, TcpOptions, TcpTransport, Token, TokenError, TokenSource};
 pub use topic_name::TopicName;
 pub use transport::{Transport, TransportError};
 

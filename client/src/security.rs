@@ -60,7 +60,7 @@ fn login(given: &dyn Fn(&str) -> Option<String>) -> Result<Login, String> {
     let (user, password) = match given("sasl.jaas.config") {
         Some(text) => {
             let mut entry = parse_jaas(&text).map_err(|cause| format!("sasl.jaas.config: {cause}"))?;
-            let wanted = if mechanism == LoginMechanism::Plain { "PlainLoginModule" } else { "ScramLoginModule" };
+            let wanted = if name == "PLAIN" { "PlainLoginModule" } else { "ScramLoginModule" };
             if entry.class != wanted {
                 let class = entry.class;
                 return Err(format!("sasl.jaas.config has {class}: sasl.mechanism={name} needs {wanted}"));

@@ -9,6 +9,7 @@
 
 mod connection;
 mod sasl;
+mod token;
 mod versions;
 
 use crate::{BoxFuture, Transport, TransportError};
@@ -20,6 +21,7 @@ use sasl::OpenError;
 pub use sasl::{Login, LoginMechanism};
 use std::sync::Arc;
 use std::time::Duration;
+pub use token::{Token, TokenError, TokenSource};
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests that may wait to be written.

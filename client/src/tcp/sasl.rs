@@ -4,26 +4,31 @@ use bytes::Bytes;
 use levada_env::{Instant, Rng, SystemRng};
 use levada_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use levada_wire::{ApiKey, ErrorCode, ResponseKind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::connection::Connection;
+use super::token::{TokenError, TokenSource};
 use crate::scram::{ScramClient, ScramMechanism};
 
 /// How a [`Login`] proves who it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum LoginMechanism {
     /// PLAIN: the password itself is sent. Only for encrypted connections.
     Plain,
     /// SCRAM: the password never leaves this process.
     Scram(ScramMechanism),
+    /// OAUTHBEARER: a token is sent, which names the user. Only for encrypted connections.
+    OAuthBearer(Arc<dyn TokenSource>),
 }
 
 impl LoginMechanism {
     /// The name in SASL.
-    pub fn name(self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::Scram(mechanism) => mechanism.name(),
+            Self::OAuthBearer(_) => "OAUTHBEARER",
         }
     }
 }
@@ -44,6 +49,11 @@ impl Login {
     pub fn scram_sha_256(user: impl Into<String>, password: impl Into<String>) -> Self {
         let mechanism = LoginMechanism::Scram(ScramMechanism::Sha256);
         Self { mechanism, user: user.into(), password: password.into() }
+    }
+
+    /// A login by OAUTHBEARER, which needs no user name or password.
+    pub fn oauth_bearer(tokens: Arc<dyn TokenSource>) -> Self {
+        Self { mechanism: LoginMechanism::OAuthBearer(tokens), user: String::new(), password: String::new() }
     }
 }
 
@@ -84,7 +94,7 @@ pub(super) async fn log_in(connection: &mut Connection, login: &Login) -> Result
         }
         _ => return Err(unexpected(ApiKey::SaslHandshake)),
     }
-    let lifetime_ms = match login.mechanism {
+    let lifetime_ms = match &login.mechanism {
         LoginMechanism::Plain => {
             let token = format!("\0{}\0{}", login.user, login.password);
             authenticate(connection, token).await?.1
@@ -93,11 +103,23 @@ pub(super) async fn log_in(connection: &mut Connection, login: &Login) -> Result
             let mut nonce = [0; 18];
             SystemRng.fill(&mut nonce);
             let nonce = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, nonce);
-            let mut scram = ScramClient::new(mechanism, &login.user, &login.password, nonce);
+            let mut scram = ScramClient::new(*mechanism, &login.user, &login.password, nonce);
             let (server_first, _) = authenticate(connection, scram.first()).await?;
             let proof = scram.second(&server_first).map_err(OpenError::Login)?;
             let (server_final, lifetime_ms) = authenticate(connection, proof).await?;
             scram.finish(&server_final).map_err(OpenError::Login)?;
+            lifetime_ms
+        }
+        LoginMechanism::OAuthBearer(tokens) => {
+            let token = tokens.token().await.map_err(|error| match error {
+                TokenError::Refused(cause) => OpenError::Login(cause),
+                TokenError::Unavailable(cause) => OpenError::Other(cause),
+            })?;
+            let (refusal, lifetime_ms) = authenticate(connection, token.first_message()).await?;
+            // The broker answers a good token with nothing, and a bad one with the reason (RFC 7628).
+            if !refusal.is_empty() {
+                return Err(OpenError::Login(format!("the broker refuses the token: {refusal}")));
+            }
             lifetime_ms
         }
     };
