@@ -16,5 +16,5 @@ mod version1;
 pub use client_tls::ClientTls;
 pub use keystore::{Identity, KeyStore};
 pub use server_tls::ServerTls;
-pub use ssl_config::{ClientAuth, NO_KEYSTORE, ReadFile, SSL_KEYS, SslConfig};
+pub use ssl_config::{ClientAuth, ClientStores, NO_KEYSTORE, ReadFile, SSL_KEYS, SslConfig};
 pub use subject::subject_of;

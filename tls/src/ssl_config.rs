@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
@@ -15,7 +16,7 @@ use rustls::{
 
 use crate::client_tls::Credentials;
 use crate::ec_key::completed;
-use crate::keystore::KeyStore;
+use crate::keystore::{Identity, KeyStore};
 use crate::verify::{ClientTrust, ServerTrust, Trusted, is_authority};
 use crate::version1::certified_key;
 
@@ -57,6 +58,16 @@ pub enum ClientAuth {
     Required,
 }
 
+/// A client's stores, decoded for a TLS library other than rustls.
+pub struct ClientStores {
+    /// The certificates of the trust store, or else those of the system.
+    pub authorities: Vec<CertificateDer<'static>>,
+    /// What the client shows.
+    pub identity: Option<Identity>,
+    /// Whether a server's certificate must have its host name.
+    pub checks_name: bool,
+}
+
 /// Certificates or a key, and where they are.
 #[derive(Clone, PartialEq, Eq)]
 enum Store {
@@ -71,6 +82,14 @@ impl Store {
         match self {
             Self::File { key, .. } | Self::Inline { key, .. } => key,
         }
+    }
+
+    fn identity(&self, read: ReadFile<'_>) -> Result<Identity, String> {
+        let identity = self.load(read)?.identity.and_then(|(chain, key)| {
+            let key = completed(key, chain.first()?);
+            Some((chain, key))
+        });
+        identity.ok_or_else(|| format!("{} holds no private key with its certificate", self.key()))
     }
 
     fn load(&self, read: ReadFile<'_>) -> Result<KeyStore, String> {
@@ -248,6 +267,16 @@ impl SslConfig {
         })
     }
 
+    /// For outgoing connections of another TLS library. The error names the key.
+    pub fn client_stores(&self, read: ReadFile<'_>) -> Result<ClientStores, String> {
+        let authorities = match &self.truststore {
+            Some(store) => store.load(read)?.certificates,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        let identity = self.keystore.as_ref().map(|store| store.identity(read)).transpose()?;
+        Ok(ClientStores { authorities, identity, checks_name: self.checks_name })
+    }
+
     pub(crate) fn client_builder(&self) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, String> {
         let (provider, versions) = self.provider()?;
         ClientConfig::builder_with_provider(provider)
@@ -328,13 +357,7 @@ struct Roots {
 }
 
 fn identity(store: &Store, read: ReadFile<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-    let identity = store.load(read)?.identity;
-    let identity = identity.and_then(|(chain, key)| {
-        let key = completed(key, chain.first()?);
-        Some((chain, key))
-    });
-    let identity = identity.ok_or_else(|| format!("{} holds no private key with its certificate", store.key()))?;
-    certified_key(identity, provider).map_err(|cause| format!("{}: {cause}", store.key()))
+    certified_key(store.identity(read)?, provider).map_err(|cause| format!("{}: {cause}", store.key()))
 }
 
 /// PEM text as it stands in properties files: often on one line, with `\n` or blanks between its lines.
