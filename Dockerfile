@@ -1,10 +1,13 @@
 # The release binary in a small image. Nothing else in this repository needs a container engine.
+# The build of librdkafka and OpenSSL needs make, perl and a C++ compiler, which this image has and its slim variant lacks.
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package levada && strip target/release/levada
 
 FROM debian:bookworm-slim
+# A worker without a trust store trusts the system's authorities, for hosted clusters and token endpoints.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada
 COPY --from=build /src/target/release/levada /usr/local/bin/levada
 COPY LICENSE /usr/share/doc/levada/LICENSE

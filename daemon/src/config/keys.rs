@@ -134,7 +134,27 @@ const WORKER: &[Row] = &[
         "",
         "Protocol of the external cluster: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.",
     ),
-    ("sasl.mechanism", Kind::Text, "", "Login at the external cluster: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512."),
+    (
+        "sasl.mechanism",
+        Kind::Text,
+        "",
+        "Login at the external cluster: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.",
+    ),
+    (
+        "sasl.oauthbearer.token.endpoint.url",
+        Kind::Text,
+        "",
+        "Where OAUTHBEARER gets its tokens: an https, http or file URL.",
+    ),
+    ("sasl.oauthbearer.client.credentials.client.id", Kind::Text, "", "The client's name at the token endpoint."),
+    ("sasl.oauthbearer.client.credentials.client.secret", Kind::Text, "", "The client's secret at the token endpoint."),
+    ("sasl.oauthbearer.scope", Kind::Text, "", "The scope that the client asks the token endpoint for."),
+    (
+        "sasl.oauthbearer.header.urlencode",
+        Kind::Text,
+        "",
+        "With true, the client's name and secret are URL-encoded for the token endpoint.",
+    ),
     // A prefix, so that `sasl.jaas.config` without a table stays the broker's key.
     ("sasl.jaas.", Kind::Prefix, "", "worker.sasl.jaas.config has the user and password for the external cluster."),
     ("group.id", Kind::NonEmpty, "levada-connect", "Name of the worker group."),

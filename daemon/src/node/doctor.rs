@@ -24,7 +24,7 @@ impl Doctor {
     pub async fn open(env: &Env, settings: &Settings) -> Result<Self, NodeError> {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
-        let policy = worker::options(settings, String::new(), providers.clone())?.policy;
+        let policy = worker::options(settings, String::new(), providers.clone(), None)?.policy;
         Ok(Self { registry, providers, policy })
     }
 

@@ -1,8 +1,15 @@
 //! An external Kafka cluster as the worker's log: whether the settings ask for one, and the first contact with it.
 
 use super::{NodeError, log::Log};
-use crate::config::{Settings, Table, external_servers};
-use levada_client::{ClientSecurity, Cluster, TcpOptions, TcpTransport, call, cluster::Dial};
+use crate::{
+    config::{Settings, Table, external_servers},
+    connect::bus::{
+        Bus,
+        embedded::Transports,
+        external::{ClientKeys, Security},
+    },
+};
+use levada_client::{Cluster, call};
 use levada_env::{
     Env,
     time::{self, Duration, Instant},
@@ -39,26 +46,49 @@ fn reason_for_a_broker(env: &Env, settings: &Settings) -> Option<&'static str> {
 
 /// Connects with the worker's `security.protocol`, `sasl.*` and `ssl.*`.
 pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) -> Result<Log, NodeError> {
-    let get = |key: &str| settings.get(Table::Worker, key).map(str::to_owned);
-    let ClientSecurity { tls, login } =
-        ClientSecurity::from_keys(&get, &*env.disk).map_err(|error| NodeError::Config(format!("worker.{error}")))?;
-    let options = TcpOptions { tls, login, ..TcpOptions::default() };
-    let runtime = tokio::runtime::Handle::current();
-    let dial: Dial = Arc::new(move |node, client_id| {
-        let options = TcpOptions { client_id: client_id.to_owned(), ..options.clone() };
-        Arc::new(TcpTransport::new(&runtime, format!("{}:{}", node.host, node.port), options))
-    });
+    let wrong = |error| NodeError::Config(format!("worker.{error}"));
+    let keys = ClientKeys::below("", settings.below(Table::Worker, ""));
+    let security = Security::from_keys(&keys, env).map_err(wrong)?;
+    let dial = security.dial(tokio::runtime::Handle::current());
     let cluster = Cluster::dialling(servers, Arc::clone(&dial), "connect-worker");
+    let all = cluster.clone();
+    let transports: Transports = Arc::new(move |client_id: &str| Arc::new(all.for_client(client_id)));
+    let bus = bus(env, servers, keys, security, &transports).map_err(wrong)?;
     let addresses = servers.join(",");
     let metadata = first_answer(&cluster, &addresses).await?;
     Ok(Log {
         broker: None,
-        transports: Arc::new(move |client_id: &str| Arc::new(cluster.for_client(client_id))),
+        bus,
+        transports,
         dial,
         cluster_id: metadata.cluster_id.unwrap_or_default(),
         replication_factor: metadata.brokers.len().clamp(1, 3) as i16,
         addresses: format!("{addresses} (external)"),
     })
+}
+
+/// The bus over librdkafka. The error begins with a key of the worker.
+#[cfg(feature = "rdkafka")]
+fn bus(
+    env: &Env,
+    servers: &[String],
+    keys: ClientKeys,
+    security: Security,
+    _: &Transports,
+) -> Result<Arc<dyn Bus>, String> {
+    use crate::connect::bus::kafka::{KafkaBus, LEVADA_CLIENT_ONLY};
+    for key in LEVADA_CLIENT_ONLY.iter().filter(|key| security.client.tls.is_some() && keys.given(key).is_some()) {
+        tracing::warn!("worker.{key} has no effect on the connections of librdkafka, which use OpenSSL's defaults");
+    }
+    Ok(Arc::new(KafkaBus::new(env, servers, keys, security)?))
+}
+
+/// The bus over `levada-client`, on which all tasks have the worker's login.
+#[cfg(not(feature = "rdkafka"))]
+#[expect(clippy::unnecessary_wraps, reason = "the same signature as with the feature")]
+fn bus(env: &Env, _: &[String], _: ClientKeys, _: Security, transports: &Transports) -> Result<Arc<dyn Bus>, String> {
+    use crate::connect::bus::embedded::EmbeddedBus;
+    Ok(Arc::new(EmbeddedBus::new(transports.clone(), tokio::runtime::Handle::current(), env.clock.clone())))
 }
 
 async fn first_answer(cluster: &Cluster, addresses: &str) -> Result<MetadataResponse, NodeError> {

@@ -3,15 +3,22 @@
 use super::cluster;
 use crate::{
     config::{Settings, Table},
-    connect::bus::embedded::Transports,
+    connect::bus::{
+        Bus,
+        embedded::{EmbeddedBus, Transports},
+    },
 };
 use levada_broker::Broker;
 use levada_client::{cluster::Dial, producer::partitioner};
+use levada_env::Env;
+use std::sync::Arc;
 
 /// What the rest of the node needs to know of the log.
 pub(super) struct Log {
     /// `None` on an external cluster.
     pub broker: Option<Broker>,
+    /// What the worker and its tasks read and write through.
+    pub bus: Arc<dyn Bus>,
     /// Transports to the whole cluster.
     pub transports: Transports,
     /// Transports to single brokers.
@@ -25,13 +32,15 @@ pub(super) struct Log {
 
 impl Log {
     /// The log of the broker in this process.
-    pub(super) fn embedded(broker: Broker, settings: &Settings) -> Self {
+    pub(super) fn embedded(env: &Env, broker: Broker, settings: &Settings) -> Self {
         // With the broker's default (-1) a topic gets replicas as nodes join. A single node can't meet a default above 1.
         let can_use_default =
             broker.image().is_cluster() || settings.integer(Table::Broker, "default.replication.factor") <= 1;
-        let (transports, dial) = cluster::transports(&broker, &tokio::runtime::Handle::current());
+        let runtime = tokio::runtime::Handle::current();
+        let (transports, dial) = cluster::transports(&broker, &runtime);
         let listeners: Vec<String> = broker.listeners().iter().map(ToString::to_string).collect();
         Self {
+            bus: Arc::new(EmbeddedBus::new(transports.clone(), runtime, env.clock.clone())),
             transports,
             dial,
             cluster_id: broker.cluster_id().to_string(),

@@ -19,7 +19,6 @@ use crate::{
     admin::{LagHistory, LogAdmin, LogAdminOptions, OwnTopics},
     config::{Settings, Table},
     connect::{
-        bus::{Bus, embedded::EmbeddedBus},
         converter::BuiltinRegistry,
         herder::{Duty, Herder, HerderHandle},
         history::History,
@@ -97,16 +96,14 @@ impl Node {
 
         let log = match external {
             Some(servers) => external::connect(&env, &settings, &servers).await?,
-            None => Log::embedded(start_broker(&env, &settings, config).await?, &settings),
+            None => Log::embedded(&env, start_broker(&env, &settings, config).await?, &settings),
         };
         let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
-        let mut options = worker::options(&settings, advertised.clone(), providers)?;
+        let mut options = worker::options(&settings, advertised.clone(), providers, Some(&*log.bus))?;
         worker::default_replication_factor(&mut options, &settings, log.replication_factor);
         let runtime = tokio::runtime::Handle::current();
-        let (transports, dial) = (log.transports.clone(), log.dial.clone());
-        let ways = transports.clone();
-        let bus: Arc<dyn Bus> = Arc::new(EmbeddedBus::new(transports, runtime.clone(), env.clock.clone()));
+        let (bus, ways, dial) = (log.bus.clone(), log.transports.clone(), log.dial.clone());
         let converters = Arc::new(worker::ConverterCatalog);
         let duty = group::first_duty(&env, &settings, &log);
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());

@@ -4,6 +4,7 @@ use super::NodeError;
 use crate::{
     config::{Settings, Table},
     connect::{
+        bus::Bus,
         config_provider::{Providers, SystemReader},
         converter,
         store::TopicSpec,
@@ -23,16 +24,17 @@ use std::sync::Arc;
 
 const WORKER: Table = Table::Worker;
 
-/// The worker's options; `worker_id` is the advertised REST address.
+/// The worker's options; `worker_id` is the advertised REST address. `bus` may give effect to further client settings.
 pub(super) fn options(
     settings: &Settings,
     worker_id: String,
     providers: Providers,
+    bus: Option<&dyn Bus>,
 ) -> Result<WorkerOptions, NodeError> {
     Ok(WorkerOptions {
         worker_id,
         providers,
-        clients: clients(settings)?,
+        clients: clients(settings, bus)?,
         key_converter: converter_defaults(settings, "key.converter"),
         value_converter: converter_defaults(settings, "value.converter"),
         header_converter: converter_defaults(settings, "header.converter"),
@@ -59,15 +61,16 @@ pub(super) fn options(
 }
 
 /// Defaults of the connectors' clients.
-fn clients(settings: &Settings) -> Result<ClientDefaults, NodeError> {
+fn clients(settings: &Settings, bus: Option<&dyn Bus>) -> Result<ClientDefaults, NodeError> {
     let below = |client: &'static str| {
         settings.below(WORKER, client).into_iter().map(move |(key, value)| (format!("{client}{key}"), value))
     };
     let keys = ["consumer.", "producer.", "admin."].into_iter().flat_map(below);
     // The prefix itself is a key without a value.
     let keys = keys.filter(|(key, _)| !key.ends_with('.'));
-    let (defaults, ignored) =
+    let (defaults, mut ignored) =
         ClientDefaults::from_worker(keys).map_err(|error| NodeError::Config(format!("worker.{error}")))?;
+    ignored.retain(|key| !bus.is_some_and(|bus| bus.uses_key(key)));
     if !ignored.is_empty() {
         let keys = ignored.join(", ");
         tracing::warn!(keys, "client settings of the worker that have no effect here");

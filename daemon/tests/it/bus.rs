@@ -20,7 +20,7 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-async fn broker(dir: &tempfile::TempDir) -> Broker {
+pub async fn broker(dir: &tempfile::TempDir) -> Broker {
     let pairs = [
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
         ("group.initial.rebalance.delay.ms", "0"),
@@ -156,6 +156,11 @@ async fn a_topic_that_is_deleted_and_made_again_is_read_from_its_start() {
         tokio::runtime::Handle::current(),
         Env::real().clock,
     );
+    reads_a_topic_that_is_made_again(&broker, &bus).await;
+    broker.shutdown().await;
+}
+
+pub async fn reads_a_topic_that_is_made_again(broker: &Broker, bus: &dyn Bus) {
     let topic = || NewTopic { name: "t".into(), partitions: Some(1), ..NewTopic::default() };
     let write = async |count: usize| {
         let record = WriteRecord { partition: Some(0), key: "k".into(), value: Some("v".into()) };
@@ -197,5 +202,4 @@ async fn a_topic_that_is_deleted_and_made_again_is_read_from_its_start() {
     let (offsets, second) = read(4).await;
     assert_eq!(offsets, [0, 1, 2, 3], "all of the new topic, and nothing of it twice");
     assert!(!second.is_empty() && first.last() != second.last(), "{first:?} {second:?}");
-    broker.shutdown().await;
 }

@@ -5,6 +5,8 @@ mod chain;
 mod dead_letters;
 mod health;
 mod http;
+#[cfg(feature = "rdkafka")]
+mod kafka_bus;
 mod log_admin;
 mod node;
 mod plugins;

@@ -21,6 +21,8 @@ pub type Check = Result<(), String>;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Time between two looks at what can only be asked for.
+const LOOK: Duration = Duration::from_millis(20);
 
 /// Runs every check; the names of those that failed, with what is wrong.
 pub async fn failures(bus: &dyn Bus, prefix: &str) -> Vec<(&'static str, String)> {
@@ -39,6 +41,10 @@ pub async fn failures(bus: &dyn Bus, prefix: &str) -> Vec<(&'static str, String)
     note("a reader reads to the end and follows", reader(bus, prefix).await);
     note("administration", administration(bus, prefix).await);
     note("what can't be appended is refused by name", refusals(bus, prefix).await);
+    note("a topic with a low limit takes many small records", low_limit(bus, prefix).await);
+    note("a pause loses and repeats nothing", pauses(bus, prefix).await);
+    note("a static member leaves when it is closed or revoked", static_member_leaves(bus, prefix).await);
+    note("only committed transactions are read, and a new producer fences", transactions(bus, prefix).await);
     failures
 }
 
@@ -53,7 +59,18 @@ fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Check {
 
 async fn create(bus: &dyn Bus, name: &str, partitions: i32) -> Check {
     let topic = NewTopic { name: name.to_owned(), partitions: Some(partitions), ..NewTopic::default() };
-    bus.create_topic(topic).await.map(drop).map_err(wrong("create_topic"))
+    bus.create_topic(topic).await.map_err(wrong("create_topic"))?;
+    known(bus, name).await
+}
+
+/// Brokers learn of a new topic a moment after its controller has answered.
+async fn known(bus: &dyn Bus, name: &str) -> Check {
+    let end = Instant::now() + PATIENCE;
+    while bus.describe_topic(name, &[]).await.map_err(wrong("describe_topic"))?.is_none() {
+        ensure(Instant::now() < end, || format!("topic {name} does not appear"))?;
+        time::sleep(LOOK).await;
+    }
+    Ok(())
 }
 
 /// Appends `count` records with keys and waits for all acks; the keys are the numbers.
@@ -298,6 +315,7 @@ async fn reader(bus: &dyn Bus, prefix: &str) -> Check {
     let configs = vec![("cleanup.policy".to_owned(), "compact".to_owned())];
     let new = NewTopic { name: topic.clone(), partitions: Some(5), replication_factor: None, configs };
     bus.create_topic(new).await.map_err(wrong("create_topic"))?;
+    known(bus, &topic).await?;
     let mut reader = bus.reader(&topic).await.map_err(wrong("reader"))?;
     let mut state = BTreeMap::new();
     reader.read_to_end(&mut |_| unreachable!("an empty topic has no records")).await.map_err(wrong("read_to_end"))?;
@@ -358,6 +376,7 @@ async fn administration(bus: &dyn Bus, prefix: &str) -> Check {
     let new = NewTopic { name: topic.clone(), partitions: Some(2), replication_factor: None, configs };
     ensure(bus.create_topic(new.clone()).await.map_err(wrong("create_topic"))?, || "not created".to_owned())?;
     ensure(!bus.create_topic(new).await.map_err(wrong("create_topic"))?, || "created twice".to_owned())?;
+    known(bus, &topic).await?;
     let found = bus.describe_topic(&topic, &["cleanup.policy"]).await.map_err(wrong("describe_topic"))?;
     let found = found.ok_or("a topic that was created is not found")?;
     let compact = found.configs.iter().any(|(key, value)| key == "cleanup.policy" && value == "compact");
@@ -453,4 +472,105 @@ async fn refusals(bus: &dyn Bus, prefix: &str) -> Check {
     // None of them counts as a record.
     let batch = producer.append(record(&topic, None, b"fits")).map_err(wrong("append"))?;
     acknowledged(&mut *producer, 1, &BTreeSet::from([batch])).await
+}
+
+async fn low_limit(bus: &dyn Bus, prefix: &str) -> Check {
+    let name = format!("{prefix}-low-limit");
+    let configs = vec![("max.message.bytes".to_owned(), "2000".to_owned())];
+    let new = NewTopic { name: name.clone(), partitions: Some(1), replication_factor: None, configs };
+    bus.create_topic(new).await.map_err(wrong("create_topic"))?;
+    known(bus, &name).await?;
+    produce(bus, &name, 300).await
+}
+
+async fn pauses(bus: &dyn Bus, prefix: &str) -> Check {
+    let topic = format!("{prefix}-pauses");
+    create(bus, &topic, 2).await?;
+    produce(bus, &topic, 100).await?;
+    let mut consumer =
+        consumer(bus, ConsumerOptions { max_poll_records: 10, ..group(prefix, "pauses", &topic) }).await?;
+    let mut seen = Seen::default();
+    seen.until(&mut *consumer, "records", |seen| seen.count() > 0).await?;
+    let before = seen.count();
+    consumer.set_paused(true);
+    seen.poll(&mut *consumer).await?;
+    ensure(seen.count() == before, || "records came in a pause".to_owned())?;
+    consumer.set_paused(false);
+    seen.until(&mut *consumer, "all records", |seen| seen.count() >= 100).await?;
+    consumer.close().await.map_err(wrong("close"))
+}
+
+async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {
+    let topic = format!("{prefix}-static");
+    create(bus, &topic, 1).await?;
+    // A session that is longer than the wait for the group to be empty.
+    let (instance_id, session_timeout) = (Some("one".to_owned()), PATIENCE * 2);
+    let options = ConsumerOptions { instance_id, session_timeout, ..group(prefix, "static", &topic) };
+    for is_revoked in [false, true] {
+        let owner = OwnerToken::new();
+        let mut consumer = bus.consumer(options.clone(), owner.clone()).await.map_err(wrong("consumer"))?;
+        Seen::default().until(&mut *consumer, "an assignment", |seen| !seen.owned.is_empty()).await?;
+        if is_revoked {
+            owner.revoke();
+        } else {
+            consumer.close().await.map_err(wrong("close"))?;
+        }
+        let end = Instant::now() + PATIENCE;
+        while bus
+            .describe_group(&options.group)
+            .await
+            .map_err(wrong("describe_group"))?
+            .is_some_and(|group| group.members > 0)
+        {
+            ensure(Instant::now() < end, || format!("the member stays (revoked: {is_revoked})"))?;
+            time::sleep(LOOK).await;
+        }
+    }
+    Ok(())
+}
+
+async fn transactions(bus: &dyn Bus, prefix: &str) -> Check {
+    let name = format!("{prefix}-transactions");
+    create(bus, &name, 1).await?;
+    let topic: Arc<str> = name.as_str().into();
+    let open = async || {
+        let options = ProducerOptions { transactional_id: Some(name.clone()), ..ProducerOptions::default() };
+        let mut producer = bus.producer(options, OwnerToken::new()).await.map_err(wrong("producer"))?;
+        producer.load_topic(&topic, false).await.map_err(wrong("load_topic"))?;
+        Ok::<_, String>(producer)
+    };
+    let write = async |producer: &mut dyn BusProducer, value: &'static [u8]| {
+        let record = ProducerRecord {
+            topic: &topic,
+            partition: None,
+            key: None,
+            value: Some(value),
+            timestamp: None,
+            headers: &[],
+        };
+        let batch = producer.append(record).map_err(wrong("append"))?;
+        producer.flush().map_err(wrong("flush"))?;
+        let end = Instant::now() + PATIENCE;
+        while !producer.acks().done.contains(&batch) {
+            ensure(Instant::now() < end, || "a record of a transaction is not acknowledged".to_owned())?;
+            let _ = time::timeout_at(end, producer.progress()).await;
+        }
+        Check::Ok(())
+    };
+    let mut first = open().await?;
+    write(&mut *first, b"aborted").await?;
+    first.abort_transaction().await.map_err(wrong("abort"))?;
+    write(&mut *first, b"first").await?;
+    first.commit_transaction().await.map_err(wrong("commit"))?;
+    write(&mut *first, b"fenced").await?;
+    let mut second = open().await?;
+    let late = first.commit_transaction().await;
+    ensure(matches!(late, Err(BusError::Fenced { .. })), || format!("a commit by a fenced producer gave {late:?}"))?;
+    write(&mut *second, b"second").await?;
+    second.commit_transaction().await.map_err(wrong("commit"))?;
+    let (mut reader, mut values) = (bus.reader(&name).await.map_err(wrong("reader"))?, Vec::new());
+    let mut each = |record: super::TopicRecord| values.extend(record.value);
+    let read = time::timeout(PATIENCE, reader.read_to_end(&mut each)).await;
+    read.map_err(|_| "the reader does not pass the last marker".to_owned())?.map_err(wrong("read_to_end"))?;
+    ensure(values == ["first", "second"], || format!("the reader got {values:?}"))
 }

@@ -2,7 +2,7 @@
 //! commits that carry metadata, whole-topic reads for the stores, and a little administration.
 //!
 //! Called by the task runners and by the herder's stores. Implementations: [`embedded`] over
-//! `levada-client` and the in-process transport. Each one passes [`conformance`].
+//! `levada-client`, and `kafka` over librdkafka for an external cluster. Each one passes [`conformance`].
 //!
 //! Every handle that can append or commit on a task's behalf takes an [`OwnerToken`] and asks it
 //! before each submission (invariant 8): once the token is revoked the handle can't write any more.
@@ -12,6 +12,9 @@ mod calls;
 pub mod conformance;
 pub mod embedded;
 mod error;
+pub mod external;
+#[cfg(feature = "rdkafka")]
+pub mod kafka;
 mod owner;
 
 pub use ack_tracker::AckTracker;
@@ -24,7 +27,7 @@ pub use error::BusError;
 pub use levada_client::BoxFuture;
 pub use owner::OwnerToken;
 
-use levada_connector_api::{Committed, TopicPartition};
+use levada_connector_api::{Committed, Config, TopicPartition};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
@@ -51,6 +54,18 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
     /// [`Bus::write_as`] on the worker's own behalf.
     fn write(&self, topic: &str, records: Vec<WriteRecord>) -> BoxFuture<'_, Result<()>> {
         self.write_as(topic, records, None)
+    }
+
+    /// The same log with the logins and client settings of one connector, whose placeholders are resolved. `None` where all
+    /// connectors use this bus. Never waits: a wrong setting fails the first call that needs it.
+    fn for_connector(&self, _config: &Config) -> Option<Arc<dyn Bus>> {
+        None
+    }
+
+    /// Whether [`Bus::for_connector`] gives effect to a key such as `producer.sasl.mechanism` or
+    /// `consumer.override.client.rack`.
+    fn uses_key(&self, _key: &str) -> bool {
+        false
     }
 }
 

@@ -29,7 +29,7 @@ pub struct HerderHandle {
     pub(super) bus: Arc<dyn Bus>,
     pub(super) offset_store: Arc<OffsetStore>,
     converters: Arc<dyn Converters>,
-    options: Arc<WorkerOptions>,
+    pub(super) options: Arc<WorkerOptions>,
 }
 
 impl HerderHandle {

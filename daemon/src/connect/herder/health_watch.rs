@@ -50,7 +50,8 @@ async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &
         let options = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new());
         // What is wrong with it is the connector's own trouble.
         let Ok(SinkTaskOptions { consumer, .. }) = options else { continue };
-        match time::timeout(LOOK_TIME, bus.group_positions(&consumer)).await {
+        let own = bus.for_connector(&config);
+        match time::timeout(LOOK_TIME, own.as_deref().unwrap_or(bus).group_positions(&consumer)).await {
             Ok(Ok(found)) => {
                 let from_start = consumer.offset_reset == OffsetReset::Earliest;
                 let found = SinkPositions { partitions: found.partitions, missing: found.missing, from_start };
@@ -62,9 +63,9 @@ async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &
     }
 }
 
-/// The keys that say what a sink consumes, with their placeholders resolved; `None` where that can't be done now.
-async fn of_consumer(mut config: Config, providers: &Providers) -> Option<Config> {
-    config.retain(|key, _| key.starts_with("topics") || key.starts_with("consumer."));
+/// The keys that say what a sink consumes and as whom, with their placeholders resolved; `None` where that can't be done now.
+pub(super) async fn of_consumer(mut config: Config, providers: &Providers) -> Option<Config> {
+    config.retain(|key, _| ["topics", "consumer.", "admin."].iter().any(|prefix| key.starts_with(prefix)));
     if !config.values().any(|text| providers.has_placeholder(text)) {
         return Some(config);
     }

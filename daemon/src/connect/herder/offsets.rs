@@ -6,10 +6,11 @@ use super::{
     HerderHandle,
     command::{Command, Held},
     error::HerderError,
+    health_watch::of_consumer,
     model::Offsets,
 };
-use crate::connect::{plugin::Plugin, sink_task::SinkTaskOptions};
-use levada_connector_api::{ConnectorKind, OffsetMap, TopicPartition};
+use crate::connect::{bus::Bus, plugin::Plugin, sink_task::SinkTaskOptions};
+use levada_connector_api::{Config, ConnectorKind, OffsetMap, TopicPartition};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ impl HerderHandle {
                 Ok(offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect())
             }
             ConnectorKind::Sink => {
-                let mut committed = self.bus.group_offsets(&SinkTaskOptions::group(name, &config)).await?;
+                let bus = self.bus_of(&config).await;
+                let mut committed = bus.group_offsets(&SinkTaskOptions::group(name, &config)).await?;
                 committed.retain(|entry| entry.offset.is_some());
                 committed.sort_by(|a, b| a.partition.cmp(&b.partition));
                 Ok(committed
@@ -61,7 +63,7 @@ impl HerderHandle {
                 // Before the plugin, which may change what it keeps elsewhere.
                 let group = self.idle_group(name, &held).await?;
                 let vouched = self.ask_plugin(plugin, &held, &offsets).await?;
-                self.bus.alter_group_offsets(&group, changes).await?;
+                self.bus_of(&held.config).await.alter_group_offsets(&group, changes).await?;
                 Ok(message("altered", vouched))
             }
         }
@@ -85,7 +87,7 @@ impl HerderHandle {
                     // A sink may keep offsets of partitions that its group has none of any more.
                     self.ask_plugin(plugin, &held, &Offsets::new()).await?;
                 }
-                self.bus.delete_group(&group).await?;
+                self.bus_of(&held.config).await.delete_group(&group).await?;
             }
             None if changes.is_empty() => {}
             None => self.offset_store.put(name, &changes, None).await?,
@@ -98,7 +100,13 @@ impl HerderHandle {
         self.ask(|reply| Command::HoldStopped { name: name.to_owned(), reply }).await
     }
 
-    fn plugin_of(&self, config: &levada_connector_api::Config) -> Result<Arc<Plugin>, HerderError> {
+    /// The bus with a sink's `admin.override.*`. The worker's `admin.*` alone count while a placeholder can't be resolved.
+    async fn bus_of(&self, config: &Config) -> Arc<dyn Bus> {
+        let config = of_consumer(config.clone(), &self.options.providers).await.unwrap_or_default();
+        self.bus.for_connector(&config).unwrap_or_else(|| Arc::clone(&self.bus))
+    }
+
+    fn plugin_of(&self, config: &Config) -> Result<Arc<Plugin>, HerderError> {
         let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
         let plugin = self.view().registry().find(class).cloned();
         plugin.ok_or_else(|| HerderError::Plugin(format!("no connector class is called {class}")))
@@ -112,7 +120,7 @@ impl HerderHandle {
     /// A sink's group, which must have no members: a task that is still leaving would commit over the change.
     async fn idle_group(&self, name: &str, held: &Held) -> Result<String, HerderError> {
         let group = SinkTaskOptions::group(name, &held.config);
-        let members = self.bus.describe_group(&group).await?.map_or(0, |group| group.members);
+        let members = self.bus_of(&held.config).await.describe_group(&group).await?.map_or(0, |group| group.members);
         if members > 0 {
             return Err(HerderError::Plugin(format!(
                 "Failed to modify consumer group offsets for connector {name} either because its tasks haven't stopped \

@@ -96,7 +96,7 @@ impl ConnectWorker {
         let creation = self.options.policy.topic_creation;
         let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
-        warn_ignored(launch, &options.ignored);
+        let runtime = self.runtime_of(launch, &options.ignored);
         options.producer.transactional_id = exactly_once.then(|| self.options.transactional_id(&launch.id));
         let spec = SourceTaskSpec {
             id: launch.id.clone(),
@@ -108,7 +108,7 @@ impl ConnectWorker {
             transforms: chain(launch)?,
             offsets: Arc::new(Offsets { store: Arc::clone(&self.offsets), admission: launch.admission.clone() }),
         };
-        spec.spawn(self.runtime.clone(), task, launch.target).map_err(start_failure)
+        spec.spawn(runtime, task, launch.target).map_err(start_failure)
     }
 
     fn sink(&self, task: Box<dyn SinkTask>, launch: &TaskLaunch) -> Result<TaskHandle, Failure> {
@@ -116,7 +116,7 @@ impl ConnectWorker {
         let name = &launch.id.connector;
         let options = SinkTaskOptions::from_config(name, &launch.connector, self.options.times, client)
             .map_err(config_failure)?;
-        warn_ignored(launch, &options.ignored);
+        let runtime = self.runtime_of(launch, &options.ignored);
         let spec = SinkTaskSpec {
             id: launch.id.clone(),
             config: launch.config.clone(),
@@ -126,7 +126,23 @@ impl ConnectWorker {
             header_converter: self.header_converter(launch)?,
             transforms: chain(launch)?,
         };
-        spec.spawn(self.runtime.clone(), task, launch.target).map_err(start_failure)
+        spec.spawn(runtime, task, launch.target).map_err(start_failure)
+    }
+
+    /// The runtime with the connector's own clients. Warns of `admin.override.*` and those of `unread` that the bus does not use.
+    fn runtime_of(&self, launch: &TaskLaunch, unread: &[String]) -> TaskRuntime {
+        let bus = &self.runtime.bus;
+        let admin = launch.connector.keys().filter(|key| key.starts_with("admin.override."));
+        let ignored: Vec<&str> =
+            unread.iter().chain(admin).map(String::as_str).filter(|key| !bus.uses_key(key)).collect();
+        if !ignored.is_empty() && launch.id.task == 0 {
+            let keys = ignored.join(", ");
+            tracing::warn!(connector = %launch.id.connector, keys, "client settings that have no effect here");
+        }
+        TaskRuntime {
+            bus: bus.for_connector(&launch.connector).unwrap_or_else(|| Arc::clone(bus)),
+            ..self.runtime.clone()
+        }
     }
 
     fn converter(
@@ -215,13 +231,6 @@ fn config_failure(message: String) -> Failure {
 
 fn start_failure(error: StartError) -> Failure {
     Failure::connect(error.to_string())
-}
-
-fn warn_ignored(launch: &TaskLaunch, ignored: &[String]) {
-    if !ignored.is_empty() && launch.id.task == 0 {
-        let keys = ignored.join(", ");
-        tracing::warn!(connector = %launch.id.connector, keys, "client settings that have no effect here");
-    }
 }
 
 /// The store as source tasks see it.

@@ -5,7 +5,7 @@ use levada_client::{ClientError, TransportError};
 use levada_wire::ErrorCode;
 
 /// What a failed `action` means for the Connect runtime.
-pub(super) fn bus_error(action: impl Into<String>, error: ClientError) -> BusError {
+pub(in crate::connect::bus) fn bus_error(action: impl Into<String>, error: ClientError) -> BusError {
     let action = action.into();
     match error {
         error if error.is_fenced() => BusError::Fenced { cause: error.to_string() },

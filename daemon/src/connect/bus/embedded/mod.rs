@@ -4,7 +4,7 @@
 
 mod admin;
 mod consumer;
-mod error_map;
+pub(super) mod error_map;
 mod producer;
 mod reader;
 mod writer;
@@ -22,7 +22,7 @@ use writer::Writer;
 pub type Transports = Arc<dyn Fn(&str) -> Arc<dyn Transport> + Send + Sync>;
 
 /// Deadline of a single administrative call or request.
-const CALL_DEADLINE: Duration = Duration::from_secs(30);
+pub(super) const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
 /// See the module's documentation.
 pub struct EmbeddedBus {

@@ -1,0 +1,12 @@
+//! How clients get into an external cluster: settings in the names of Kafka's Java clients, logins, and tokens.
+//!
+//! Called by the node's wiring and by the bus over librdkafka. `levada-client` and librdkafka get their login from the same
+//! [`Security`], so both are the same user.
+
+mod keys;
+mod oauth;
+mod security;
+
+pub use keys::{ClientKeys, Role, is_security_key};
+pub use oauth::{Issued, Tokens};
+pub use security::Security;

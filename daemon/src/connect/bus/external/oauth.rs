@@ -1,0 +1,268 @@
+//! Tokens for OAUTHBEARER: from an issuer by the client credentials grant (KIP-768), or from a file that somebody else renews.
+
+use super::ClientKeys;
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use levada_client::{
+    BoxFuture, Token, TokenError, TokenSource,
+    jaas::{JaasEntry, parse_jaas},
+};
+use levada_env::{Env, Instant};
+use levada_tls::SslConfig;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::{Client, StatusCode, Url, header, redirect::Policy};
+use serde_json::Value as Json;
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+pub(super) const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(super) const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+pub(super) const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
+const SCOPE: &str = "sasl.oauthbearer.scope";
+const URL_ENCODE: &str = "sasl.oauthbearer.header.urlencode";
+/// The keys that are read beside `sasl.jaas.config`.
+pub(super) const KEYS: [&str; 5] = [ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, URL_ENCODE];
+
+/// Shorter than the time that a connection gives its login.
+const TIMEOUT: Duration = Duration::from_secs(8);
+/// The issuer is asked no more often than this.
+const RETRY: Duration = Duration::from_secs(1);
+/// The life of a token that does not say when it ends.
+const USUAL_LIFE: Duration = Duration::from_secs(300);
+const LONGEST_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// Largest answer or file that is read (invariant 9).
+const LARGEST: usize = 1 << 20;
+/// The bytes that a form has as `%XX`.
+const FORM: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
+
+/// The tokens of one login. All its connections share one token.
+pub struct Tokens {
+    origin: Origin,
+    extensions: Vec<(String, String)>,
+    env: Env,
+    /// The last answer, and when to ask again.
+    last: tokio::sync::Mutex<Option<(Result<Issued, TokenError>, Instant)>>,
+}
+
+enum Origin {
+    Issuer { http: Client, url: Url, id: String, secret: String, form: String },
+    File(PathBuf),
+}
+
+/// A token with its times.
+#[derive(Clone, Debug)]
+pub struct Issued {
+    /// The token.
+    pub token: Token,
+    /// When it ends.
+    pub ends: Instant,
+    /// When [`Tokens::current`] asks for the next one.
+    pub renewal: Instant,
+}
+
+/// The client's secret stays out of logs.
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tokens").finish_non_exhaustive()
+    }
+}
+
+impl Tokens {
+    /// The error begins with a key and has no secret.
+    pub(super) fn from_keys(keys: &ClientKeys, env: &Env) -> Result<Self, String> {
+        let jaas = keys.given("sasl.jaas.config").map(parse_jaas).transpose();
+        let jaas = jaas.map_err(|cause| format!("sasl.jaas.config: {cause}"))?;
+        if let Some(JaasEntry { class, .. }) = jaas.as_ref().filter(|jaas| jaas.class != "OAuthBearerLoginModule") {
+            return Err(format!(
+                "sasl.jaas.config has {class}: sasl.mechanism=OAUTHBEARER needs OAuthBearerLoginModule"
+            ));
+        }
+        let options = ClientKeys::below("", jaas.iter().flat_map(|jaas| &jaas.options));
+        let extension =
+            |(key, value): (&String, &String)| Some((key.strip_prefix("extension_")?.to_owned(), value.clone()));
+        let extensions = jaas.iter().flat_map(|jaas| &jaas.options).filter_map(extension).collect();
+        let url =
+            keys.given(ENDPOINT).ok_or_else(|| format!("{ENDPOINT} is missing; OAUTHBEARER gets its tokens there"))?;
+        let wrong = || format!("{ENDPOINT} must be a URL that begins with https://, http:// or file:///");
+        let url = Url::parse(url).map_err(|_| wrong())?;
+        let origin = match url.scheme() {
+            "file" => Origin::File(url.to_file_path().map_err(|()| wrong())?),
+            "https" | "http" => issuer(url, keys, &options, env)?,
+            _ => return Err(wrong()),
+        };
+        Ok(Self { origin, extensions, env: env.clone(), last: tokio::sync::Mutex::default() })
+    }
+
+    /// The token to use now. A token is renewed after four fifths of its life, and serves on while the issuer fails.
+    pub async fn current(&self) -> Result<Issued, TokenError> {
+        let mut last = self.last.lock().await;
+        if let Some((answer, _)) = last.as_ref().filter(|(_, next)| Instant::now() < *next) {
+            return answer.clone();
+        }
+        let (fetched, retry) = (self.fetch().await, Instant::now() + RETRY);
+        let answer = match (fetched, last.take()) {
+            (Err(error), Some((Ok(old), _))) if retry < old.ends => {
+                tracing::warn!(%error, "the OAUTHBEARER token can't be renewed yet");
+                Ok(Issued { renewal: retry, ..old })
+            }
+            (fetched, _) => fetched,
+        };
+        *last = Some((answer.clone(), answer.as_ref().map_or(retry, |issued| issued.renewal)));
+        answer
+    }
+
+    async fn fetch(&self) -> Result<Issued, TokenError> {
+        let (value, said) = match &self.origin {
+            Origin::Issuer { http, url, id, secret, form } => {
+                let request = http.post(url.clone()).basic_auth(id, Some(secret)).body(form.clone());
+                let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+                let (status, body) = ask(request.header(header::ACCEPT, "application/json")).await?;
+                read_answer(status, &body)?
+            }
+            Origin::File(path) => (self.read_file(path.clone()).await?, None),
+        };
+        if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte)) {
+            return Err(TokenError::Unavailable(format!("{ENDPOINT} gives something that is no token")));
+        }
+        let life = said.or_else(|| life_of(&value, self.env.clock.wall_ms())).unwrap_or(USUAL_LIFE).min(LONGEST_LIFE);
+        let (now, token) = (Instant::now(), Token { value, extensions: self.extensions.clone() });
+        Ok(Issued { token, ends: now + life, renewal: now + (life / 5 * 4).max(RETRY) })
+    }
+
+    async fn read_file(&self, path: PathBuf) -> Result<String, TokenError> {
+        let failed = |cause: String| TokenError::Unavailable(format!("the file of {ENDPOINT} can't be read: {cause}"));
+        let disk = self.env.disk.clone();
+        let read = tokio::task::spawn_blocking(move || disk.read_file(&path, LARGEST as u64)).await;
+        let bytes = read.map_err(|cause| failed(cause.to_string()))?.map_err(|cause| failed(cause.to_string()))?;
+        Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+    }
+}
+
+impl TokenSource for Tokens {
+    fn token(&self) -> BoxFuture<'_, Result<Token, TokenError>> {
+        Box::pin(async { Ok(self.current().await?.token) })
+    }
+}
+
+/// As in Java, a key stands over the option of `sasl.jaas.config`, and the `ssl.*` options there are for the issuer.
+fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Result<Origin, String> {
+    let given = |key, option| keys.given(key).or_else(|| options.given(option));
+    let encoded = |text: &str| utf8_percent_encode(text, FORM).to_string();
+    let encodes = keys.given(URL_ENCODE).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let needed = |key, option| {
+        let value = given(key, option).map(|value| if encodes { encoded(value) } else { value.to_owned() });
+        value.ok_or_else(|| format!("{key} is missing; set it, or {option} in sasl.jaas.config"))
+    };
+    let (id, secret) = (needed(CLIENT_ID, "clientId")?, needed(CLIENT_SECRET, "clientSecret")?);
+    let scope = given(SCOPE, "scope").map(|scope| format!("&scope={}", encoded(scope))).unwrap_or_default();
+    let wrong = |cause: String| format!("sasl.jaas.config: {cause}");
+    let ssl = SslConfig::from_keys(&|key| options.get(key).map(str::to_owned)).map_err(|all| wrong(all.join("; ")))?;
+    let tls = ssl.client(&|path| env.disk.read_file(Path::new(path), LARGEST as u64)).map_err(wrong)?;
+    let http = Client::builder().no_proxy().redirect(Policy::none()).timeout(TIMEOUT).pool_max_idle_per_host(0);
+    let http = http.tls_backend_preconfigured(tls).build().map_err(|cause| wrong(cause.to_string()))?;
+    Ok(Origin::Issuer { http, url, id, secret, form: format!("grant_type=client_credentials{scope}") })
+}
+
+async fn ask(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), TokenError> {
+    let failed = |error: reqwest::Error| {
+        // The URL may hold a secret.
+        let cause = anyhow::Error::new(error.without_url());
+        TokenError::Unavailable(format!("{ENDPOINT} gives no answer: {cause:#}"))
+    };
+    let mut answer = request.send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    while body.len() < LARGEST
+        && let Some(chunk) = answer.chunk().await.map_err(failed)?
+    {
+        body.extend_from_slice(&chunk);
+    }
+    Ok((answer.status(), body))
+}
+
+/// The token of an answer, and its life. Of a refusal only the error's name is shown: the rest may repeat the request.
+fn read_answer(status: StatusCode, body: &[u8]) -> Result<(String, Option<Duration>), TokenError> {
+    let json: Json = serde_json::from_slice(body).unwrap_or_default();
+    if status.is_success() {
+        let token = json["access_token"].as_str().unwrap_or_default();
+        return Ok((token.to_owned(), json["expires_in"].as_u64().map(Duration::from_secs)));
+    }
+    let is_name = |name: &&str| name.len() < 40 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    let name = json["error"].as_str().filter(is_name).map(|name| format!(" ({name})")).unwrap_or_default();
+    let text = format!("{ENDPOINT} answers {status}{name}");
+    Err(match status.as_u16() {
+        408 | 429 | 500.. => TokenError::Unavailable(text),
+        _ => TokenError::Refused(format!("{text}; check the URL, and the client's id, secret and scope")),
+    })
+}
+
+/// The time until a JSON Web Token ends.
+fn life_of(token: &str, now_ms: i64) -> Option<Duration> {
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    let ends_ms = serde_json::from_slice::<Json>(&claims).ok()?["exp"].as_i64()?.saturating_mul(1000);
+    Some(Duration::from_millis(u64::try_from(ends_ms.saturating_sub(now_ms)).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tokens(entries: &[(&str, &str)]) -> Result<Tokens, String> {
+        Tokens::from_keys(&ClientKeys::below("", entries.iter().copied()), &Env::real())
+    }
+
+    #[test]
+    fn a_java_clients_settings_are_read() {
+        let jaas = r#"OAuthBearerLoginModule required clientId="a" clientSecret="b/" scope="x y" extension_pool="p";"#;
+        let read = tokens(&[(ENDPOINT, "http://127.0.0.1/t"), ("sasl.jaas.config", jaas), (CLIENT_ID, "c")]).unwrap();
+        assert_eq!(read.extensions, [("pool".to_owned(), "p".to_owned())]);
+        let Origin::Issuer { id, secret, form, .. } = read.origin else { panic!("no issuer") };
+        assert_eq!((&*id, &*secret, &*form), ("c", "b/", "grant_type=client_credentials&scope=x%20y"));
+    }
+
+    #[test]
+    fn mistakes_name_the_key_and_no_secret() {
+        for (entries, key) in [
+            (vec![(CLIENT_SECRET, "hush")], ENDPOINT),
+            (vec![(ENDPOINT, "ftp://hush")], ENDPOINT),
+            (vec![(ENDPOINT, "http://127.0.0.1/t"), (CLIENT_SECRET, "hush")], CLIENT_ID),
+            (vec![("sasl.jaas.config", "PlainLoginModule required password=hush;")], "sasl.jaas.config"),
+        ] {
+            let error = tokens(&entries).unwrap_err();
+            assert!(error.starts_with(key) && !error.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_answer_gives_a_token_or_says_whether_to_ask_again() {
+        let token = read_answer(StatusCode::OK, br#"{"access_token":"t","expires_in":60}"#);
+        assert_eq!(token, Ok(("t".to_owned(), Some(Duration::from_secs(60)))));
+        assert!(matches!(read_answer(StatusCode::BAD_GATEWAY, b"<html>"), Err(TokenError::Unavailable(_))));
+        let refusal =
+            read_answer(StatusCode::UNAUTHORIZED, br#"{"error":"invalid_client","error_description":"hush"}"#);
+        assert!(
+            matches!(refusal, Err(TokenError::Refused(text)) if text.contains("invalid_client") && !text.contains("hush"))
+        );
+        let signed = format!("e30.{}.c2ln", BASE64_URL_SAFE_NO_PAD.encode(r#"{"exp":100}"#));
+        assert_eq!(life_of(&signed, 40_000), Some(Duration::from_secs(60)));
+    }
+
+    #[tokio::test]
+    async fn a_token_is_renewed_before_its_end_and_serves_on_while_that_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
+        let tokens = tokens(&[(ENDPOINT, &format!("file://{}", path.display()))]).unwrap();
+        let when_due = async || {
+            tokens.last.lock().await.as_mut().unwrap().1 = Instant::now();
+            tokens.token().await.unwrap().value
+        };
+        std::fs::write(&path, "first\n").unwrap();
+        assert_eq!(tokens.token().await.unwrap().value, "first");
+        std::fs::write(&path, "second").unwrap();
+        assert_eq!(tokens.token().await.unwrap().value, "first");
+        assert_eq!(when_due().await, "second");
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(when_due().await, "second");
+    }
+}

@@ -1,0 +1,129 @@
+//! Administration. Topics are made and listed, and groups deleted, by a client of librdkafka that lives for the call.
+//!
+//! The other calls go through `levada-client`. The crate has none for a group's offsets, and it drops the error of a
+//! description that the broker refuses.
+
+use super::{
+    KafkaBus,
+    access::Access,
+    error_map::Fault,
+    native::{AdminHandle, Client},
+    properties,
+};
+use crate::connect::bus::{
+    BoxFuture, BusAdmin, BusError, ConsumerOptions, GroupDescription, GroupPositions, NewTopic, Result,
+    TopicDescription, embedded::CALL_DEADLINE, external::Role,
+};
+use levada_connector_api::{Committed, TopicPartition};
+use rdkafka::{
+    admin::{self, AdminOptions, TopicReplication},
+    error::RDKafkaErrorCode as Code,
+};
+use std::sync::Arc;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// Clients at a time. Each has four threads, and a thousand tasks may all want a topic at once.
+static TURNS: Semaphore = Semaphore::const_new(8);
+
+impl KafkaBus {
+    async fn admin(&self) -> Result<Arc<Access>> {
+        Ok(self.access(Role::Admin).await?.0)
+    }
+
+    async fn admin_client(&self) -> Result<(Arc<Client<AdminHandle>>, SemaphorePermit<'static>)> {
+        let (access, tuning) = self.access(Role::Admin).await?;
+        let turn = TURNS.acquire().await.map_err(|_| BusError::Closed)?;
+        Ok((access.client(properties::admin(tuning))?, turn))
+    }
+}
+
+fn options() -> AdminOptions {
+    AdminOptions::new().request_timeout(Some(CALL_DEADLINE)).operation_timeout(Some(CALL_DEADLINE / 2))
+}
+
+/// The error of a call that got no answer. The client's events say why, and reading them logs them.
+fn unanswered(client: &Client<AdminHandle>, action: String, fault: impl Into<Fault>) -> BusError {
+    while client.next().is_some() {}
+    fault.into().of(action)
+}
+
+impl BusAdmin for KafkaBus {
+    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let (client, _turn) = self.admin_client().await?;
+            let replication = TopicReplication::Fixed(topic.replication_factor.map_or(-1, i32::from));
+            let mut new = admin::NewTopic::new(&topic.name, topic.partitions.unwrap_or(-1), replication);
+            new.config = topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+            let answer = client.create_topics([&new], &options());
+            let action = format!("creation of topic {}", topic.name);
+            match answer.await.map_err(|error| unanswered(&client, action, error))?.pop() {
+                Some(Ok(_)) => Ok(true),
+                Some(Err((_, Code::TopicAlreadyExists))) => Ok(false),
+                // The crate drops the broker's reason, which names the setting to mend. A second request gets it.
+                _ => self.admin().await?.direct.create_topic(topic.clone()).await,
+            }
+        })
+    }
+
+    fn list_topics(&self) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(async move {
+            let (client, _turn) = self.admin_client().await?;
+            let list = move || match client.inner().fetch_metadata(None, CALL_DEADLINE) {
+                Ok(all) => Ok(all.topics().iter().map(|topic| topic.name().to_owned()).collect()),
+                Err(error) => Err(unanswered(&client, "list of topics".to_owned(), error)),
+            };
+            self.own().runtime.spawn_blocking(list).await.unwrap_or(Err(BusError::Closed))
+        })
+    }
+
+    fn delete_group(&self, group: &str) -> BoxFuture<'_, Result<()>> {
+        let group = group.to_owned();
+        Box::pin(async move {
+            let (client, _turn) = self.admin_client().await?;
+            let answer = client.delete_groups(&[&group], &options());
+            let action = format!("deletion of group {group}");
+            match answer.await.map_err(|error| unanswered(&client, action, error))?.pop() {
+                Some(Ok(_) | Err((_, Code::GroupIdNotFound))) => Ok(()),
+                // `levada-client` waits for a coordinator that is loading.
+                _ => self.admin().await?.direct.delete_group(&group).await,
+            }
+        })
+    }
+
+    fn describe_topic(&self, topic: &str, configs: &[&str]) -> BoxFuture<'_, Result<Option<TopicDescription>>> {
+        let (topic, keys) = (topic.to_owned(), configs.iter().map(|key| (*key).to_owned()).collect::<Vec<_>>());
+        Box::pin(async move {
+            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            self.admin().await?.direct.describe_topic(&topic, &keys).await
+        })
+    }
+
+    fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>> {
+        let partitions = partitions.to_vec();
+        Box::pin(async move { self.admin().await?.direct.end_offsets(&partitions).await })
+    }
+
+    fn group_offsets(&self, group: &str) -> BoxFuture<'_, Result<Vec<Committed>>> {
+        let group = group.to_owned();
+        Box::pin(async move { self.admin().await?.direct.group_offsets(&group).await })
+    }
+
+    fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>> {
+        // The consumer's own login may read its topics and its group.
+        Box::pin(async move { self.access(Role::Consumer).await?.0.direct.group_positions(consumer).await })
+    }
+
+    fn describe_group(&self, group: &str) -> BoxFuture<'_, Result<Option<GroupDescription>>> {
+        let group = group.to_owned();
+        Box::pin(async move { self.admin().await?.direct.describe_group(&group).await })
+    }
+
+    fn alter_group_offsets(
+        &self,
+        group: &str,
+        offsets: Vec<(TopicPartition, Option<i64>)>,
+    ) -> BoxFuture<'_, Result<()>> {
+        let group = group.to_owned();
+        Box::pin(async move { self.admin().await?.direct.alter_group_offsets(&group, offsets).await })
+    }
+}

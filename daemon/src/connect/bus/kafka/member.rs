@@ -1,0 +1,68 @@
+//! The end of a consumer's membership: when its task closes or drops it, or when its owner is revoked while the task hangs.
+
+use super::{access::Access, native::ConsumerClient};
+use crate::connect::bus::{ConsumerOptions, OwnerToken};
+use levada_client::call;
+use levada_env::{Instant, time};
+use levada_wire::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
+use rdkafka::consumer::Consumer;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::oneshot, task::JoinHandle};
+
+/// How long each step of leaving may take, and the time between two looks at the client.
+const PATIENCE: Duration = Duration::from_secs(5);
+const LOOK: Duration = Duration::from_millis(5);
+
+/// A task that leaves the group. If that fails, the group goes on when the session ends.
+pub(super) struct Member {
+    /// Dropping it begins the leaving.
+    stay: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Member {
+    pub(super) fn new(
+        access: &Arc<Access>,
+        client: Arc<ConsumerClient>,
+        options: &ConsumerOptions,
+        owner: OwnerToken,
+    ) -> Self {
+        let (stay, dropped) = oneshot::channel();
+        let (own, group, instance_id) = (access.clone(), options.group.clone(), options.instance_id.clone());
+        let task = access.runtime.spawn(async move {
+            tokio::select! {
+                _ = dropped => {}
+                () = owner.revoked() => {}
+            }
+            let member_id = client.member_id();
+            close(&client).await;
+            // librdkafka keeps a static member in its group, whose partitions nobody would then read for a session.
+            if instance_id.is_some() && !member_id.is_empty() {
+                let members = vec![MemberIdentity { member_id, group_instance_id: instance_id, reason: None }];
+                let request = LeaveGroupRequest { group_id: group.clone(), members, ..LeaveGroupRequest::default() };
+                if let Err(error) = call(&own.cluster, request, PATIENCE).await {
+                    tracing::warn!(group, %error, "could not leave the group; it goes on when the session ends");
+                }
+            }
+        });
+        Self { stay, task }
+    }
+
+    pub(super) async fn leave(self) {
+        drop(self.stay);
+        let _ = self.task.await;
+    }
+}
+
+async fn close(client: &ConsumerClient) {
+    let (is_closing, deadline) = (client.close_queue().is_ok(), Instant::now() + PATIENCE);
+    loop {
+        while client.next().is_some() {}
+        // Answers a rebalance that waits, also one whose event the task has taken.
+        let _ = client.unassign();
+        if !is_closing || client.closed() || Instant::now() >= deadline {
+            return;
+        }
+        time::sleep(LOOK).await;
+    }
+}

@@ -1,0 +1,119 @@
+//! The bus over librdkafka, for an external cluster (ADR 8).
+//!
+//! Made once by the node's wiring; [`Bus::for_connector`] gives the same bus with a connector's logins and settings. Each task
+//! has a client of its own, and the task's thread serves that client's events, so no client has a polling thread.
+//!
+//! `levada-client` does what librdkafka or its Rust crate can't: topic ids, the offsets of other groups, the leaving of a
+//! static member, and the worker's writes to its own topics. Those mix the records of many owners, and librdkafka can only purge all.
+
+mod access;
+mod admin;
+mod batches;
+mod consumer;
+mod error_map;
+mod member;
+mod native;
+mod positions;
+mod producer;
+mod properties;
+mod reader;
+mod subscription;
+mod transaction;
+
+use super::{
+    BoxFuture, Bus, BusConsumer, BusProducer, ConsumerOptions, OwnerToken, ProducerOptions, Result, TopicReader,
+    WriteRecord,
+    external::{ClientKeys, Role, Security},
+};
+use access::{Access, Accesses};
+use levada_connector_api::Config;
+use levada_env::Env;
+pub use properties::LEVADA_CLIENT_ONLY;
+use properties::Properties;
+use std::sync::Arc;
+
+/// See the module's documentation.
+pub struct KafkaBus {
+    shared: Arc<Shared>,
+    /// A connector's `*.override.*` in the order of [`Role::ALL`]; `None` for the worker's own bus.
+    overrides: Option<[ClientKeys; 3]>,
+}
+
+/// What the worker and all its connectors share.
+struct Shared {
+    accesses: Accesses,
+    worker: ClientKeys,
+}
+
+impl KafkaBus {
+    /// A bus on the current runtime to the brokers at `servers`, which connects with its first call. `worker` has the worker's
+    /// keys, and `security` is what they say. The error begins with the key that is wrong.
+    pub fn new(env: &Env, servers: &[String], worker: ClientKeys, security: Security) -> Result<Self, String> {
+        for role in Role::ALL {
+            let keys = worker.of_role(role);
+            let checked = Security::from_keys(&keys, env).and_then(|_| properties::tuning(role, &keys));
+            checked.map_err(|error| format!("{}.{error}", role.name()))?;
+        }
+        let accesses = Accesses::new(env, servers, worker.security(), security)?;
+        Ok(Self { shared: Arc::new(Shared { accesses, worker }), overrides: None })
+    }
+
+    /// The worker's own login.
+    fn own(&self) -> &Arc<Access> {
+        self.shared.accesses.own()
+    }
+
+    /// The login of a client, and its other settings.
+    async fn access(&self, role: Role) -> Result<(Arc<Access>, Properties)> {
+        let Some(overrides) = &self.overrides else { return Ok((self.own().clone(), Properties::new())) };
+        let wrong = |cause| error_map::settings(role, cause);
+        let keys = self.shared.worker.of_role(role).overridden(overrides[role as usize].clone()).map_err(wrong)?;
+        let tuning = properties::tuning(role, &keys).map_err(wrong)?;
+        Ok((self.shared.accesses.of(role, keys.security()).await?, tuning))
+    }
+}
+
+impl Bus for KafkaBus {
+    fn producer(&self, options: ProducerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusProducer>>> {
+        if self.overrides.is_none() {
+            return self.own().direct.producer(options, owner);
+        }
+        Box::pin(async move {
+            let (access, tuning) = self.access(Role::Producer).await?;
+            Ok(Box::new(producer::KafkaProducer::open(access, tuning, options, owner).await?) as Box<dyn BusProducer>)
+        })
+    }
+
+    fn consumer(&self, options: ConsumerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusConsumer>>> {
+        Box::pin(async move {
+            let (access, tuning) = self.access(Role::Consumer).await?;
+            Ok(Box::new(consumer::KafkaConsumer::open(access, tuning, options, owner)?) as Box<dyn BusConsumer>)
+        })
+    }
+
+    fn reader(&self, topic: &str) -> BoxFuture<'_, Result<Box<dyn TopicReader>>> {
+        let topic = topic.into();
+        Box::pin(async move {
+            let group = self.shared.worker.given("group.id").unwrap_or("levada-connect");
+            Ok(Box::new(reader::KafkaReader::open(self.own().clone(), topic, group).await?) as Box<dyn TopicReader>)
+        })
+    }
+
+    fn write_as(
+        &self,
+        topic: &str,
+        records: Vec<WriteRecord>,
+        owner: Option<&OwnerToken>,
+    ) -> BoxFuture<'_, Result<()>> {
+        self.own().direct.write_as(topic, records, owner)
+    }
+
+    fn for_connector(&self, config: &Config) -> Option<Arc<dyn Bus>> {
+        let overrides = Role::ALL.map(|role| ClientKeys::below(&format!("{}.override.", role.name()), config));
+        Some(Arc::new(Self { shared: self.shared.clone(), overrides: Some(overrides) }))
+    }
+
+    fn uses_key(&self, key: &str) -> bool {
+        Role::of_key(key).is_some_and(|(role, key)| properties::has_effect(role, key))
+    }
+}

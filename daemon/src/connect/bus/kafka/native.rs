@@ -1,0 +1,467 @@
+//! A client of librdkafka with its queue of events: all of this bus's unsafe code.
+//!
+//! The crate's own polling does not fit a task. It can't wake a future for a producer, does not tell an empty queue from a served
+//! event, drops the partition of an error, and panics on a header name that is not UTF-8. So the queue is read here.
+
+use super::{error_map::Fault, properties::Properties};
+use crate::connect::bus::{ConsumedRecord, ProducerHeader};
+use bytes::Bytes;
+use levada_client::Token;
+use levada_connector_api::{TimestampType, TopicPartition};
+use rdkafka::{
+    ClientConfig, ClientContext, TopicPartitionList,
+    admin::AdminClient,
+    bindings as rd,
+    config::{FromClientConfigAndContext, RDKafkaLogLevel},
+    consumer::{BaseConsumer, Consumer, ConsumerContext},
+    error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code},
+    producer::{BaseProducer, DeliveryResult, Producer, ProducerContext},
+};
+use std::{
+    ffi::{CStr, CString, c_char, c_void},
+    marker::PhantomData,
+    mem::ManuallyDrop,
+    ops::Deref,
+    ptr::{self, NonNull},
+    sync::{Arc, OnceLock},
+};
+use tokio::{sync::Notify, task::AbortHandle};
+
+/// The three kinds of client.
+pub(super) type ProducerClient = Client<BaseProducer<Context>>;
+pub(super) type ConsumerClient = Client<BaseConsumer<Context>>;
+pub(super) type AdminHandle = AdminClient<Context>;
+
+/// Logs what a client says.
+pub(super) struct Context {
+    client_id: String,
+}
+
+impl ClientContext for Context {
+    fn log(&self, _level: RDKafkaLogLevel, facility: &str, text: &str) {
+        // A failed connection comes as an error too.
+        if facility != "FAIL" {
+            tracing::warn!(client = self.client_id, "librdkafka: {text}");
+        }
+    }
+
+    fn error(&self, error: KafkaError, text: &str) {
+        if error.rdkafka_error_code() != Some(Code::AllBrokersDown) {
+            tracing::warn!(client = self.client_id, "librdkafka: {text}");
+        }
+    }
+}
+
+impl ConsumerContext for Context {}
+
+impl ProducerContext for Context {
+    type DeliveryOpaque = usize;
+
+    /// Called only for what is purged while the producer is dropped.
+    fn delivery(&self, _result: &DeliveryResult<'_>, _batch: usize) {}
+}
+
+/// A client as the crate has it.
+pub(super) trait Handle: FromClientConfigAndContext<Context> + Send + Sync + 'static {
+    fn base(&self) -> &rdkafka::client::Client<Context>;
+}
+
+impl Handle for BaseProducer<Context> {
+    fn base(&self) -> &rdkafka::client::Client<Context> {
+        self.client()
+    }
+}
+
+impl Handle for BaseConsumer<Context> {
+    fn base(&self) -> &rdkafka::client::Client<Context> {
+        self.client()
+    }
+}
+
+impl Handle for AdminHandle {
+    fn base(&self) -> &rdkafka::client::Client<Context> {
+        self.inner()
+    }
+}
+
+/// A reference to a queue of librdkafka, which wakes a future when the queue is no longer empty. Its client must outlive it.
+struct Queue {
+    raw: NonNull<rd::rd_kafka_queue_t>,
+    filled: Arc<Notify>,
+}
+
+// SAFETY: librdkafka's queues lock themselves.
+unsafe impl Send for Queue {}
+// SAFETY: as above.
+unsafe impl Sync for Queue {}
+
+impl Queue {
+    /// # Safety
+    /// `raw` is a reference that nobody else destroys, and the queue is dropped before its client.
+    unsafe fn new(raw: NonNull<rd::rd_kafka_queue_t>) -> Self {
+        unsafe extern "C" fn wake(_client: *mut rd::rd_kafka_t, filled: *mut c_void) {
+            // SAFETY: `drop` removes this callback, under the queue's lock, before the `Notify` goes.
+            unsafe { &*filled.cast::<Notify>() }.notify_one();
+        }
+        let filled = Arc::new(Notify::new());
+        // SAFETY: the queue is valid, by this function's contract.
+        unsafe { rd::rd_kafka_queue_cb_event_enable(raw.as_ptr(), Some(wake), Arc::as_ptr(&filled).cast_mut().cast()) };
+        Self { raw, filled }
+    }
+
+    fn pop(&self) -> Option<RawEvent<'_>> {
+        // SAFETY: the queue is valid.
+        NonNull::new(unsafe { rd::rd_kafka_queue_poll(self.raw.as_ptr(), 0) }).map(|raw| RawEvent(raw, PhantomData))
+    }
+}
+
+impl Drop for Queue {
+    fn drop(&mut self) {
+        // SAFETY: the reference is ours, and is not used again.
+        unsafe {
+            rd::rd_kafka_queue_cb_event_enable(self.raw.as_ptr(), None, ptr::null_mut());
+            rd::rd_kafka_queue_destroy(self.raw.as_ptr());
+        }
+    }
+}
+
+/// An event, which owns all that librdkafka's calls on it point to.
+struct RawEvent<'a>(NonNull<rd::rd_kafka_event_t>, PhantomData<&'a Queue>);
+
+impl Drop for RawEvent<'_> {
+    fn drop(&mut self) {
+        // SAFETY: the event is ours, and is not used again.
+        unsafe { rd::rd_kafka_event_destroy(self.0.as_ptr()) };
+    }
+}
+
+impl RawEvent<'_> {
+    fn code(&self) -> Code {
+        // SAFETY: the event is valid.
+        unsafe { rd::rd_kafka_event_error(self.0.as_ptr()) }.into()
+    }
+
+    /// The partitions of a rebalance or a commit, each with its error.
+    fn partitions(&self) -> Vec<(TopicPartition, Code)> {
+        // SAFETY: the event owns the list, which has `cnt` elements.
+        unsafe {
+            let list = rd::rd_kafka_event_topic_partition_list(self.0.as_ptr()).as_ref();
+            let elements = list.and_then(|list| slice(list.elems, list.cnt as usize)).unwrap_or_default();
+            elements.iter().map(|element| (partition_of(element), element.err.into())).collect()
+        }
+    }
+
+    /// The partition and offset of an error.
+    fn place(&self) -> Option<(TopicPartition, i64)> {
+        // SAFETY: the call gives null or a copy, which is ours to destroy.
+        unsafe {
+            let copy = rd::rd_kafka_event_topic_partition(self.0.as_ptr());
+            let place = copy.as_ref().map(|element| (partition_of(element), element.offset))?;
+            rd::rd_kafka_topic_partition_destroy(copy);
+            Some(place)
+        }
+    }
+
+    fn log(&self, context: &Context) {
+        let (mut facility, mut line, mut level) = (ptr::null(), ptr::null(), 0);
+        // SAFETY: on success both texts are set, and belong to the event.
+        unsafe {
+            if rd::rd_kafka_event_log(self.0.as_ptr(), &raw mut facility, &raw mut line, &raw mut level) == 0 {
+                context.log(RDKafkaLogLevel::Warning, &text(facility), &text(line));
+            }
+        }
+    }
+}
+
+/// What a client has to tell.
+pub(super) enum Event<'a> {
+    /// A fetched record.
+    Record(Fetched<'a>),
+    /// Records that were acknowledged or failed: the number that they were sent with, how many, and the error.
+    Delivered(Vec<(u64, usize, Code)>),
+    /// The group gives these partitions. The member waits for a call of `assign`.
+    Assign(Vec<TopicPartition>),
+    /// The group takes all partitions. The member waits for a call of `unassign`.
+    Revoke,
+    /// All records of a partition before this offset have come.
+    End(TopicPartition, i64),
+    /// An error, which is logged already, and its partition.
+    Fault(Fault, Option<TopicPartition>),
+}
+
+/// A record inside librdkafka's fetch buffer.
+pub(super) struct Fetched<'a> {
+    message: NonNull<rd::rd_kafka_message_t>,
+    _event: RawEvent<'a>,
+}
+
+impl Fetched<'_> {
+    fn message(&self) -> &rd::rd_kafka_message_t {
+        // SAFETY: the event owns the message.
+        unsafe { self.message.as_ref() }
+    }
+
+    /// Its topic's name, and its partition.
+    pub(super) fn place(&self) -> (&[u8], i32) {
+        // SAFETY: a fetched message keeps its topic alive.
+        (unsafe { CStr::from_ptr(rd::rd_kafka_topic_name(self.message().rkt)) }.to_bytes(), self.message().partition)
+    }
+
+    /// The record, with bytes that `copy` makes.
+    pub(super) fn record(&self, mut copy: impl FnMut(&[u8]) -> Bytes) -> ConsumedRecord {
+        let (message, raw) = (self.message(), self.message.as_ptr());
+        let mut kind = rd::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
+        let (mut list, mut headers) = (ptr::null_mut(), Vec::new());
+        let (mut name, mut value, mut size) = (ptr::null(), ptr::null(), 0);
+        // SAFETY: the message owns its key, value and headers, whose lengths librdkafka gives.
+        unsafe {
+            let timestamp = rd::rd_kafka_message_timestamp(raw, &raw mut kind);
+            if is_ok(rd::rd_kafka_message_headers(raw, &raw mut list)) {
+                while is_ok(rd::rd_kafka_header_get_all(
+                    list,
+                    headers.len(),
+                    &raw mut name,
+                    &raw mut value,
+                    &raw mut size,
+                )) {
+                    headers.push(ProducerHeader {
+                        key: text(name).into(),
+                        value: slice(value.cast(), size).map(&mut copy),
+                    });
+                }
+            }
+            let is_append_time = kind == rd::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME;
+            ConsumedRecord {
+                offset: message.offset,
+                timestamp,
+                timestamp_type: if is_append_time { TimestampType::LogAppendTime } else { TimestampType::CreateTime },
+                key: slice(message.key.cast::<u8>(), message.key_len).map(&mut copy),
+                value: slice(message.payload.cast::<u8>(), message.len).map(&mut copy),
+                headers,
+            }
+        }
+    }
+}
+
+/// See the module's documentation.
+pub(super) struct Client<H: Handle> {
+    /// The queue is dropped first.
+    parts: ManuallyDrop<(Queue, H)>,
+    runtime: tokio::runtime::Handle,
+    companion: OnceLock<AbortHandle>,
+}
+
+impl<H: Handle> Deref for Client<H> {
+    type Target = H;
+
+    fn deref(&self) -> &H {
+        &self.parts.1
+    }
+}
+
+impl<H: Handle> Drop for Client<H> {
+    fn drop(&mut self) {
+        self.companion.get().inspect(|companion| companion.abort());
+        // SAFETY: the field is not used again.
+        let parts = unsafe { ManuallyDrop::take(&mut self.parts) };
+        // The end of a client waits for its threads.
+        self.runtime.spawn_blocking(move || drop(parts));
+    }
+}
+
+impl<H: Handle> Client<H> {
+    pub(super) fn new(properties: Properties, runtime: tokio::runtime::Handle) -> KafkaResult<Self> {
+        let context = Context { client_id: properties.get("client.id").cloned().unwrap_or_default() };
+        let mut config: ClientConfig = properties.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        let handle: H = config.set_log_level(RDKafkaLogLevel::Warning).create_with_context(context)?;
+        let raw = handle.base().native_ptr();
+        // SAFETY: both calls give a new reference or null, and `parts` drops the queue first. A consumer's main queue is
+        // forwarded to its consumer queue.
+        let queue = unsafe {
+            let consumers = NonNull::new(rd::rd_kafka_queue_get_consumer(raw));
+            consumers.or_else(|| NonNull::new(rd::rd_kafka_queue_get_main(raw))).map(|queue| Queue::new(queue))
+        };
+        let queue = queue.ok_or_else(|| KafkaError::ClientCreation("the client has no queue".to_owned()))?;
+        Ok(Self { parts: ManuallyDrop::new((queue, handle)), runtime, companion: OnceLock::new() })
+    }
+
+    fn raw(&self) -> *mut rd::rd_kafka_t {
+        self.base().native_ptr()
+    }
+
+    /// Ends a task when this client is dropped.
+    pub(super) fn end_with_it(&self, companion: AbortHandle) {
+        let _ = self.companion.set(companion);
+    }
+
+    /// Waits for events, after [`Client::next`] has found none. May return without one.
+    pub(super) async fn filled(&self) {
+        self.parts.0.filled.notified().await;
+    }
+
+    /// The next event, without waiting.
+    pub(super) fn next(&self) -> Option<Event<'_>> {
+        loop {
+            let event = self.parts.0.pop()?;
+            let raw = event.0.as_ptr();
+            // SAFETY: the event is valid.
+            match unsafe { rd::rd_kafka_event_type(raw) } {
+                rd::RD_KAFKA_EVENT_FETCH => {
+                    // SAFETY: the event is valid.
+                    if let Some(message) = NonNull::new(unsafe { rd::rd_kafka_event_message_next(raw) }.cast_mut()) {
+                        return Some(Event::Record(Fetched { message, _event: event }));
+                    }
+                }
+                rd::RD_KAFKA_EVENT_DR => return Some(Event::Delivered(deliveries(&event))),
+                rd::RD_KAFKA_EVENT_REBALANCE if event.code() == Code::AssignPartitions => {
+                    return Some(Event::Assign(
+                        event.partitions().into_iter().map(|(partition, _)| partition).collect(),
+                    ));
+                }
+                rd::RD_KAFKA_EVENT_REBALANCE => return Some(Event::Revoke),
+                rd::RD_KAFKA_EVENT_ERROR => return Some(self.error(&event)),
+                rd::RD_KAFKA_EVENT_LOG => event.log(self.base().context()),
+                _ => {}
+            }
+        }
+    }
+
+    fn error(&self, event: &RawEvent<'_>) -> Event<'_> {
+        match (event.code(), event.place()) {
+            (Code::PartitionEOF, Some((partition, offset))) => Event::End(partition, offset),
+            (code, place) => {
+                // SAFETY: the text belongs to the event, or is static.
+                let text = unsafe { text(rd::rd_kafka_event_error_string(event.0.as_ptr())) };
+                self.base().context().error(KafkaError::Global(code), &text);
+                Event::Fault(self.fatal().unwrap_or(Fault { code, text }), place.map(|(partition, _)| partition))
+            }
+        }
+    }
+
+    /// The error after which the client does nothing more.
+    pub(super) fn fatal(&self) -> Option<Fault> {
+        self.base().fatal_error().map(|(code, text)| Fault { code, text })
+    }
+
+    /// Sets the token for the next logins; it ends at `ends_ms` since the epoch.
+    pub(super) fn set_token(&self, token: &Token, ends_ms: i64) -> Result<(), String> {
+        let own = |text: &String| CString::new(text.as_str()).map_err(|_| "a token or an extension holds a zero byte");
+        let value = own(&token.value)?;
+        let extensions = token.extensions.iter().flat_map(|(name, value)| [own(name), own(value)]);
+        let extensions = extensions.collect::<Result<Vec<_>, _>>()?;
+        let mut pointers: Vec<_> = extensions.iter().map(|text| text.as_ptr()).collect();
+        let mut cause: [c_char; 256] = [0; 256];
+        // SAFETY: librdkafka copies the texts, and writes a terminated one into `cause`.
+        unsafe {
+            let (name, count, room) = (c"levada".as_ptr(), pointers.len(), cause.len());
+            let (list, into) = (pointers.as_mut_ptr(), cause.as_mut_ptr());
+            let code =
+                rd::rd_kafka_oauthbearer_set_token(self.raw(), value.as_ptr(), ends_ms, name, list, count, into, room);
+            if is_ok(code) { Ok(()) } else { Err(text(cause.as_ptr())) }
+        }
+    }
+}
+
+impl ConsumerClient {
+    /// Submits a commit without waiting; the future gives its answer.
+    pub(super) fn submit_commit<'a>(
+        &'a self,
+        offsets: &TopicPartitionList,
+    ) -> Result<impl Future<Output = Result<(), Fault>> + Send + use<'a>, Fault> {
+        // SAFETY: the new queue lives in a future that borrows the client. librdkafka copies the offsets.
+        let (queue, code) = unsafe {
+            let queue = Queue::new(NonNull::new(rd::rd_kafka_queue_new(self.raw())).ok_or(Code::Fail)?);
+            let code = rd::rd_kafka_commit_queue(self.raw(), offsets.ptr(), queue.raw.as_ptr(), None, ptr::null_mut());
+            (queue, code)
+        };
+        if !is_ok(code) {
+            return Err(Code::from(code).into());
+        }
+        // The answer as a whole has an error only if every partition has one.
+        let first_error = |answer: RawEvent<'_>| {
+            let codes = answer.partitions().into_iter().map(|(_, code)| code);
+            [answer.code()].into_iter().chain(codes).find(|code| *code != Code::NoError)
+        };
+        Ok(async move {
+            loop {
+                if let Some(error) = queue.pop().map(first_error) {
+                    return error.map_or(Ok(()), |code| Err(code.into()));
+                }
+                queue.filled.notified().await;
+            }
+        })
+    }
+
+    /// The member's id in its group; empty before it has joined.
+    pub(super) fn member_id(&self) -> String {
+        // SAFETY: the call gives null or a text, which is ours to free.
+        unsafe {
+            let id = rd::rd_kafka_memberid(self.raw());
+            let own = text(id);
+            rd::rd_kafka_mem_free(self.raw(), id.cast());
+            own
+        }
+    }
+
+    /// A partition's high watermark as the last fetch had it.
+    pub(super) fn high_watermark(&self, partition: &TopicPartition) -> Option<i64> {
+        let (topic, mut low, mut high) = (CString::new(&*partition.topic).ok()?, -1, -1);
+        // SAFETY: all pointers are valid for the call.
+        unsafe {
+            rd::rd_kafka_get_watermark_offsets(
+                self.raw(),
+                topic.as_ptr(),
+                partition.partition,
+                &raw mut low,
+                &raw mut high,
+            );
+        }
+        (high >= 0).then_some(high)
+    }
+
+    /// Sets each offset of `partitions` to the one behind the last record or transaction marker that has left the queue.
+    pub(super) fn read_positions(&self, partitions: &mut TopicPartitionList) {
+        // SAFETY: nobody else uses the list.
+        unsafe { rd::rd_kafka_position(self.raw(), partitions.ptr()) };
+    }
+}
+
+/// The records of a delivery report, with neighbours of one number and outcome counted together.
+fn deliveries(event: &RawEvent<'_>) -> Vec<(u64, usize, Code)> {
+    let mut runs: Vec<(u64, usize, Code)> = Vec::new();
+    // SAFETY: the event owns its messages.
+    while let Some(message) = unsafe { rd::rd_kafka_event_message_next(event.0.as_ptr()).as_ref() } {
+        let rd::rd_kafka_message_t { _private: opaque, err, .. } = *message;
+        let (number, code) = (opaque as u64, Code::from(err));
+        match runs.last_mut() {
+            Some(run) if (run.0, run.2) == (number, code) => run.1 += 1,
+            _ => runs.push((number, 1, code)),
+        }
+    }
+    runs
+}
+
+fn is_ok(code: rd::rd_kafka_resp_err_t) -> bool {
+    code == rd::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR
+}
+
+/// # Safety
+/// `start` is null, or points to `count` elements that live for `'a`.
+unsafe fn slice<'a, T>(start: *const T, count: usize) -> Option<&'a [T]> {
+    // SAFETY: by this function's contract.
+    (!start.is_null()).then(|| unsafe { std::slice::from_raw_parts(start, count) })
+}
+
+/// # Safety
+/// `start` is null, or points to a text that ends with a zero byte.
+unsafe fn text(start: *const c_char) -> String {
+    // SAFETY: by this function's contract.
+    if start.is_null() { String::new() } else { unsafe { CStr::from_ptr(start) }.to_string_lossy().into_owned() }
+}
+
+/// # Safety
+/// librdkafka has made `element`.
+unsafe fn partition_of(element: &rd::rd_kafka_topic_partition_t) -> TopicPartition {
+    // SAFETY: librdkafka's topic names end with a zero byte.
+    TopicPartition { topic: unsafe { text(element.topic) }.into(), partition: element.partition }
+}

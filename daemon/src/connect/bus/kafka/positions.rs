@@ -1,0 +1,114 @@
+//! Where a consumer is in the partitions that it owns, and the records of one poll. Pure.
+
+use crate::connect::bus::{ConsumedRecord, LostRecords, PartitionRecords};
+use bytes::{Bytes, BytesMut};
+use levada_connector_api::TopicPartition;
+use uuid::Uuid;
+
+/// Bytes that small keys and values share one allocation up to.
+const CHUNK: usize = 32 * 1024;
+
+/// One owned partition.
+#[derive(Debug)]
+pub(super) struct Position {
+    pub(super) partition: TopicPartition,
+    /// The topic's id when the partition was assigned.
+    pub(super) topic_id: Option<Uuid>,
+    /// The offset to read next; `None` until `auto.offset.reset` has found one.
+    pub(super) next: Option<i64>,
+    /// The offset that was out of range.
+    pub(super) left: Option<i64>,
+    /// Whether the task has said where to read.
+    pub(super) is_sought: bool,
+    /// The end as last known, exclusive.
+    pub(super) end: i64,
+}
+
+impl Position {
+    pub(super) fn new(partition: TopicPartition, topic_id: Option<Uuid>, next: Option<i64>) -> Self {
+        Self { partition, topic_id, next, left: None, is_sought: false, end: 0 }
+    }
+
+    pub(super) fn lag(&self) -> u64 {
+        self.next.and_then(|next| u64::try_from(self.end - next).ok()).unwrap_or(0)
+    }
+
+    /// Goes on at `offset`, and gives the records that this passes unread.
+    pub(super) fn reset(&mut self, offset: i64) -> Option<LostRecords> {
+        self.next = Some(offset);
+        let from = self.left.take().filter(|from| *from < offset)?;
+        Some(LostRecords { partition: self.partition.clone(), from, to: offset })
+    }
+}
+
+/// The position of a partition among `positions`, which are sorted.
+pub(super) fn find<'a>(positions: &'a mut [Position], topic: &[u8], partition: i32) -> Option<&'a mut Position> {
+    let order = |at: &Position| (at.partition.topic.as_bytes(), at.partition.partition).cmp(&(topic, partition));
+    positions.binary_search_by(order).ok().and_then(|index| positions.get_mut(index))
+}
+
+/// The records of one poll.
+#[derive(Default)]
+pub(super) struct Polled {
+    pub(super) groups: Vec<PartitionRecords>,
+    pub(super) records: usize,
+    pub(super) bytes: usize,
+    chunk: BytesMut,
+}
+
+impl Polled {
+    /// Copies bytes out of librdkafka's buffer.
+    pub(super) fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        self.bytes += bytes.len();
+        if self.chunk.capacity() < bytes.len() {
+            // A poll of one record takes no more memory than that record.
+            self.chunk = BytesMut::with_capacity(self.bytes.min(CHUNK).max(bytes.len()));
+        }
+        self.chunk.extend_from_slice(bytes);
+        self.chunk.split().freeze()
+    }
+
+    /// Moves a position to `next`, behind `record` if there is one. What lies before the position has come already.
+    pub(super) fn advance(&mut self, position: &mut Position, next: i64, record: Option<ConsumedRecord>) {
+        if position.next.is_none_or(|known| next <= known) {
+            return;
+        }
+        position.next = Some(next);
+        self.records += usize::from(record.is_some());
+        match self.groups.iter_mut().rev().find(|group| group.partition == position.partition) {
+            Some(group) => {
+                group.records.extend(record);
+                group.next_offset = next;
+            }
+            None => {
+                let (partition, records) = (position.partition.clone(), record.into_iter().collect());
+                self.groups.push(PartitionRecords { partition, records, next_offset: next });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(next: Option<i64>) -> Position {
+        Position::new(TopicPartition { topic: "t".into(), partition: 0 }, None, next)
+    }
+
+    #[test]
+    fn a_position_only_moves_forward_and_only_once_it_is_known() {
+        let (mut polled, mut position) = (Polled::default(), at(Some(5)));
+        polled.advance(&mut at(None), 9, None);
+        polled.advance(&mut position, 5, None);
+        assert!(polled.groups.is_empty());
+        polled.advance(&mut position, 7, None);
+        assert_eq!((polled.groups[0].next_offset, position.next), (7, Some(7)));
+    }
+
+    #[test]
+    fn a_reset_names_the_records_that_it_passes() {
+        let lost = |offset| Position { left: Some(5), ..at(None) }.reset(offset).map(|lost| (lost.from, lost.to));
+        assert_eq!((lost(8), lost(0), at(None).reset(8)), (Some((5, 8)), None, None));
+    }
+}

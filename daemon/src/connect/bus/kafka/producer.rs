@@ -1,0 +1,291 @@
+//! A source task's producer over librdkafka.
+//!
+//! The client and its threads start with the first record. Records are handed over while the owner's token is held, and a
+//! revocation purges what librdkafka still has (invariant 8).
+
+use super::{
+    access::Access,
+    batches::{Batches, Close},
+    error_map::Fault,
+    native::{Event, ProducerClient},
+    properties::{self, Properties},
+    transaction::Transaction,
+};
+use crate::connect::bus::{
+    AckReport, BoxFuture, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, Result,
+    embedded::{CALL_DEADLINE, error_map::bus_error},
+};
+use levada_client::{ClientError, metadata};
+use rdkafka::{
+    error::RDKafkaErrorCode as Code,
+    message::{Header, OwnedHeaders},
+    producer::{BaseRecord, Producer, PurgeConfig},
+};
+use std::sync::Arc;
+use tokio::task::AbortHandle;
+
+/// Kafka's default of `max.message.bytes`.
+const DEFAULT_LIMIT: usize = 1_048_588;
+
+/// See the module's documentation.
+pub(super) struct KafkaProducer {
+    access: Arc<Access>,
+    properties: Properties,
+    owner: OwnerToken,
+    /// The client, and the task that purges it on a revocation.
+    client: Option<(Arc<ProducerClient>, AbortHandle)>,
+    batches: Batches,
+    max_memory: usize,
+    transaction: Option<Transaction>,
+    /// Why nothing more can be written. The records that failed by it stay without an answer.
+    broken: Option<BusError>,
+}
+
+impl Drop for KafkaProducer {
+    fn drop(&mut self) {
+        if let Some((client, purger)) = &self.client {
+            purge(client);
+            purger.abort();
+        }
+    }
+}
+
+impl KafkaProducer {
+    /// With a transactional id, earlier producers are fenced when this returns.
+    pub(super) async fn open(
+        access: Arc<Access>,
+        tuning: Properties,
+        options: ProducerOptions,
+        owner: OwnerToken,
+    ) -> Result<Self> {
+        let mut producer = Self {
+            access,
+            properties: properties::producer(&options, tuning),
+            owner,
+            client: None,
+            batches: Batches::new(&options),
+            max_memory: options.max_in_flight_bytes,
+            transaction: None,
+            broken: None,
+        };
+        if options.transactional_id.is_some() {
+            let (client, runtime) = (producer.client()?, producer.access.runtime.clone());
+            producer.transaction = Some(Transaction::init(client, runtime, producer.owner.clone()).await?);
+        }
+        Ok(producer)
+    }
+
+    fn client(&mut self) -> Result<Arc<ProducerClient>> {
+        if let Some((client, _)) = &self.client {
+            return Ok(client.clone());
+        }
+        let client: Arc<ProducerClient> = self.access.client(self.properties.clone())?;
+        let (owner, purged) = (self.owner.clone(), client.clone());
+        let purger = self.access.runtime.spawn(async move {
+            owner.revoked().await;
+            purge(&purged);
+        });
+        self.client = Some((client.clone(), purger.abort_handle()));
+        Ok(client)
+    }
+
+    /// Hands librdkafka the closed batches that may go.
+    fn submit(&mut self) -> Result<()> {
+        let owner = self.owner.clone();
+        let _held = owner.hold()?;
+        if self.batches.has_closed() && self.broken.is_none() {
+            let client = self.client()?;
+            if let Some(transaction) = &mut self.transaction {
+                transaction.begin()?;
+            }
+            for (partition, batch) in self.batches.take_closed() {
+                let mut records = batch.records(&partition).enumerate();
+                let failed = records.find_map(|(sent, record)| Some((sent, send(&client, record, batch.first).err()?)));
+                if let Some((sent, fault)) = failed {
+                    self.answered(&client, batch.first, batch.len() - sent, Some(fault));
+                }
+            }
+        }
+        self.broken.clone().map_or(Ok(()), Err)
+    }
+
+    fn close_and_submit(&mut self, which: Close) -> Result<()> {
+        self.collect();
+        self.batches.close(which);
+        self.submit()
+    }
+
+    /// Takes librdkafka's answers. True when a batch got its last one.
+    fn collect(&mut self) -> bool {
+        let Some((client, _)) = &self.client else { return false };
+        let (client, mut has_news) = (client.clone(), false);
+        while let Some(event) = client.next() {
+            let Event::Delivered(runs) = event else { continue };
+            for (first, records, code) in runs {
+                has_news |= self.answered(&client, first, records, (code != Code::NoError).then(|| code.into()));
+            }
+        }
+        has_news
+    }
+
+    fn answered(&mut self, client: &ProducerClient, first: u64, records: usize, fault: Option<Fault>) -> bool {
+        let Some((fault, partition)) = fault.and_then(|fault| Some((fault, self.batches.partition_of(first)?))) else {
+            return self.batches.answered(first, records, None);
+        };
+        let action = format!("produce to {}-{}", partition.topic, partition.partition);
+        let fatal = client.fatal();
+        let is_the_end = fatal.is_some() || fault.ends_the_producer();
+        let fault = fatal.unwrap_or(fault);
+        let error = match &mut self.transaction {
+            _ if self.owner.is_revoked() => return false,
+            Some(transaction) => transaction.fail(fault.in_transaction(action)),
+            None if is_the_end => {
+                self.broken.get_or_insert(fault.of(action));
+                return false;
+            }
+            None => fault.of(action),
+        };
+        self.batches.answered(first, records, Some(error))
+    }
+
+    /// Waits for librdkafka's next events, or for a revocation.
+    async fn wait(&self) {
+        if let Some((client, _)) = &self.client {
+            tokio::select! {
+                () = client.filled() => {}
+                () = self.owner.revoked() => {}
+            }
+        }
+    }
+
+    /// Submits everything, and waits until `holds` is true.
+    async fn flush_until(&mut self, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        loop {
+            self.close_and_submit(Close::All)?;
+            if holds(self) {
+                return Ok(());
+            }
+            self.wait().await;
+        }
+    }
+
+    async fn look_up(&mut self, topic: &Arc<str>, create: bool) -> Result<Option<i32>, ClientError> {
+        let found = metadata::topics(&self.access.cluster, &[topic], create, CALL_DEADLINE).await?;
+        let Some(found) = found.into_iter().next() else { return Ok(None) };
+        let configs = match self.access.admin.topic_configs(topic, &["max.message.bytes"]).await {
+            // Whoever may write a topic may not always see its configuration.
+            Err(ClientError::Refused { code, .. }) if !code.is_retriable() => Vec::new(),
+            configs => configs?,
+        };
+        let limit = configs.iter().find_map(|(_, value)| value.parse().ok()).unwrap_or(DEFAULT_LIMIT);
+        let own = properties::number(&self.properties, "message.max.bytes").map_or(limit, |bytes| bytes as usize);
+        self.batches.add_topic(topic.clone(), found.partitions, limit.min(own));
+        Ok(Some(found.partitions))
+    }
+
+    fn transaction(&mut self) -> Result<&mut Transaction> {
+        let missing = || Fault::from(Code::NotConfigured).of("the end of a transaction without transactional.id");
+        self.transaction.as_mut().ok_or_else(missing)
+    }
+}
+
+fn send(client: &ProducerClient, record: ProducerRecord<'_>, batch: u64) -> Result<(), Fault> {
+    let headers = (!record.headers.is_empty()).then(|| {
+        record.headers.iter().fold(OwnedHeaders::new_with_capacity(record.headers.len()), |all, header| {
+            all.insert(Header { key: &header.key, value: header.value.as_deref() })
+        })
+    });
+    let ProducerRecord { topic, partition, key, value: payload, timestamp, .. } = record;
+    let record = BaseRecord { topic, partition, key, payload, timestamp, headers, delivery_opaque: batch as usize };
+    client.send(record).map_err(|(error, _)| error.into())
+}
+
+/// Drops what is queued, and the retries of what is on its way.
+fn purge(client: &ProducerClient) {
+    client.purge(PurgeConfig::default().queue().inflight().non_blocking());
+}
+
+impl BusProducer for KafkaProducer {
+    fn load_topic<'a>(&'a mut self, topic: &'a Arc<str>, create: bool) -> BoxFuture<'a, Result<Option<i32>>> {
+        Box::pin(async move {
+            if let Some(partitions) = self.batches.partitions(topic) {
+                return Ok(Some(partitions));
+            }
+            self.look_up(topic, create).await.map_err(|error| bus_error(format!("look-up of topic {topic}"), error))
+        })
+    }
+
+    fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
+        let batch = self.batches.append(record)?;
+        if self.batches.has_closed() {
+            self.collect();
+            self.submit()?;
+        }
+        Ok(batch)
+    }
+
+    fn has_room(&self) -> bool {
+        self.batches.memory() < self.max_memory
+    }
+
+    fn room(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.flush_until(Self::has_room))
+    }
+
+    fn submit_idle(&mut self) -> Result<()> {
+        self.close_and_submit(Close::Idle)
+    }
+
+    fn submit_lingered(&mut self) -> Result<()> {
+        self.close_and_submit(Close::Lingered)
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.close_and_submit(Close::All)
+    }
+
+    fn acks(&mut self) -> AckReport {
+        self.collect();
+        // The next submission gives the error again.
+        let _ = self.submit();
+        self.batches.report()
+    }
+
+    fn progress(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            while !self.collect() && self.batches.has_flights() && !self.owner.is_revoked() {
+                self.wait().await;
+            }
+        })
+    }
+
+    fn accept_failure(&mut self, first: u64) {
+        self.batches.done(first);
+    }
+
+    fn commit_transaction(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.flush_until(|producer| producer.batches.memory() == 0).await?;
+            self.transaction()?.commit().await
+        })
+    }
+
+    fn abort_transaction(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.batches.discard();
+            let client = self.client()?;
+            // librdkafka aborts only when the answers for all records are taken.
+            loop {
+                self.collect();
+                tokio::select! {
+                    aborted = self.transaction()?.abort() => return aborted,
+                    () = client.filled() => {}
+                }
+            }
+        })
+    }
+
+    fn bytes_in_flight(&self) -> usize {
+        self.batches.memory()
+    }
+}

@@ -1,0 +1,68 @@
+//! Which topics a consumer reads, looked up now and then.
+//!
+//! librdkafka gets names only. Its own patterns are not Java's, and it does not show the ids that tell a topic from an earlier
+//! one of the same name.
+
+use crate::connect::bus::ConsumerOptions;
+use levada_client::{ClientError, Cluster, metadata};
+use levada_env::Instant;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use uuid::Uuid;
+
+/// Time between two looks; while a topic is missing or after an error; and the longest wait for one.
+const PERIOD: Duration = Duration::from_secs(30);
+const SOON: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// See the module's documentation.
+pub(super) struct Subscription {
+    /// Id and partition count of the topics that exist.
+    known: BTreeMap<Arc<str>, (Uuid, i32)>,
+    /// When to look again.
+    pub(super) due: Instant,
+}
+
+impl Subscription {
+    pub(super) fn new() -> Self {
+        Self { known: BTreeMap::new(), due: Instant::now() }
+    }
+
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.known.keys().map(|name| &**name).collect()
+    }
+
+    /// `None` for a topic that is missing, and on brokers without topic ids.
+    pub(super) fn id(&self, topic: &str) -> Option<Uuid> {
+        self.known.get(topic).map(|(id, _)| *id).filter(|id| !id.is_nil())
+    }
+
+    pub(super) fn partitions(&self, topic: &str) -> i32 {
+        self.known.get(topic).map_or(0, |(_, partitions)| *partitions)
+    }
+
+    pub(super) fn look_soon(&mut self) {
+        self.due = self.due.min(Instant::now() + SOON);
+    }
+
+    /// Looks the topics up, and makes none. True when there are other names than before.
+    pub(super) async fn look(&mut self, cluster: &Cluster, options: &ConsumerOptions) -> Result<bool, ClientError> {
+        let wanted: Vec<&str> = options.topics.iter().map(String::as_str).collect();
+        let found =
+            metadata::topics(cluster, if options.topics_regex.is_some() { &[] } else { &wanted }, false, PATIENCE)
+                .await;
+        self.due = Instant::now() + SOON;
+        let is_read = |topic: &metadata::Topic| {
+            options
+                .topics_regex
+                .as_ref()
+                .is_none_or(|regex| !topic.internal && regex.matches(&topic.name).unwrap_or(false))
+        };
+        let known: BTreeMap<_, _> =
+            found?.into_iter().filter(is_read).map(|topic| (topic.name, (topic.id, topic.partitions))).collect();
+        if !known.is_empty() && wanted.iter().all(|name| known.contains_key(*name)) {
+            self.due = Instant::now() + PERIOD;
+        }
+        let before = std::mem::replace(&mut self.known, known);
+        Ok(!before.keys().eq(self.known.keys()))
+    }
+}
