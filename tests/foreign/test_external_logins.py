@@ -38,7 +38,8 @@ def node(external, tmp_path_factory):
     issuer = Issuer(files)
     users = " ".join(f'user_{user}="{user}-secret"' for user in ("worker", "writer", "reader", "keeper"))
     daemon = levada.Daemon(tmp_path_factory.mktemp("node"), [
-        *SETTINGS, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER", f"sasl.jaas.config={PLAIN} {users};",
+        *SETTINGS, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER",
+        f"listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} {users};",
         f"sasl.oauthbearer.jwks.endpoint.url=file:{issuer.keys}", "sasl.oauthbearer.expected.audience=kafka",
         "sasl.oauthbearer.expected.issuer=issuer", f"broker.ssl.keystore.location={files}/node.all",
         f"broker.ssl.truststore.location={files}/ca.pem", "listener.name.ssl.ssl.client.auth=required",
