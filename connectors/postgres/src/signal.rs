@@ -1,4 +1,4 @@
-//! Signals: what a row of the signal table asks for, and how far an incremental snapshot has come.
+//! Signals: what a row of the signal table asks for.
 
 use serde_json::{Value, json};
 
@@ -99,9 +99,11 @@ pub struct Gathering {
 }
 
 impl Gathering {
-    /// Beside those that wait already.
-    pub fn beside(waiting: &[Asked]) -> Self {
-        Self { tables: Vec::new(), count: waiting.len(), bytes: waiting.iter().map(Asked::bytes).sum() }
+    /// With the room that is left after the tables that wait already.
+    pub fn after<'a>(waiting: impl IntoIterator<Item = &'a Asked>) -> Self {
+        let (count, bytes) =
+            waiting.into_iter().fold((0, 0), |(count, bytes), asked| (count + 1, bytes + asked.bytes()));
+        Self { tables: Vec::new(), count, bytes }
     }
 
     /// Adds one; the error says why it has no room.
@@ -122,64 +124,6 @@ impl Gathering {
     /// Those that were added.
     pub fn tables(self) -> Vec<Asked> {
         self.tables
-    }
-}
-
-/// How far an incremental snapshot has come; in the offset, so that it goes on after a restart.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Incremental {
-    /// Tables still to be read, the first of them now.
-    pub tables: Vec<Asked>,
-    /// Key of the last row that was read of the first.
-    pub last: Option<Vec<String>>,
-    /// Greatest key that it had when its reading began.
-    pub most: Option<Vec<String>>,
-    /// Whether it waits for `resume-snapshot`.
-    pub paused: bool,
-    /// Rows that were read of the first, about.
-    pub read: u64,
-    /// Tables that are read.
-    pub done: u64,
-}
-
-impl Incremental {
-    /// As a part of an offset.
-    pub fn to_json(&self) -> Value {
-        let tables: Vec<_> = self.tables.iter().map(Asked::to_json).collect();
-        json!({
-            "tables": tables, "last": self.last, "most": self.most, "paused": self.paused, "read": self.read,
-            "done": self.done,
-        })
-    }
-
-    /// Of an offset.
-    pub fn from_json(value: &Value) -> Option<Self> {
-        let key = |name: &str| {
-            let texts = value.get(name)?.as_array()?;
-            texts.iter().map(|text| text.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
-        };
-        Some(Self {
-            tables: value.get("tables")?.as_array()?.iter().filter_map(Asked::from_json).collect(),
-            last: key("last"),
-            most: key("most"),
-            paused: value.get("paused").and_then(Value::as_bool).unwrap_or(false),
-            read: value.get("read").and_then(Value::as_u64).unwrap_or(0),
-            done: value.get("done").and_then(Value::as_u64).unwrap_or(0),
-        })
-    }
-
-    /// Begins anew with the table that is read: what was read of it is worth nothing.
-    pub fn restart(&mut self) {
-        (self.last, self.most, self.read) = (None, None, 0);
-    }
-
-    /// Goes on to the next table.
-    pub fn next_table(&mut self) {
-        if !self.tables.is_empty() {
-            self.tables.remove(0);
-        }
-        self.restart();
-        self.done += 1;
     }
 }
 
@@ -269,32 +213,19 @@ mod tests {
 
     #[test]
     fn no_more_tables_wait_than_an_offset_has_room_for() {
-        let mut waiting = Gathering::beside(&[]);
+        let mut waiting = Gathering::after(&[]);
         for number in 0..MOST_WAITING {
             waiting.push(&format!("s.t{number}"), None).unwrap();
         }
         assert!(waiting.push("s.more", None).unwrap_err().contains("10000 tables"));
-        let mut more = Gathering::beside(&waiting.tables());
+        let mut more = Gathering::after(&waiting.tables());
         assert!(more.push("s.more", None).is_err(), "those before count");
         let filter = "x".repeat(MOST_WAITING_BYTES / 2);
-        let mut long = Gathering::beside(&[]);
+        let mut long = Gathering::after(&[]);
         long.push("a.b", Some(&filter)).unwrap();
         assert!(long.push("a.c", Some(&filter)).is_err());
         let names = vec!["a.b"; MOST_WAITING + 1];
         let data = json!({ "data-collections": names }).to_string();
         assert!(Signal::parse("execute-snapshot", Some(&data)).unwrap_err().contains("10000"));
-    }
-
-    #[test]
-    fn progress_comes_back_from_an_offset() {
-        let progress = Incremental {
-            tables: vec![Asked { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
-            last: Some(vec!["1".to_owned()]),
-            most: None,
-            paused: true,
-            read: 7,
-            done: 2,
-        };
-        assert_eq!(Incremental::from_json(&progress.to_json()), Some(progress));
     }
 }

@@ -1,16 +1,15 @@
-//! The source task: hands over what the reading thread has read, and starts another one when that ends.
+//! The source task: hands the reader's deliveries to the runtime, and starts another reader when one ends.
 
 use crate::{
     config::{SourceConfig, unsupported},
     error::Error,
     offset::{self, Position},
     problems::Problems,
-    reading::{Begin, Chunk, Popped, Pump, Settings, check_signal},
-    shape,
+    reading::{Handover, Popped, Reader, Settings, check_signal},
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Reach, Result, SignalTopic, SourceBatch,
-    SourceOffset, SourcePartition, SourceTask, SourceTaskContext,
+    Config, ConnectorConfig, ConnectorError, Result, SignalTopic, SourceBatch, SourceOffset, SourcePartition,
+    SourceTask, SourceTaskContext,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -25,14 +24,8 @@ pub struct PostgresSourceTask {
 
 struct Running {
     settings: Settings,
-    partition: Arc<SourcePartition>,
-    /// Behind the last record that was handed over.
-    begin: Begin,
-    pump: Option<Pump>,
-    /// Checkpoints of table shapes, which wait for the next position. An exactly-once worker may commit at any checkpoint, and rows that no
-    /// position covers would be sent again.
-    shapes: Vec<Checkpoint>,
-    failures: i32,
+    handover: Handover,
+    reader: Option<Reader>,
 }
 
 impl SourceTask for PostgresSourceTask {
@@ -53,10 +46,9 @@ impl SourceTask for PostgresSourceTask {
         let run_id = uuid::Uuid::new_v4().to_string();
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
+        let handover = Handover::new(&typed, position);
         let settings = Settings { config: typed, raw: config, context, run_id, inbox: Arc::default(), problems };
-        let partition = Arc::new(partition);
-        let begin = Begin { position, ..Begin::default() };
-        self.running = Some(Running { settings, partition, begin, pump: None, shapes: Vec::new(), failures: 0 });
+        self.running = Some(Running { settings, handover, reader: None });
         Ok(())
     }
 
@@ -65,8 +57,8 @@ impl SourceTask for PostgresSourceTask {
         let mut left = max_wait;
         loop {
             let nap = left.min(NAP);
-            match running.pump()?.pop(nap) {
-                Popped::Chunk(chunk) => return running.taken(chunk),
+            match running.reader()?.pop(nap) {
+                Popped::Delivery(delivery) => return running.handover.accept(delivery),
                 Popped::End(end) => return running.ended(end),
                 Popped::Nothing => {}
             }
@@ -78,15 +70,9 @@ impl SourceTask for PostgresSourceTask {
     }
 
     fn committed(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
-        let Some(running) = &self.running else { return Ok(()) };
-        for (partition, offset) in offsets {
-            if **partition == *running.partition
-                && let Ok(position) = Position::from_offset(offset)
-                && let Some(pump) = &running.pump
-                // A snapshot's offsets say nothing of the stream.
-                && !position.in_snapshot()
-            {
-                pump.stored(position.resume().from);
+        if let Some(Running { handover, reader: Some(reader), .. }) = &self.running {
+            for lsn in offsets.iter().filter_map(|(partition, offset)| handover.releases(partition, offset)) {
+                reader.stored(lsn);
             }
         }
         Ok(())
@@ -122,62 +108,22 @@ fn accept_signals(context: &dyn SourceTaskContext, config: &SourceConfig, positi
 }
 
 impl Running {
-    fn pump(&mut self) -> Result<&Pump> {
-        if self.pump.is_none() {
-            let started = Pump::start(self.settings.clone(), self.begin.clone());
-            self.pump =
-                Some(started.map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))?);
-        }
-        self.pump.as_ref().ok_or_else(|| ConnectorError::fatal("the reading thread is gone"))
+    fn reader(&mut self) -> Result<&Reader> {
+        let reader = match self.reader.take() {
+            Some(reader) => reader,
+            None => Reader::start(self.settings.clone(), self.handover.restart().clone())
+                .map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))?,
+        };
+        Ok(self.reader.insert(reader))
     }
 
-    fn taken(&mut self, chunk: Chunk) -> Result<SourceBatch> {
-        let mut checkpoints = Vec::new();
-        let after = chunk.records.len();
-        if after > 0 {
-            self.failures = 0;
-        }
-        for (relation, offset) in chunk.shapes {
-            let partition = shape::partition(&self.settings.config.capture.topic_prefix, relation);
-            self.begin.shapes.insert(relation, offset.clone());
-            self.shapes.push(Checkpoint { after, partition: Arc::new(partition), offset, reach: Reach::All });
-        }
-        if let Some(offset) = chunk.offset {
-            let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;
-            // A snapshot's first offset comes before anything of it was read.
-            if !position.in_snapshot() {
-                self.failures = 0;
-            }
-            self.begin.again |= !position.in_snapshot();
-            self.begin.position = Some(position);
-            checkpoints.extend(self.shapes.drain(..).map(|shape| Checkpoint { after, ..shape }));
-            checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
-        }
-        Ok(SourceBatch { records: chunk.records, checkpoints })
-    }
-
-    /// The thread has ended: the next poll starts another one, when the runtime tries again.
+    /// The reader has ended. The next poll starts another one, if the runtime tries again.
     fn ended(&mut self, end: Result<(), Error>) -> Result<SourceBatch> {
-        self.pump = None;
-        let Err(error) = end else { return Ok(SourceBatch::default()) };
-        if matches!(error, Error::Stopped) {
-            return if self.settings.context.cancelled() {
-                Err(ConnectorError::cancelled())
-            } else {
-                Ok(SourceBatch::default())
-            };
+        self.reader = None;
+        match end {
+            Err(Error::Stopped) if self.settings.context.cancelled() => Err(ConnectorError::cancelled()),
+            Ok(()) | Err(Error::Stopped) => Ok(SourceBatch::default()),
+            Err(error) => Err(self.handover.failed(error)),
         }
-        // A pause lasts as long as the user likes.
-        let waits = matches!(error, Error::SchemaChange { .. });
-        let error = ConnectorError::from(error);
-        if error.kind == ErrorKind::Retriable && !waits {
-            self.failures += 1;
-            let most = self.settings.config.streaming.max_retries;
-            if most >= 0 && self.failures > most {
-                let text = format!("reading failed {} times (errors.max.retries={most}): {error}", self.failures);
-                return Err(ConnectorError::retries_used_up(text, error));
-            }
-        }
-        Err(error)
     }
 }

@@ -1,6 +1,6 @@
 //! Events of rows.
 
-use super::{Batch, Emitter, Moment, emitter::now_nanos};
+use super::{Batch, Emitter, Moment};
 use crate::table::{DecodedRow, Table};
 use levada_connector_api::{Header, Schema, SchemaType, SourceRecord, Str, Value};
 use std::sync::Arc;
@@ -129,7 +129,7 @@ impl Emitter {
         } else {
             Value::Null
         };
-        let now = now_nanos();
+        let now = self.now;
         let values = vec![
             before,
             after,

@@ -1,13 +1,10 @@
-//! Makes records. Holds what all of them share, so that one costs its own values and little else.
+//! Makes records. Holds what all of them share, so that one costs its own values and little else. The records of transactions,
+//! messages and heartbeats are made here, those of rows in `change`.
 
 use super::{SharedSchemas, TransactionCount};
-use crate::{config::BinaryMode, naming::Naming, pattern::Choice, table::Table};
-use levada_connector_api::{Header, Headers, SourceRecord, Str, Struct, Value};
-use std::{
-    fmt::Write,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice, table::Table};
+use levada_connector_api::{Bytes, Header, Headers, SourceRecord, Str, Struct, Value};
+use std::{fmt::Write, sync::Arc};
 
 /// Bytes of memory that a record takes beside its values, about.
 const RECORD_OVERHEAD: usize = 1024;
@@ -130,6 +127,8 @@ pub struct Emitter {
     /// The transaction under way, while transactions are counted.
     pub(super) transaction: Option<TransactionCount>,
     pub(super) headers: Headers,
+    /// Nanoseconds since 1970 that events name as the time of their making.
+    pub(super) now: i64,
     version: Str,
     connector: Str,
     prefix: Str,
@@ -164,6 +163,7 @@ impl Emitter {
             message_topic: naming.messages(),
             transaction: None,
             headers,
+            now: 0,
             version: Str::from_static(crate::VERSION),
             connector: Str::from_static("postgresql"),
             prefix: options.prefix.clone().into(),
@@ -173,6 +173,11 @@ impl Emitter {
             options,
             schemas,
         }
+    }
+
+    /// Sets the time of the next events, in nanoseconds since 1970.
+    pub fn set_time(&mut self, nanos: i64) {
+        self.now = nanos;
     }
 
     /// The count of the transaction under way, for the offset.
@@ -280,9 +285,104 @@ impl Emitter {
             headers,
         }
     }
+
+    /// A transaction begins. One that a stored offset stands in the midst of goes on being counted.
+    pub fn begin(&mut self, xid: u32, moment: &Moment, batch: &mut Batch) {
+        if !self.options.transactions || self.transaction.as_ref().is_some_and(|count| count.xid == xid) {
+            return;
+        }
+        self.transaction = Some(TransactionCount::new(xid));
+        let id = format!("{xid}:{}", moment.lsn);
+        self.boundary("BEGIN", id, Value::Null, Value::Null, moment.micros, batch);
+    }
+
+    /// The transaction ends.
+    pub fn end(&mut self, moment: &Moment, batch: &mut Batch) {
+        let Some(count) = self.transaction.take() else { return };
+        let collection = |(name, events): (String, i64)| {
+            Value::structure(Arc::clone(&self.schemas.collection), vec![Value::string(name), Value::Int64(events)])
+        };
+        let collections = Value::Array(count.collections.into_iter().map(collection).collect());
+        let id = format!("{}:{}", count.xid, moment.lsn);
+        self.boundary("END", id, Value::Int64(count.total), collections, moment.micros, batch);
+    }
+
+    fn boundary(
+        &self,
+        status: &'static str,
+        id: String,
+        events: Value,
+        collections: Value,
+        micros: i64,
+        batch: &mut Batch,
+    ) {
+        let id = Str::from(id);
+        let key = Value::structure(Arc::clone(&self.schemas.transaction_key), vec![Value::String(id.clone())]);
+        let values = vec![
+            Value::String(Str::from_static(status)),
+            Value::String(id),
+            events,
+            collections,
+            Value::Int64(micros.div_euclid(1000)),
+        ];
+        batch.push(side_record(
+            &self.transaction_topic,
+            key,
+            Value::structure(Arc::clone(&self.schemas.transaction_value), values),
+        ));
+    }
+
+    /// A message of `pg_logical_emit_message`.
+    pub fn message(&mut self, prefix: &str, content: Bytes, moment: &Moment, batch: &mut Batch) {
+        if !self.options.messages.chooses(prefix) || self.skips("m") {
+            return;
+        }
+        let transaction = match moment.tx_id {
+            Some(_) => self.transaction_block("LOGICAL_DECODING_MESSAGE", moment),
+            None => Value::Null,
+        };
+        let prefix = Value::string(prefix);
+        let block = vec![prefix.clone(), binary(content, self.options.binary)];
+        let nowhere = Str::from_static("");
+        let values = vec![
+            Value::String(Str::from_static("m")),
+            Value::Int64(self.now / 1_000_000),
+            self.source(moment, &nowhere, &nowhere),
+            transaction,
+            Value::structure(Arc::clone(&self.schemas.message_block), block),
+        ];
+        let key = Value::structure(Arc::clone(&self.schemas.message_key), vec![prefix]);
+        batch.push(side_record(
+            &self.message_topic,
+            key,
+            Value::structure(Arc::clone(&self.schemas.message_value), values),
+        ));
+    }
+
+    /// A sign of life.
+    pub fn heartbeat(&self, batch: &mut Batch) {
+        let key =
+            Value::structure(Arc::clone(&self.schemas.heartbeat_key), vec![Value::string(self.options.prefix.clone())]);
+        let value =
+            Value::structure(Arc::clone(&self.schemas.heartbeat_value), vec![Value::Int64(self.now / 1_000_000)]);
+        batch.push(side_record(&self.heartbeat_topic, key, value));
+    }
 }
 
-/// Nanoseconds since 1970 by this machine's clock.
-pub(super) fn now_nanos() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as i64)
+/// A record that is of no table.
+fn side_record(topic: &Arc<str>, key: Value, value: Value) -> SourceRecord {
+    let schema = |value: &Value| match value {
+        Value::Struct(value) => Some(Arc::clone(&value.schema)),
+        _ => None,
+    };
+    SourceRecord {
+        topic: Arc::clone(topic),
+        partition: None,
+        key_schema: schema(&key),
+        key,
+        value_schema: schema(&value),
+        value,
+        timestamp: None,
+        headers: Headers::new(),
+    }
 }

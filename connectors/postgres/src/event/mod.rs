@@ -4,7 +4,6 @@ mod change;
 mod emitter;
 mod schema_change;
 mod schemas;
-mod side;
 mod transaction;
 
 pub use change::UNSENT;

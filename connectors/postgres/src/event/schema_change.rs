@@ -1,7 +1,7 @@
 //! Records of the schema-change topic: those of Debezium's connectors that have one (its PostgreSQL connector has none), with
 //! the table before and the list of what changed beside the table.
 
-use super::{Batch, Emitter, Moment, emitter::now_nanos};
+use super::{Batch, Emitter, Moment};
 use crate::{
     naming::Naming,
     shape::{Change, Shape, ShapeColumn},
@@ -155,47 +155,45 @@ impl SchemaChanges {
         let values = vec![kind, text(change.column.as_ref()), text(change.from.as_ref()), text(change.to.as_ref())];
         Value::structure(Arc::clone(&self.effect), values)
     }
-}
 
-impl Emitter {
-    /// A table that is seen for the first time (`before` is none), or that has changed.
-    pub fn schema_change(
-        &mut self,
-        schemas: &SchemaChanges,
+    /// Makes the record of a table that is seen for the first time (`before` is none), or that has changed.
+    pub fn emit(
+        &self,
+        emitter: &mut Emitter,
         before: Option<&Shape>,
         after: &Shape,
         changes: &[Change],
         moment: &Moment,
         batch: &mut Batch,
     ) {
-        let database = self.options.database.clone();
+        let database = emitter.options.database.clone();
         let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
         let id = [&database, &after.schema, &after.name].map(|name| quoted(name)).join(".");
         let change = vec![
             Value::String(Str::from_static(if before.is_some() { "ALTER" } else { "CREATE" })),
             Value::string(id),
-            schemas.table(after),
-            before.map_or(Value::Null, |before| schemas.table(before)),
-            Value::Array(changes.iter().map(|change| schemas.effect(change)).collect()),
+            self.table(after),
+            before.map_or(Value::Null, |before| self.table(before)),
+            Value::Array(changes.iter().map(|change| self.effect(change)).collect()),
         ];
         let (schema, table) = (Str::from(after.schema.as_str()), Str::from(after.name.as_str()));
         let values = vec![
-            self.source(moment, &schema, &table),
-            Value::Int64(now_nanos() / 1_000_000),
+            emitter.source(moment, &schema, &table),
+            Value::Int64(emitter.now / 1_000_000),
             Value::string(database.clone()),
             Value::String(schema),
             Value::Null,
-            Value::Array(vec![Value::structure(Arc::clone(&schemas.change), change)]),
+            Value::Array(vec![Value::structure(Arc::clone(&self.change), change)]),
         ];
         batch.grow(256 * after.columns.len());
         batch.push(SourceRecord {
-            topic: Arc::clone(&schemas.topic),
+            topic: Arc::clone(&self.topic),
             // One partition, so that the changes of all tables stay in order.
             partition: Some(0),
-            key_schema: Some(Arc::clone(&schemas.key)),
-            key: Value::structure(Arc::clone(&schemas.key), vec![Value::string(database)]),
-            value_schema: Some(Arc::clone(&schemas.value)),
-            value: Value::structure(Arc::clone(&schemas.value), values),
+            key_schema: Some(Arc::clone(&self.key)),
+            key: Value::structure(Arc::clone(&self.key), vec![Value::string(database)]),
+            value_schema: Some(Arc::clone(&self.value)),
+            value: Value::structure(Arc::clone(&self.value), values),
             timestamp: None,
             headers: Headers::new(),
         });

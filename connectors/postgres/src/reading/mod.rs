@@ -1,42 +1,22 @@
-//! The reading side of a task: a thread of its own with a runtime of one thread, between the server and a queue of
-//! bounded size. It answers the server while the queue is full.
+//! The reading side of the change source: a thread of its own between the server and a queue of bounded size.
+//!
+//! - [`machine`] decides. It has no socket, file, clock or `async`.
+//! - [`shell`] reads the stream and the clocks, gives them to the machine, and carries out the machine's wishes.
+//! - [`server`] has the SQL that the shell needs for that.
+//! - [`monitor`] watches the slot and the publication in a session of its own.
+//! - [`reader`] is the thread that runs the shell and the monitor.
 
-mod alongside;
-mod beat;
-mod blocking;
-mod channels;
-mod checks;
-mod conditions;
-mod covering;
-mod engine;
-mod gap;
-mod hidden;
-mod incremental;
-mod keyless;
-mod known;
-mod locks;
-mod messages;
-mod newcomers;
-mod pace;
-mod published;
-mod pump;
+mod machine;
+mod monitor;
+mod progress;
 mod queue;
-mod reselect;
-mod rows;
-mod shapes;
-mod signal_file;
-mod signals;
-mod silence;
-mod snapshot;
-mod sparse;
-mod spill;
-mod stream;
-mod tables;
-mod telling;
-mod under_way;
-mod visible;
-mod watch;
+mod reader;
+mod server;
+mod settings;
+mod shared;
+mod shell;
 
-pub use channels::check_signal;
-pub use pump::{Begin, Pump, Settings};
-pub use queue::{Chunk, Popped};
+pub use machine::{Handover, check_signal};
+pub use queue::Popped;
+pub use reader::Reader;
+pub use settings::Settings;

@@ -1,7 +1,7 @@
 //! Between the reading thread and the task's: bounded by bytes and records.
 
+use super::machine::Delivery;
 use crate::error::Error;
-use levada_connector_api::{SourceOffset, SourceRecord};
 use std::{
     collections::VecDeque,
     sync::{Condvar, Mutex, MutexGuard, PoisonError},
@@ -9,22 +9,9 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// Records, and the offset that is true behind them.
-#[derive(Debug)]
-pub struct Chunk {
-    /// Records in order.
-    pub records: Vec<SourceRecord>,
-    /// Shapes of tables that are told by them, by the tables' numbers.
-    pub shapes: Vec<(u32, SourceOffset)>,
-    /// Offset behind the last of them.
-    pub offset: Option<SourceOffset>,
-    /// Bytes of memory, about.
-    pub bytes: usize,
-}
-
 #[derive(Debug, Default)]
 struct State {
-    chunks: VecDeque<Chunk>,
+    deliveries: VecDeque<Delivery>,
     records: usize,
     bytes: usize,
     /// How the reading ended.
@@ -45,7 +32,7 @@ pub struct Queue {
 #[derive(Debug)]
 pub enum Popped {
     /// Records.
-    Chunk(Chunk),
+    Delivery(Delivery),
     /// None in time.
     Nothing,
     /// None any more.
@@ -53,7 +40,7 @@ pub enum Popped {
 }
 
 impl Queue {
-    /// With these bounds; one chunk always fits.
+    /// With these bounds; one delivery always fits.
     pub fn new(most_records: usize, most_bytes: usize) -> Self {
         Self { state: Mutex::default(), filled: Condvar::new(), emptied: Notify::new(), most_records, most_bytes }
     }
@@ -62,17 +49,17 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a chunk in, or gives it back when there is no room.
-    pub fn push(&self, chunk: Chunk) -> Result<(), Chunk> {
+    /// Puts a delivery in, or gives it back when there is no room.
+    pub fn push(&self, delivery: Delivery) -> Result<(), Delivery> {
         let mut state = self.state();
-        let full =
-            state.bytes + chunk.bytes > self.most_bytes || state.records + chunk.records.len() > self.most_records;
-        if full && !state.chunks.is_empty() {
-            return Err(chunk);
+        let full = state.bytes + delivery.bytes > self.most_bytes
+            || state.records + delivery.records.len() > self.most_records;
+        if full && !state.deliveries.is_empty() {
+            return Err(delivery);
         }
-        state.bytes += chunk.bytes;
-        state.records += chunk.records.len();
-        state.chunks.push_back(chunk);
+        state.bytes += delivery.bytes;
+        state.records += delivery.records.len();
+        state.deliveries.push_back(delivery);
         drop(state);
         self.filled.notify_one();
         Ok(())
@@ -89,19 +76,19 @@ impl Queue {
         self.filled.notify_one();
     }
 
-    /// The next chunk, waiting up to `wait` for it.
+    /// The next delivery, waiting up to `wait` for it.
     pub fn pop(&self, wait: Duration) -> Popped {
-        let idle = |state: &mut State| state.chunks.is_empty() && state.end.is_none();
+        let idle = |state: &mut State| state.deliveries.is_empty() && state.end.is_none();
         let waited = self.filled.wait_timeout_while(self.state(), wait, idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        let Some(chunk) = state.chunks.pop_front() else {
+        let Some(delivery) = state.deliveries.pop_front() else {
             return state.end.take().map_or(Popped::Nothing, Popped::End);
         };
-        state.bytes -= chunk.bytes;
-        state.records -= chunk.records.len();
+        state.bytes -= delivery.bytes;
+        state.records -= delivery.records.len();
         drop(state);
         self.emptied.notify_one();
-        Popped::Chunk(chunk)
+        Popped::Delivery(delivery)
     }
 }
 
@@ -109,17 +96,17 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn chunk(bytes: usize) -> Chunk {
-        Chunk { records: Vec::new(), shapes: Vec::new(), offset: None, bytes }
+    fn delivery(bytes: usize) -> Delivery {
+        Delivery { records: Vec::new(), shapes: Vec::new(), offset: None, bytes }
     }
 
     #[test]
-    fn one_chunk_always_fits_and_the_end_comes_last() {
+    fn one_delivery_always_fits_and_the_end_comes_last() {
         let queue = Queue::new(10, 100);
-        queue.push(chunk(1000)).unwrap();
-        assert!(queue.push(chunk(1)).is_err());
+        queue.push(delivery(1000)).unwrap();
+        assert!(queue.push(delivery(1)).is_err());
         queue.end(Ok(()));
-        assert!(matches!(queue.pop(Duration::ZERO), Popped::Chunk(_)));
+        assert!(matches!(queue.pop(Duration::ZERO), Popped::Delivery(_)));
         assert!(matches!(queue.pop(Duration::ZERO), Popped::End(Ok(()))));
         assert!(matches!(queue.pop(Duration::ZERO), Popped::Nothing));
     }

@@ -16,7 +16,7 @@ pub struct Origin {
 
 /// A shape that was told, or accepted in silence.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct StoredShape {
     /// The shape.
     pub shape: Shape,
     /// Position of the commit, and of the announcement within it. What comes again from before says nothing new.
@@ -33,7 +33,7 @@ pub fn partition(prefix: &str, oid: u32) -> SourcePartition {
     ])
 }
 
-impl Told {
+impl StoredShape {
     /// As an offset.
     pub fn to_offset(&self) -> SourceOffset {
         let shape = &self.shape;
@@ -132,11 +132,11 @@ mod tests {
             columns: vec![known, unknown],
         };
         let of = Some(Origin { system: "7".to_owned(), timeline: 2 });
-        let told = Told { shape, at: (u64::MAX - 1, 5), of };
-        let old = Told { of: None, ..told.clone() };
-        assert_eq!(Told::from_offset(&old.to_offset()).unwrap(), old);
-        assert_eq!(Told::from_offset(&told.to_offset()).unwrap(), told);
-        assert!(Told::from_offset(&OffsetMap::new()).is_err());
+        let told = StoredShape { shape, at: (u64::MAX - 1, 5), of };
+        let old = StoredShape { of: None, ..told.clone() };
+        assert_eq!(StoredShape::from_offset(&old.to_offset()).unwrap(), old);
+        assert_eq!(StoredShape::from_offset(&told.to_offset()).unwrap(), told);
+        assert!(StoredShape::from_offset(&OffsetMap::new()).is_err());
         let print = told.shape.fingerprint(5);
         assert_eq!(print.len(), 16);
         assert_ne!(print, told.shape.fingerprint(6));

@@ -9,6 +9,7 @@ use levada_connector_api::testkit::Offsets;
 use serde_json::json;
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)");
@@ -76,6 +77,7 @@ fn a_snapshot_that_begins_again_hides_no_deletion() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_later_snapshot_hides_no_deletion() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)");

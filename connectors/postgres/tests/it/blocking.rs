@@ -128,6 +128,7 @@ fn signals_of_any_channel_take_queries_and_a_bad_one_harms_nothing() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_restart_in_the_midst_goes_on_with_the_rows_and_then_with_the_stream() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.
@@ -195,6 +196,7 @@ fn a_restart_in_the_midst_goes_on_with_the_rows_and_then_with_the_stream() {
 
 /// A commit waits for a standby behind its record in the log: the stream shows it, and no other session sees it.
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn rows_are_not_older_than_what_was_streamed() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)"));
@@ -224,6 +226,7 @@ fn rows_are_not_older_than_what_was_streamed() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_blocking_snapshot_comes_in_between_the_chunks_of_an_incremental_one() {
     let server = Server::start();
     server.sql(&format!(

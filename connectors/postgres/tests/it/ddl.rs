@@ -125,6 +125,7 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn what_changes_while_the_task_is_stopped_is_told_and_nothing_is_told_twice() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1)");
@@ -163,6 +164,7 @@ fn what_changes_while_the_task_is_stopped_is_told_and_nothing_is_told_twice() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_shape_that_was_stored_before_its_rows_is_not_told_backwards() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
@@ -230,6 +232,7 @@ fn a_failed_task_goes_on_when_the_change_is_accepted() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_paused_task_hands_out_nothing_and_lets_harmless_changes_pass() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");

@@ -120,6 +120,7 @@ fn a_first_snapshot_of_a_standby_leaves_no_change_out() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_slot_that_timed_out_is_told_with_the_setting() {
     let server = Server::newer(&["idle_replication_slot_timeout=1s"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");

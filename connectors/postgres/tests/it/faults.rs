@@ -229,6 +229,7 @@ fn a_table_that_is_renamed_out_of_what_is_captured_is_told_and_its_successor_com
 }
 
 #[test]
+#[ignore = "repeats cases of the machine on many tables; part of make test-long"]
 fn a_thousand_tables_are_read_and_streamed() {
     let server = Server::with(&["max_locks_per_transaction=2000", "log_statement=all"]);
     server.sql(

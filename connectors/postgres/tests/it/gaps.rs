@@ -11,6 +11,7 @@ use serde_json::json;
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_slot_that_is_gone_or_made_anew_fails_with_the_gap_and_the_mend() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -51,6 +52,7 @@ fn a_slot_that_is_gone_or_made_anew_fails_with_the_gap_and_the_mend() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn another_server_behind_the_address_is_noticed() {
     let first = Server::start();
     first.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
@@ -178,6 +180,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn what_was_told_and_read_of_another_server_is_told_and_read_anew() {
     let table = |columns: &str| {
         format!("CREATE TABLE t (id int PRIMARY KEY{columns}); INSERT INTO t (id) VALUES (1), (2), (3)")

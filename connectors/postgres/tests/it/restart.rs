@@ -16,6 +16,7 @@ pub fn is_passing(error: &ConnectorError) -> bool {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_transaction_half_committed_goes_on_at_its_next_event() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -97,6 +98,7 @@ fn a_server_that_dies_is_waited_for() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn tries_that_are_used_up_leave_the_rest_to_the_restart_policy() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -111,6 +113,7 @@ fn tries_that_are_used_up_leave_the_rest_to_the_restart_policy() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn the_slot_follows_while_captured_tables_are_idle() {
     for publication in ["filtered", "all_tables"] {
         let mut server = Server::start();

@@ -36,6 +36,7 @@ pub fn apply(state: &mut BTreeMap<i64, i64>, records: &[SourceRecord]) {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_table_is_read_anew_while_it_changes_and_over_a_restart() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int)"));
@@ -155,6 +156,7 @@ fn signals_filter_pause_go_on_and_stop() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE SEQUENCE gate"));
@@ -193,6 +195,7 @@ fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
 
 /// A commit waits for a standby behind its record in the log: the stream shows it, and no other session sees it.
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int)"));
@@ -235,6 +238,45 @@ fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
         run.stop();
         server.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots");
     }
+}
+
+/// A snapshot does not list a running transaction that is newer than every one that has ended.
+#[test]
+fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
+    let server = Server::with(&["autovacuum=off"]);
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)");
+    let (keys, offsets) = ([("snapshot.mode", "no_data")], Offsets::default());
+    let mut run = server.source(&keys, &offsets);
+    wait_for_slot(&server, &mut run);
+    server.sql("UPDATE t SET v = 1");
+    run.take(1).unwrap();
+    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
+    server.sql("SELECT pg_reload_conf()");
+    run.poll_until(|_| server.sql("SHOW synchronous_standby_names") == "nobody");
+    let mut held = server.begin("UPDATE t SET v = 2");
+    run.take(1).unwrap();
+    let behind_commit = |offset: levada_connector_api::SourceOffset| offset["messageType"] == "COMMIT";
+    while !offsets.get(serde_json::json!({"server": "p"}).as_object().unwrap()).is_some_and(behind_commit) {
+        run.expect_nothing();
+        run.commit().unwrap();
+    }
+    run.stop();
+    let mut run = server.source(&keys, &offsets);
+    // By the worker: a row of the signal table would be a newer transaction.
+    let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
+    run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: None });
+    // A chunk's transaction has ended, in one way or the other.
+    let tried =
+        "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'ROLLBACK --%' OR query LIKE 'SELECT CASE WHEN%'";
+    let mut records = run.poll_until(|_| server.sql(tried) != "0");
+    server.sql("ALTER SYSTEM RESET synchronous_standby_names");
+    server.sql("SELECT pg_reload_conf()");
+    while records.is_empty() {
+        records = run.poll().unwrap();
+    }
+    assert_eq!(json(&records[0].value)["after"]["v"], 2, "the chunk is not older than what was streamed");
+    assert!(held.wait().unwrap().success());
+    run.stop();
 }
 
 #[test]
@@ -384,6 +426,7 @@ fn the_slot_is_dropped_on_a_stop_in_the_midst_of_a_chunk() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn conditions_are_found_by_patterns_in_any_case_and_in_their_older_form() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)");

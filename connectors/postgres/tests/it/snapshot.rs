@@ -61,6 +61,7 @@ fn a_snapshot_comes_first_and_the_stream_goes_on_behind_it() {
 }
 
 #[test]
+#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn an_interrupted_snapshot_goes_on_and_the_last_events_are_the_table() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.

@@ -1,0 +1,109 @@
+//! How far the server's log is processed, and where a stream goes on from there.
+
+use std::cmp::Ordering;
+
+/// A position in the log, down to a single event of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogPosition {
+    /// Position of the last event.
+    pub lsn: u64,
+    /// Position up to which the transaction under way is processed.
+    pub processed: Option<u64>,
+    /// Position behind the last transaction that is processed whole.
+    pub commit: Option<u64>,
+    /// Number of the last transaction.
+    pub tx_id: Option<i64>,
+    /// Microseconds since 1970 of the last event.
+    pub micros: i64,
+    /// Kind of the last event.
+    pub message_type: Option<String>,
+    /// Events at the position of the last one.
+    pub events: u64,
+}
+
+impl LogPosition {
+    /// Moves to `lsn`, with no transaction open.
+    pub fn jump_to(&mut self, lsn: u64, micros: i64) {
+        (self.lsn, self.commit, self.processed, self.events, self.micros) = (lsn, None, None, 0, micros);
+    }
+
+    /// Moves behind the change of a row. Several changes may share one position.
+    pub fn pass_change(&mut self, lsn: u64, kind: &str) {
+        self.events = if self.processed == Some(lsn) { self.events + 1 } else { 1 };
+        (self.lsn, self.processed) = (lsn, Some(lsn));
+        self.set_kind(kind);
+    }
+
+    /// Moves to a message of `pg_logical_emit_message`.
+    pub fn pass_message(&mut self, lsn: u64) {
+        (self.lsn, self.events) = (lsn, 0);
+        self.set_kind("MESSAGE");
+    }
+
+    /// Moves behind a commit that ends at `end`.
+    pub fn pass_commit(&mut self, end: u64) {
+        self.pass_idle(end, self.micros);
+        self.set_kind("COMMIT");
+    }
+
+    /// Moves over log without captured changes, up to `end`.
+    pub fn pass_idle(&mut self, end: u64, micros: i64) {
+        (self.lsn, self.commit, self.processed, self.events, self.micros) = (end, Some(end), Some(end), 0, micros);
+    }
+
+    /// Keeps the text's memory: this runs for every row.
+    fn set_kind(&mut self, kind: &str) {
+        kind.clone_into(self.message_type.get_or_insert_default());
+    }
+
+    /// Where a stream goes on. `ours` says that Levada has written the position, not Debezium.
+    pub fn resume(&self, ours: bool) -> Resume {
+        let from = self.commit.or(self.processed).unwrap_or(self.lsn);
+        // A transaction's first change may stand exactly where the commit before it ends.
+        let kinds = ["INSERT", "UPDATE", "DELETE", "TRUNCATE"];
+        let of_change = self.events > 0 && self.message_type.as_deref().is_some_and(|kind| kinds.contains(&kind));
+        let within = |processed: u64| match processed.cmp(&from) {
+            Ordering::Greater => true,
+            Ordering::Equal => of_change,
+            // Levada moves `processed` at each commit, so this is a row of a transaction that began before the last commit.
+            // Debezium may not, so its transaction is sent whole.
+            Ordering::Less => ours,
+        };
+        let until = self.processed.filter(|processed| self.commit.is_some() && within(*processed));
+        Resume { from, sent: until.map(|until| Sent { xid: self.tx_id, until, count: self.events.max(1) }) }
+    }
+}
+
+/// Where streaming goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resume {
+    /// Transactions that commit behind it are streamed.
+    pub from: u64,
+    /// What was sent of the one that was under way.
+    pub sent: Option<Sent>,
+}
+
+/// The events of a transaction that were sent before, when it had not been sent whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sent {
+    /// Number of the transaction; `None` stands for the first that comes.
+    pub xid: Option<i64>,
+    /// Position of the last event that was sent.
+    pub until: u64,
+    /// How many events at that position were sent.
+    pub count: u64,
+}
+
+impl Sent {
+    /// Whether it is about this transaction.
+    pub fn is_of(&self, xid: u32) -> bool {
+        self.xid.is_none_or(|own| own == i64::from(xid))
+    }
+
+    /// Whether the next event, at `lsn`, was sent; each is asked about once, in order.
+    pub fn has(&mut self, lsn: u64) -> bool {
+        let last = lsn == self.until && self.count > 0;
+        self.count -= u64::from(last);
+        lsn < self.until || last
+    }
+}

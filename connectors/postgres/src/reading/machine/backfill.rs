@@ -1,0 +1,239 @@
+//! Reads tables between two transactions of the stream: in chunks for an incremental snapshot, whole for a blocking one.
+//!
+//! Both take the same steps. A database snapshot is taken. If it lacks a commit that consumers may know of, the reading is put off
+//! and the stream goes on. Otherwise the rows are read.
+//!
+//! During a blocking snapshot the position in the log stays where it is, in the offsets too. What commits meanwhile is streamed
+//! behind the rows, so each row's last event is its last state.
+
+use super::{
+    capture::Capture,
+    chunk::{ChunkOutcome, ChunkRequest, ChunkRows, HeldChunk},
+    commits::{LONG_WAIT, PendingCommits},
+    now::{Now, WallTime},
+    tables::{IncrementalProgress, KeyCursor, Method, Obstacle, TableState, Tables},
+    wish::{Query, Wish},
+};
+use crate::{
+    error::{Error, Result},
+    event::Moment,
+    signal::Asked,
+};
+use levada_connector_api::ErrorKind;
+use std::time::Duration;
+
+/// Time between two questions how far the server is, and between two tries while a commit is pending.
+const RETRY: Duration = Duration::from_millis(50);
+/// Time between two tries of a table that another session has locked.
+const LOCKED_RETRY: Duration = Duration::from_secs(1);
+/// Longest wait for a lock that was waited for in vain before. The stream stands still meanwhile.
+const LOCKED_TIMEOUT: Duration = Duration::from_millis(100);
+/// SQLSTATE of a lock that was not granted in time.
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// The reading that waits for its database snapshot to be judged.
+#[derive(Debug)]
+enum Attempt {
+    Chunk,
+    /// A blocking snapshot at this place of the log.
+    Whole(Moment),
+}
+
+/// When tables are read, and the chunk that waits for the stream.
+#[derive(Debug, Default)]
+pub struct Backfill {
+    /// The chunk that waits for the stream.
+    pub held: Option<HeldChunk>,
+    attempt: Option<Attempt>,
+    /// Before this time no chunk is tried, and the server is not asked again for the held one.
+    chunk_at: Option<Duration>,
+    /// Before this time the blocking snapshot is not tried again.
+    whole_at: Option<Duration>,
+    /// Since when a pending commit keeps the reading waiting.
+    waiting_since: Option<Duration>,
+    warned: bool,
+    /// The request whose condition was checked, and its table's rows by the statistics.
+    checked: Option<(Asked, u64)>,
+}
+
+impl Backfill {
+    /// When something is due, whether or not a message comes.
+    pub fn deadline(&self) -> Option<Duration> {
+        self.chunk_at.into_iter().chain(self.whole_at).min()
+    }
+
+    /// Tries the blocking snapshot at the place `moment`, unless it was put off a moment ago.
+    pub fn try_whole(&mut self, moment: Moment, now: Now) -> Option<Wish> {
+        if self.whole_at.is_some_and(|at| at > now.elapsed) {
+            return None;
+        }
+        (self.whole_at, self.attempt) = (None, Some(Attempt::Whole(moment)));
+        Some(Wish::Query(Query::Snapshot))
+    }
+
+    /// Does what is due for the incremental snapshot. A chunk is read only `between` two transactions.
+    pub fn try_chunk(&mut self, capture: &mut Capture, between: bool, now: Now) -> Option<Wish> {
+        if self.chunk_at.is_some_and(|at| at > now.elapsed) {
+            return None;
+        }
+        self.chunk_at = None;
+        if self.held.is_some() {
+            // An idle server says by itself how far it is, but seldom.
+            self.chunk_at = Some(now.elapsed + RETRY);
+            return Some(Wish::AskPosition);
+        }
+        let tables = &mut capture.ledger.tables;
+        if !between || !tables.is_incremental_running() {
+            return None;
+        }
+        if tables.chunked().is_none() {
+            tables.end_incremental();
+            capture.output.inform("the incremental snapshot is complete".to_owned());
+            return None;
+        }
+        let mut lock_timeout = capture.config.snapshot.lock_timeout;
+        if tables.obstacle() == Some(Obstacle::Lock) {
+            lock_timeout = lock_timeout.min(LOCKED_TIMEOUT);
+        }
+        self.attempt = Some(Attempt::Chunk);
+        Some(Wish::Query(Query::BeginChunk { lock_timeout }))
+    }
+
+    /// Judges the attempt's snapshot. `commits` has those that the snapshot does not see.
+    pub fn snapshot_taken(&mut self, capture: &mut Capture, commits: &PendingCommits, now: Now) -> Vec<Wish> {
+        let (inherited, since) = commits.inherited();
+        if self.attempt.is_some() && !commits.any_streamed() && !inherited.is_empty() {
+            return vec![Wish::Query(Query::CountUncommitted { xids: inherited.to_vec(), since: since.to_owned() })];
+        }
+        self.judged(capture, !commits.any_streamed(), now)
+    }
+
+    /// Reads, if the attempt's snapshot `is_current`: it sees every commit that consumers may know of. Otherwise puts the reading off.
+    pub fn judged(&mut self, capture: &mut Capture, is_current: bool, now: Now) -> Vec<Wish> {
+        let Some(attempt) = self.attempt.take() else { return Vec::new() };
+        if !is_current {
+            return self.put_off(capture, &attempt, now);
+        }
+        self.waiting_since = None;
+        let tables = &mut capture.ledger.tables;
+        match attempt {
+            Attempt::Whole(moment) => {
+                // The held chunk would come behind newer rows. It is read again.
+                (self.held, self.chunk_at) = (None, None);
+                tables.put_off(Obstacle::BlockingSnapshot);
+                vec![Wish::Deliver, Wish::Query(Query::ReadWhole(moment))]
+            }
+            Attempt::Chunk => {
+                let Some((asked, cursor)) = tables.chunked() else { return vec![Wish::Query(Query::AbandonChunk)] };
+                let is_first = self.checked.as_ref().is_none_or(|(checked, _)| checked != asked);
+                vec![Wish::Query(Query::ReadChunk(ChunkRequest { asked: asked.clone(), cursor, is_first }))]
+            }
+        }
+    }
+
+    fn put_off(&mut self, capture: &mut Capture, attempt: &Attempt, now: Now) -> Vec<Wish> {
+        let since = *self.waiting_since.get_or_insert(now.elapsed);
+        if !self.warned && now.elapsed > since + LONG_WAIT {
+            self.warned = true;
+            let what = match attempt {
+                Attempt::Chunk => format!("incremental snapshot of {}", chunked_name(&capture.ledger.tables)),
+                Attempt::Whole(_) => "blocking snapshot".to_owned(),
+            };
+            capture.output.warn(format!(
+                "the {what} waits for transactions that are in the log but that other sessions do not see, or that began \
+                 before this task did (pg_stat_activity has them): is a synchronous standby away?"
+            ));
+        }
+        if let Attempt::Whole(_) = attempt {
+            self.whole_at = Some(now.elapsed + RETRY);
+            return Vec::new();
+        }
+        capture.ledger.tables.put_off(Obstacle::PendingCommit);
+        self.chunk_at = Some(now.elapsed + RETRY);
+        vec![Wish::Query(Query::AbandonChunk)]
+    }
+
+    /// Takes what came of a chunk. When its table has ended, the next table is tried at once.
+    pub fn chunk_read(&mut self, capture: &mut Capture, read: Result<ChunkOutcome>, now: Now) -> Result<Vec<Wish>> {
+        let (table, mut wishes) = (chunked_name(&capture.ledger.tables), Vec::new());
+        let state = match read {
+            Ok(ChunkOutcome::Rows(rows)) => self.hold(capture, *rows)?,
+            Ok(ChunkOutcome::Empty) => TableState::Streamed,
+            Ok(ChunkOutcome::Gone) => TableState::LeftOut,
+            Ok(ChunkOutcome::Unordered) => {
+                capture.output.warn(format!(
+                    "table {table} is left out of the incremental snapshot: its events' key is no unique index without nulls \
+                     that its replica identity brings, so its rows have no order to be read by; a snapshot of type blocking \
+                     reads them"
+                ));
+                TableState::LeftOut
+            }
+            Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
+                if capture.ledger.tables.obstacle() != Some(Obstacle::Lock) {
+                    capture.output.warn(format!(
+                        "the incremental snapshot of table {table} waits, and the stream goes on: {error}. Another session \
+                         holds a lock on the table (pg_locks has it); the chunk is tried again until that ends"
+                    ));
+                }
+                capture.ledger.tables.put_off(Obstacle::Lock);
+                self.chunk_at = Some(now.elapsed + LOCKED_RETRY);
+                return Ok(vec![Wish::Query(Query::AbandonChunk)]);
+            }
+            // A filter that is no SQL, or a table that may not be read: another try would fail too.
+            Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
+                capture.output.warn(format!(
+                    "the incremental snapshot of table {table} is given up: {error}. Ask for it again when that is mended"
+                ));
+                wishes.push(Wish::Query(Query::AbandonChunk));
+                TableState::LeftOut
+            }
+            Err(error) => return Err(error),
+        };
+        capture.ledger.tables.set_chunked(state);
+        wishes.extend(self.try_chunk(capture, true, now));
+        Ok(wishes)
+    }
+
+    /// Holds the rows back, and gives the state that their table is in then.
+    fn hold(&mut self, capture: &mut Capture, rows: ChunkRows) -> Result<TableState> {
+        let Some((asked, cursor)) = capture.ledger.tables.chunked() else { return Ok(TableState::LeftOut) };
+        if let Some(estimate) = rows.estimate {
+            self.checked = Some((asked.clone(), estimate));
+        }
+        let cursor = KeyCursor { greatest: Some(rows.greatest.clone()), ..cursor };
+        self.held = HeldChunk::decode(rows, &mut capture.output)?;
+        Ok(if self.held.is_some() { TableState::ReadInChunks(cursor) } else { TableState::Streamed })
+    }
+
+    /// The stream has shown everything up to `lsn`. A chunk that waited for that becomes events.
+    pub fn stream_reached(&mut self, capture: &mut Capture, lsn: u64, time: WallTime) {
+        let Some(chunk) = self.held.take_if(|chunk| chunk.is_reached(lsn)) else { return };
+        self.chunk_at = None;
+        let mut cursor = capture.ledger.tables.chunked().map(|(_, cursor)| cursor).unwrap_or_default();
+        chunk.emit(&mut cursor, &mut capture.output, capture.ledger.log.lsn, time);
+        capture.ledger.tables.set_chunked(TableState::ReadInChunks(cursor));
+    }
+
+    /// How far the incremental snapshot is.
+    pub fn progress(&self, tables: &Tables) -> Option<IncrementalProgress> {
+        tables.incremental_progress(|table| {
+            self.checked.as_ref().filter(|(checked, _)| checked.table == table).map_or(0, |(_, rows)| *rows)
+        })
+    }
+}
+
+/// Ends the blocking snapshot. One that the server refuses for good is given up, so that the stream goes on.
+pub fn whole_read(capture: &mut Capture, read: Result<()>) -> Result<Vec<Wish>> {
+    match read {
+        Err(error @ (Error::Server { .. } | Error::Setup(_))) if error.kind() != ErrorKind::Retriable => {
+            capture.output.warn(format!("the blocking snapshot is given up, the stream goes on: {error}"));
+        }
+        other => other?,
+    }
+    capture.ledger.tables.end_whole();
+    Ok(vec![Wish::Checkpoint])
+}
+
+fn chunked_name(tables: &Tables) -> String {
+    tables.waiting(Method::InChunks).next().map(|asked| asked.table.clone()).unwrap_or_default()
+}

@@ -1,0 +1,153 @@
+//! The state that lasts as long as a reader does. The start sets it up, the snapshot and the stream work on its parts.
+
+use super::{
+    course::Course,
+    incomplete::{IncompleteRow, IncompleteRows},
+    ledger::Ledger,
+    now::WallTime,
+    output::{Delivery, Output},
+    planner::Planner,
+    shapes::Shapes,
+};
+use crate::{
+    catalog::{TableId, TableInfo},
+    config::{Reselect, SourceConfig},
+    event::{Emitter, EmitterOptions, SharedSchemas},
+    filter::Filters,
+    lsn::Lsn,
+    mask::Masks,
+    naming::Naming,
+    offset::Position,
+    pattern::Choice,
+    signal::Asked,
+    table::Builder,
+};
+use levada_connector_api::Config;
+
+/// Tables that may wait for their chunks in a first snapshot: every offset lists them, and an offset is one record of a topic.
+const MOST_CHUNKED_TABLES: usize = 1000;
+
+/// The parts of the state. Each has its own module.
+pub struct Capture {
+    /// The configuration.
+    pub config: SourceConfig,
+    /// What a restart needs to know.
+    pub ledger: Ledger,
+    /// Records and notices.
+    pub output: Output,
+    /// How tables are decoded.
+    pub planner: Planner,
+    /// The shapes of tables that were announced to consumers.
+    pub shapes: Shapes,
+    /// Rows of the batch that lack values.
+    pub incomplete: IncompleteRows,
+}
+
+impl Capture {
+    /// The state of a reader that knows nothing yet. `raw` has the keys that are patterns.
+    pub fn new(config: &SourceConfig, raw: &Config, task: usize, run_id: &str) -> Self {
+        let naming = Naming::new(&config.capture, &config.events);
+        let schemas = SharedSchemas::new(&naming, config.types.binary);
+        let builder = Builder::new(
+            config.types.clone(),
+            Filters::new(&config.capture),
+            Masks::new(raw),
+            naming.clone(),
+            schemas.source.clone(),
+            schemas.transaction.clone(),
+        );
+        let options = EmitterOptions {
+            prefix: config.capture.topic_prefix.clone(),
+            database: config.connection.dbname.clone(),
+            task,
+            run_id: run_id.to_owned(),
+            headers: config.events.extended_headers,
+            tombstones: config.events.tombstones_on_delete,
+            skipped: config.events.skipped.clone(),
+            skip_unchanged: config.events.skip_unchanged,
+            transactions: config.events.transaction_metadata,
+            binary: config.types.binary,
+            messages: Choice::new(config.events.message_include.as_ref(), config.events.message_exclude.as_ref()),
+        };
+        Self {
+            config: config.clone(),
+            ledger: Ledger::default(),
+            shapes: Shapes::new(config, &naming, &schemas),
+            output: Output::new(config, Emitter::new(options, schemas, &naming)),
+            planner: Planner::new(config, raw, builder),
+            incomplete: IncompleteRows::new(Reselect::of(raw)),
+        }
+    }
+
+    /// Takes the ledger to go on with, and prepares its tables for the `course`.
+    pub fn start(&mut self, ledger: Ledger, course: &Course, captured: &[(u32, TableId)]) {
+        self.ledger = ledger;
+        self.planner.note_topics(captured);
+        let (config, tables) = (&self.config.snapshot, &mut self.ledger.tables);
+        if config.new_tables == "off" {
+            tables.forget_captured();
+        } else {
+            // A snapshot reads the new tables with all others.
+            let (reads_all, included) = (matches!(course, Course::Snapshot { .. }), config.includes());
+            let wanted = |name: &str| !reads_all && config.signal_table.as_deref() != Some(name) && included(name);
+            let new = tables.ask_new(captured, wanted);
+            if !new.is_empty() {
+                self.output.inform(format!("new tables are read: {}", new.join(", ")));
+            }
+        }
+        if matches!(course, Course::Snapshot { keep_progress: false, .. }) {
+            tables.start_over();
+        }
+    }
+
+    /// The numbers of the tables of a first snapshot that does not keep the stream waiting (`snapshot.while.streaming`). `None`,
+    /// with a warning, when there are too many for that.
+    pub fn tables_while_streaming(&mut self, captured: &[(u32, TableId)]) -> Option<Vec<u32>> {
+        if captured.len() > MOST_CHUNKED_TABLES {
+            self.output.warn(format!(
+                "snapshot.while.streaming has no effect on more than {MOST_CHUNKED_TABLES} tables, and {} are captured: the \
+                 stream begins behind the snapshot",
+                captured.len()
+            ));
+            return None;
+        }
+        let (signals, included) = (self.config.snapshot.source_table(), self.config.snapshot.includes());
+        let meant = |id: &TableId| signals.as_ref() != Some(id) && included(&id.to_string());
+        Some(captured.iter().filter(|(_, id)| meant(id)).map(|(oid, _)| *oid).collect())
+    }
+
+    /// Begins such a snapshot at `start`. Each table comes with what [`Planner::reads_in_chunks`] says of it. Says whether any
+    /// table has to be read whole before the stream begins.
+    pub fn begin_while_streaming(&mut self, start: Lsn, mut tables: Vec<(TableInfo, bool)>, time: WallTime) -> bool {
+        self.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
+        let (mut in_chunks, mut whole) = (Vec::new(), Vec::new());
+        for (info, is_chunked) in tables {
+            let list = if is_chunked { &mut in_chunks } else { &mut whole };
+            list.push(Asked { table: info.id.to_string(), filter: None });
+        }
+        self.ledger.jump_to(start, time);
+        self.ledger.leave_snapshot();
+        self.ledger.tables.ask_while_streaming(in_chunks, whole);
+        self.ledger.tables.has_named_whole()
+    }
+
+    /// Takes out the records before the first of the incomplete `rows`. No offset is true behind them.
+    pub fn take_complete(&mut self, rows: &mut [IncompleteRow]) -> Option<Delivery> {
+        let count = rows.first()?.record;
+        for row in rows {
+            row.record -= count;
+        }
+        let batch = &mut self.output.batch;
+        let rest = batch.records.split_off(count);
+        let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
+        Some(Delivery { records, shapes: Vec::new(), offset: None, bytes })
+    }
+
+    /// Takes the batch out, with the position that is true behind it, if any. `None` when there is nothing to deliver.
+    pub fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
+        let batch = std::mem::take(&mut self.output.batch);
+        let (offset, shapes) = (position.map(|position| position.to_offset()), self.shapes.take_unstored());
+        let is_empty = batch.records.is_empty() && offset.is_none() && shapes.is_empty();
+        (!is_empty).then_some(Delivery { records: batch.records, shapes, offset, bytes: batch.bytes })
+    }
+}

@@ -1,0 +1,107 @@
+//! Turns the change of a row into events. This is the hot path: a row is decoded once, and its values share the message's memory.
+
+use super::{capture::Capture, chunk::HeldChunk};
+use crate::{
+    event::Moment,
+    pgoutput::{OldRow, Tuple},
+    table::{RowError, Table},
+};
+use levada_connector_api::Bytes;
+use std::sync::Arc;
+
+/// A change of a table.
+#[derive(Clone, Copy, Debug)]
+pub enum Change<'a> {
+    /// A new row.
+    Insert(Tuple<'a>),
+    /// A row before, if the server sends that, and after.
+    Update(Option<OldRow<'a>>, Tuple<'a>),
+    /// A deleted row.
+    Delete(OldRow<'a>),
+    /// All rows are deleted.
+    Truncate,
+}
+
+impl<'a> Change<'a> {
+    /// Its name in offsets.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Insert(_) => "INSERT",
+            Self::Update(..) => "UPDATE",
+            Self::Delete(_) => "DELETE",
+            Self::Truncate => "TRUNCATE",
+        }
+    }
+
+    /// The row before the change.
+    pub fn before(&self) -> Option<Tuple<'a>> {
+        match *self {
+            Self::Update(Some(old), _) | Self::Delete(old) => Some(old.row),
+            _ => None,
+        }
+    }
+
+    /// The row after the change.
+    pub fn after(&self) -> Option<Tuple<'a>> {
+        match *self {
+            Self::Insert(new) | Self::Update(_, new) => Some(new),
+            _ => None,
+        }
+    }
+
+    /// Puts the events into the batch, and takes the changed rows out of the `held` chunk. `owner` is the message's memory.
+    pub fn emit(
+        self,
+        capture: &mut Capture,
+        held: Option<&mut HeldChunk>,
+        table: &Arc<Table>,
+        owner: &Bytes,
+        moment: &Moment,
+    ) -> Result<(), RowError> {
+        let (emitter, batch) = (&mut capture.output.emitter, &mut capture.output.batch);
+        let records = batch.records.len();
+        let incomplete = match self {
+            Self::Insert(cells) => {
+                let row = table.decode(cells, owner, None)?;
+                if let Some(held) = held {
+                    held.drop_row(table, &row);
+                }
+                let incomplete = capture.incomplete.check(table, cells, &row);
+                emitter.insert(table, row, moment, batch);
+                incomplete
+            }
+            Self::Update(old, cells) => {
+                let is_full = old.is_some_and(|old| old.full);
+                let before = old.map(|old| table.decode(old.row, owner, None)).transpose()?;
+                let after = table.decode(cells, owner, before.as_ref().filter(|_| is_full))?;
+                if let Some(held) = held {
+                    before.iter().chain([&after]).for_each(|row| held.drop_row(table, row));
+                }
+                let incomplete = capture.incomplete.check(table, cells, &after);
+                emitter.update(table, before, after, moment, batch);
+                incomplete
+            }
+            Self::Delete(old) => {
+                let row = table.decode(old.row, owner, None)?;
+                if let Some(held) = held {
+                    held.drop_row(table, &row);
+                }
+                emitter.delete(table, row, moment, batch);
+                None
+            }
+            Self::Truncate => {
+                if let Some(held) = held {
+                    held.drop_all(table);
+                }
+                emitter.truncate(table, moment, batch);
+                return Ok(());
+            }
+        };
+        batch.grow(owner.len());
+        // `skipped.operations` may have left the event out.
+        if let Some(row) = incomplete.filter(|_| batch.records.len() > records) {
+            capture.incomplete.add(row, batch.records.len() - 1);
+        }
+        Ok(())
+    }
+}

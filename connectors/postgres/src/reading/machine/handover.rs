@@ -1,0 +1,108 @@
+//! The task's side of the queue: turns deliveries into the runtime's batches, and knows where the next reader goes on.
+
+use super::{output::Delivery, shapes::StoredShapes};
+use crate::{
+    config::SourceConfig,
+    error::Error,
+    offset::{self, Position},
+    shape,
+};
+use levada_connector_api::{
+    Checkpoint, ConnectorError, ErrorKind, Reach, Result, SourceBatch, SourceOffset, SourcePartition,
+};
+use std::sync::Arc;
+
+/// Where a reader begins.
+#[derive(Clone, Debug, Default)]
+pub struct Restart {
+    /// Behind this position; `None` if nothing is stored yet.
+    pub position: Option<Position>,
+    /// The shapes that this run of the task has handed over. The stored ones may be older.
+    pub shapes: StoredShapes,
+    /// Whether this run of the task has got past its first snapshot, so that what is done at a start is not done again.
+    pub again: bool,
+}
+
+/// What the task has handed to the runtime.
+#[derive(Debug)]
+pub struct Handover {
+    prefix: String,
+    partition: Arc<SourcePartition>,
+    restart: Restart,
+    /// Checkpoints of shapes, which wait for the next position. An exactly-once worker may commit at any checkpoint, and rows
+    /// that no position covers would be sent again.
+    shapes: Vec<Checkpoint>,
+    /// Readers that have failed since the last progress.
+    failures: i32,
+    max_retries: i32,
+}
+
+impl Handover {
+    /// For a task that starts at the `stored` position.
+    pub fn new(config: &SourceConfig, stored: Option<Position>) -> Self {
+        let prefix = config.capture.topic_prefix.clone();
+        Self {
+            partition: Arc::new(offset::partition(&prefix)),
+            prefix,
+            restart: Restart { position: stored, ..Restart::default() },
+            shapes: Vec::new(),
+            failures: 0,
+            max_retries: config.streaming.max_retries,
+        }
+    }
+
+    /// Where the next reader begins: behind the last offset that was handed over.
+    pub fn restart(&self) -> &Restart {
+        &self.restart
+    }
+
+    /// The runtime's batch of a delivery.
+    pub fn accept(&mut self, delivery: Delivery) -> Result<SourceBatch> {
+        let mut checkpoints = Vec::new();
+        let after = delivery.records.len();
+        if after > 0 {
+            self.failures = 0;
+        }
+        for (oid, offset) in delivery.shapes {
+            let partition = Arc::new(shape::partition(&self.prefix, oid));
+            self.restart.shapes.insert(oid, offset.clone());
+            self.shapes.push(Checkpoint { after, partition, offset, reach: Reach::All });
+        }
+        if let Some(offset) = delivery.offset {
+            let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;
+            // A snapshot's first offset comes before any row is read, so its offsets are no progress.
+            if !position.in_snapshot() {
+                (self.failures, self.restart.again) = (0, true);
+            }
+            self.restart.position = Some(position);
+            checkpoints.extend(self.shapes.drain(..).map(|shape| Checkpoint { after, ..shape }));
+            checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
+        }
+        Ok(SourceBatch { records: delivery.records, checkpoints })
+    }
+
+    /// The position up to which the server may forget its log once this offset is committed. A snapshot's offset has none.
+    pub fn releases(&self, partition: &SourcePartition, offset: &SourceOffset) -> Option<u64> {
+        if *partition != *self.partition {
+            return None;
+        }
+        let position = Position::from_offset(offset).ok()?;
+        (!position.in_snapshot()).then(|| position.resume().from)
+    }
+
+    /// The runtime's error for a reader that has failed.
+    pub fn failed(&mut self, error: Error) -> ConnectorError {
+        // A pause for a changed table lasts as long as the user likes.
+        let is_pause = matches!(error, Error::SchemaChange { .. });
+        let error = ConnectorError::from(error);
+        if error.kind == ErrorKind::Retriable && !is_pause {
+            self.failures += 1;
+            let most = self.max_retries;
+            if most >= 0 && self.failures > most {
+                let text = format!("reading failed {} times (errors.max.retries={most}): {error}", self.failures);
+                return ConnectorError::retries_used_up(text, error);
+            }
+        }
+        error
+    }
+}

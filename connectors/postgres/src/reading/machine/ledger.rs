@@ -1,0 +1,113 @@
+//! Everything that a restart needs to know. Each offset is made here, by [`Ledger::position`].
+
+use super::{now::WallTime, tables::Tables};
+use crate::{
+    event::{Moment, SnapshotMark, TransactionCount},
+    lsn::Lsn,
+    offset::{Covered, LogPosition, Position, Resume},
+    shape::Origin,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The position in the log, and the state of each table.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// How far the log is processed.
+    pub log: LogPosition,
+    /// Which rows still have to be read.
+    pub tables: Tables,
+    /// The changes to come that the first snapshot has already.
+    pub covered: Option<Covered>,
+    /// Offset of the next record in each partition of the topic of signals.
+    pub signals: BTreeMap<i32, i64>,
+    /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
+    snapshot: Option<bool>,
+    /// The stored count of a transaction's events, until the stream takes it over.
+    stored_count: Option<TransactionCount>,
+    server: Option<Origin>,
+    publication: Option<u32>,
+}
+
+impl Ledger {
+    /// Goes on from a stored position, on this server and with this publication.
+    pub fn restore(stored: Position, server: Origin, publication: Option<u32>) -> Self {
+        Self {
+            tables: Tables::restore(&stored),
+            log: stored.log,
+            covered: stored.covered,
+            signals: stored.signals,
+            snapshot: stored.snapshot,
+            stored_count: stored.transaction,
+            server: Some(server),
+            publication,
+        }
+    }
+
+    /// The position to store, with the count of the open transaction's events and the numbers of the published tables.
+    pub fn position(&self, transaction: Option<TransactionCount>, published: Option<Arc<BTreeSet<u32>>>) -> Position {
+        let mut position = Position {
+            log: self.log.clone(),
+            snapshot: self.snapshot,
+            covered: self.covered.clone(),
+            signals: self.signals.clone(),
+            system: self.server.as_ref().map(|server| server.system.clone()),
+            timeline: self.server.as_ref().map(|server| server.timeline),
+            publication: self.publication,
+            published,
+            transaction,
+            ..Position::default()
+        };
+        self.tables.store(&mut position);
+        position
+    }
+
+    /// Moves to `lsn`, with no transaction open.
+    pub fn jump_to(&mut self, lsn: Lsn, time: WallTime) {
+        self.log.jump_to(lsn.0, time.micros());
+        self.stored_count = None;
+    }
+
+    /// Begins the first snapshot at `start`, or goes on with an interrupted one at its own position. Gives the moment of its rows.
+    pub fn begin_snapshot(&mut self, start: Lsn, tx_id: Option<i64>, time: WallTime) -> Moment {
+        if self.tables.ask_all() {
+            self.jump_to(start, time);
+        }
+        (self.log.tx_id, self.snapshot) = (tx_id, Some(false));
+        Moment {
+            micros: time.micros(),
+            tx_id,
+            lsn: self.log.lsn,
+            last_commit: None,
+            xmin: None,
+            origin: None,
+            mark: SnapshotMark::Snapshot,
+        }
+    }
+
+    /// Ends the first snapshot.
+    pub fn end_snapshot(&mut self, time: WallTime) {
+        self.tables.end_whole();
+        (self.snapshot, self.log.micros) = (Some(true), time.micros());
+    }
+
+    /// Makes the offsets from here on those of a stream, which say nothing of a first snapshot.
+    pub fn leave_snapshot(&mut self) {
+        self.snapshot = None;
+    }
+
+    /// Where the stream goes on.
+    pub fn resume(&self) -> Resume {
+        self.log.resume(true)
+    }
+
+    /// Begins the stream at [`Self::resume`]. Gives the stored count of the transaction that was open.
+    pub fn begin_stream(&mut self) -> Option<TransactionCount> {
+        self.leave_snapshot();
+        // With a commit in it, an offset tells an open transaction from those before it.
+        self.log.commit = Some(self.resume().from);
+        self.stored_count.take()
+    }
+}

@@ -1,0 +1,64 @@
+//! The decisions of the change source, without a socket, a file, a clock or `async`. `cargo xtask tidy` keeps it so.
+//!
+//! The shell gives the machine a message, an answer or the time. The machine changes its state, puts events into a batch, and
+//! says by a [`Wish`] what the shell has to do next.
+//!
+//! | Type | Its job |
+//! |---|---|
+//! | [`Capture`] | the state that lasts from the start over the snapshot to the stream |
+//! | [`Ledger`] | the position in the log and the state of each table; makes every offset |
+//! | [`course`], [`judge`] | what a start does, and whether changes are missing |
+//! | [`WholeRead`] | turns tables that are read whole into events |
+//! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
+//! | [`Feedback`] | what the server is told, and when |
+//! | [`Handover`] | turns deliveries into the runtime's batches, and knows where a failed reader goes on |
+//!
+//! What holds at every step, and what the simulation in `tests` checks:
+//! - An offset never stands for an event that was not delivered before it (invariant 7).
+//! - The server is never told to forget a change behind the stored offset.
+//! - After any number of restarts, the last event of each row is the row's last state.
+
+mod backfill;
+mod capture;
+mod changes;
+mod chunk;
+mod commits;
+mod course;
+mod feedback;
+mod gap;
+mod handover;
+mod incomplete;
+mod ledger;
+mod now;
+mod output;
+mod overlap;
+mod planner;
+mod relations;
+mod shapes;
+mod signals;
+mod stream;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod timers;
+mod transactions;
+mod whole;
+mod wish;
+
+pub use capture::Capture;
+pub use chunk::{ChunkOutcome, ChunkRequest, ChunkRows};
+pub use commits::{DatabaseSnapshot, PendingCommits};
+pub use course::{Course, course};
+pub use feedback::Feedback;
+pub use gap::{ServerFacts, judge};
+pub use handover::{Handover, Restart};
+pub use incomplete::{IncompleteRow, set_after};
+pub use ledger::Ledger;
+pub use now::{Now, WallTime};
+pub use output::{Delivery, Notice};
+pub use planner::{Planner, Reload};
+pub use signals::check_signal;
+pub use stream::Stream;
+pub use tables::IncrementalProgress;
+pub use whole::{Range, TablePlan, TableRead, WholeRead};
+pub use wish::{Answer, Channel, Query, Wish};

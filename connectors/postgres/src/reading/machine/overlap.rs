@@ -1,0 +1,100 @@
+//! Leaves out the changes that the first snapshot has already. A slot that is older than the snapshot brings such changes.
+//!
+//! Deletions are not left out. A consumer may have the row from an earlier snapshot, or from a try of this one that a crash ended,
+//! and no later snapshot says that the row is gone. After a deletion, all changes of the same key come, so that the last event is
+//! the row's last state. If the key is not known, all further changes of the table come.
+
+use super::{changes::Change, commits::DatabaseSnapshot};
+use crate::{
+    offset::Covered,
+    pgoutput::{Cell, Tuple},
+    table::Table,
+};
+use std::collections::HashSet;
+
+/// Bytes of keys that are remembered (invariant 9).
+const MOST_BYTES: usize = 16 << 20;
+
+/// The changes that both the snapshot and the stream have.
+#[derive(Debug, Default)]
+pub struct Overlap {
+    covered: Option<(Covered, DatabaseSnapshot)>,
+    /// Whether the snapshot saw the open transaction.
+    saw_transaction: bool,
+    /// Tables and keys whose changes all come.
+    excepted_keys: HashSet<(u32, Vec<u8>)>,
+    bytes: usize,
+    /// Tables whose changes all come.
+    excepted_tables: HashSet<u32>,
+}
+
+impl Overlap {
+    /// For a stream that begins at a position with these changes to come.
+    pub fn new(covered: Option<&Covered>) -> Self {
+        let covered = covered.and_then(|covered| Some((covered.clone(), DatabaseSnapshot::parse(&covered.snapshot)?)));
+        Self { covered, ..Self::default() }
+    }
+
+    /// A transaction begins.
+    pub fn begin(&mut self, xid: u32, commit: u64) {
+        let saw = |(covered, snapshot): &(Covered, DatabaseSnapshot)| commit <= covered.until && snapshot.sees(xid);
+        self.saw_transaction = self.covered.as_ref().is_some_and(saw);
+    }
+
+    /// Whether a change is left out.
+    pub fn leaves_out(&mut self, oid: u32, table: &Table, change: &Change<'_>) -> bool {
+        let covers = || self.covered.as_ref().is_some_and(|(covered, _)| covered.tables.contains(&oid));
+        if !self.saw_transaction || !covers() || self.excepted_tables.contains(&oid) {
+            return false;
+        }
+        let has_key = table.key_schema().is_some();
+        let before = change.before().map(|row| key(table, row));
+        let Some(after) = change.after().map(|row| key(table, row)) else {
+            // A row is gone, or all rows are.
+            self.except(oid, before.flatten());
+            return false;
+        };
+        if before.as_ref().is_some_and(|before| has_key && (before.is_none() || *before != after)) {
+            self.except(oid, before.flatten());
+            self.except(oid, after);
+            return false;
+        }
+        match after {
+            Some(key) => !self.excepted_keys.contains(&(oid, key)),
+            None if has_key && self.has_exceptions() => {
+                self.except(oid, None);
+                false
+            }
+            None => true,
+        }
+    }
+
+    /// Whether a change that the snapshot has was sent all the same.
+    pub fn has_exceptions(&self) -> bool {
+        !self.excepted_keys.is_empty() || !self.excepted_tables.is_empty()
+    }
+
+    fn except(&mut self, oid: u32, key: Option<Vec<u8>>) {
+        match key {
+            Some(key) if self.bytes < MOST_BYTES => {
+                self.bytes += key.len() + 64;
+                self.excepted_keys.insert((oid, key));
+            }
+            _ => drop(self.excepted_tables.insert(oid)),
+        }
+    }
+}
+
+/// The key of a row; `None` if the table has none, or a part of it was not sent.
+fn key(table: &Table, row: Tuple<'_>) -> Option<Vec<u8>> {
+    let places = table.row_key(true);
+    let mut key = Vec::new();
+    for (place, _) in places {
+        let mut row = row;
+        let cell = std::iter::from_fn(|| row.next().ok().flatten()).nth(*place)?;
+        let Cell::Text(text) = cell else { return None };
+        key.extend_from_slice(&text.len().to_be_bytes());
+        key.extend_from_slice(text);
+    }
+    (!places.is_empty()).then_some(key)
+}

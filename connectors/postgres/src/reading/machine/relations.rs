@@ -1,0 +1,154 @@
+//! The tables that the server has announced in this stream, and the steps from an announcement to a plan.
+//!
+//! 1. A partition that is not captured itself may belong to a captured table: [`Query::Parents`].
+//! 2. A commit is streamed before queries see it, and until then the catalog lacks what the commit has changed, such as an added
+//!    column's default. So snapshots are taken until one sees the open transaction: [`Query::Snapshot`].
+//! 3. The catalog says what the announcement does not: [`Query::Describe`].
+//!
+//! An enumeration gets new labels without an announcement. A row with an unknown label waits while steps 2 and 3 are repeated.
+
+use super::{
+    capture::Capture,
+    commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits},
+    now::Now,
+    wish::{Query, Wish},
+};
+use crate::{
+    catalog::{TableId, TableInfo},
+    error::{Error, Result},
+    pgoutput::{Message, Relation},
+    table::Table,
+};
+use levada_connector_api::Bytes;
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+/// Time between two snapshots of step 2.
+const RETRY: Duration = Duration::from_millis(5);
+
+/// The message of a row that waits for its table's labels.
+#[derive(Debug)]
+pub struct WaitingRow {
+    /// Its position.
+    pub lsn: u64,
+    /// The message.
+    pub message: Bytes,
+}
+
+/// A table on its way through the steps.
+#[derive(Debug)]
+struct Lookup {
+    relation: Relation,
+    /// The open transaction.
+    xid: Option<u32>,
+    /// When the first snapshot of step 2 was taken.
+    since: Option<Duration>,
+    row: Option<WaitingRow>,
+}
+
+/// The announced tables, by their numbers.
+#[derive(Debug, Default)]
+pub struct Relations {
+    /// `None` for a table that is not captured.
+    tables: HashMap<u32, Option<Arc<Table>>>,
+    /// The announcements of tables that have columns of enumerations.
+    with_labels: HashMap<u32, Relation>,
+    lookup: Option<Lookup>,
+}
+
+impl Relations {
+    /// The plan of a table; `None` if the table is not captured.
+    pub fn table(&self, oid: u32) -> Result<Option<Arc<Table>>> {
+        let table = self.tables.get(&oid).cloned();
+        table.ok_or_else(|| Error::Protocol("a row of a table that it did not announce".to_owned()))
+    }
+
+    /// Whether a table is on its way through the steps.
+    pub fn is_looking_up(&self) -> bool {
+        self.lookup.is_some()
+    }
+
+    /// The server announces a table within transaction `xid`.
+    pub fn announce(&mut self, capture: &Capture, relation: Relation, xid: Option<u32>) -> Option<Wish> {
+        let (oid, is_captured) = (relation.oid, capture.planner.captures(&relation));
+        self.lookup = Some(Lookup { relation, xid, since: None, row: None });
+        if !is_captured && capture.planner.publishes_roots {
+            // Rows from before the publication showed the partitioned table still come under the partition's name.
+            return Some(Wish::Query(Query::Parents(oid)));
+        }
+        self.named(is_captured)
+    }
+
+    /// A row of transaction `xid` has a label that its table's plan lacks.
+    pub fn relabel(&mut self, oid: u32, xid: Option<u32>, row: WaitingRow) -> Option<Wish> {
+        let relation = self.with_labels.get(&oid)?.clone();
+        self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
+        self.named(true)
+    }
+
+    /// Step 1 is answered.
+    pub fn parents_listed(&mut self, capture: &Capture, parents: Vec<TableId>) -> Option<Wish> {
+        let captured = parents.into_iter().find(|id| capture.planner.filters().table(&id.schema, &id.name));
+        let is_captured = captured.is_some();
+        if let Some((lookup, id)) = self.lookup.as_mut().zip(captured) {
+            (lookup.relation.schema, lookup.relation.name) = (id.schema, id.name);
+        }
+        self.named(is_captured)
+    }
+
+    /// The table has its final name.
+    fn named(&mut self, is_captured: bool) -> Option<Wish> {
+        if !is_captured {
+            self.tables.insert(self.lookup.take()?.relation.oid, None);
+            return None;
+        }
+        let lookup = self.lookup.as_ref()?;
+        Some(if lookup.xid.is_some() {
+            Wish::Query(Query::Snapshot)
+        } else {
+            Wish::Query(Query::Describe(lookup.relation.clone()))
+        })
+    }
+
+    /// Step 2 is answered. A commit that a synchronous standby holds back is not waited for without end.
+    pub fn snapshot_taken(
+        &mut self,
+        capture: &mut Capture,
+        snapshot: &DatabaseSnapshot,
+        commits: &PendingCommits,
+        now: Now,
+    ) -> Vec<Wish> {
+        let Some(lookup) = &mut self.lookup else { return Vec::new() };
+        if let Some(xid) = lookup.xid.filter(|xid| !snapshot.sees(*xid) || commits.any_streamed()) {
+            if now.elapsed <= *lookup.since.get_or_insert(now.elapsed) + LONG_WAIT {
+                return vec![Wish::Sleep(RETRY), Wish::Query(Query::Snapshot)];
+            }
+            capture.output.warn(format!(
+                "transaction {xid} is in the log, and other sessions do not see it after {} seconds: a column that it added \
+                 may lack its default until the task restarts. Is a synchronous standby away?",
+                LONG_WAIT.as_secs()
+            ));
+        }
+        vec![Wish::Query(Query::Describe(lookup.relation.clone()))]
+    }
+
+    /// Step 3 is answered, and the table has its plan. Gives the row that waited for it.
+    pub fn described(&mut self, capture: &mut Capture, info: Option<TableInfo>) -> Result<Option<WaitingRow>> {
+        let Some(Lookup { relation, row, .. }) = self.lookup.take() else { return Ok(None) };
+        let (oid, mut table) = (relation.oid, capture.planner.table(&relation, info.as_ref()));
+        if let Some(row) = &row {
+            if let Message::Insert(_, cells) | Message::Update(_, _, cells) = Message::parse(&row.message)? {
+                table.labels.learn(cells);
+            }
+        } else {
+            if let Some(warning) = capture.planner.note_topic(&table) {
+                capture.output.warn(warning);
+            }
+            if table.labels.any() {
+                self.with_labels.insert(oid, relation.clone());
+            }
+            capture.shapes.announce(relation, info);
+        }
+        self.tables.insert(oid, Some(Arc::new(table)));
+        Ok(row)
+    }
+}

@@ -1,0 +1,204 @@
+//! Follows signals, from the signal table and from the other channels, by changing the states of tables.
+
+use super::{
+    backfill::Backfill,
+    capture::Capture,
+    output::Output,
+    tables::Method,
+    wish::{Channel, Query, Wish},
+};
+use crate::{
+    catalog::TableId,
+    error::Result,
+    pattern::Patterns,
+    pgoutput::{Cell, Relation, Tuple},
+    signal::{Asked, Gathering, Request, Signal},
+};
+use levada_connector_api::TaskSignal;
+use serde_json::Value;
+use std::collections::VecDeque;
+
+/// A signal as the worker and the file bring it.
+struct JsonSignal {
+    id: Option<String>,
+    kind: String,
+    data: Option<String>,
+}
+
+impl JsonSignal {
+    fn parse(text: &str) -> Option<Self> {
+        let value: Value = serde_json::from_str(text).ok()?;
+        let data = match value.get("data") {
+            None | Some(Value::Null) => None,
+            // Debezium's manual has an object in the file, and a text in the table.
+            Some(Value::String(text)) => Some(text.clone()),
+            Some(data) => Some(data.to_string()),
+        };
+        let id = value.get("id").and_then(Value::as_str).map(str::to_owned);
+        Some(Self { id, kind: value.get("type")?.as_str()?.to_owned(), data })
+    }
+}
+
+/// Says why a signal will not be followed, as far as its text shows that.
+pub fn check_signal(text: &str) -> Result<(), String> {
+    let Some(JsonSignal { kind, data, .. }) = JsonSignal::parse(text) else {
+        return Err("it is no signal, which is {\"type\": ..., \"data\": {...}}".to_owned());
+    };
+    match Signal::parse(&kind, data.as_deref())? {
+        Some(_) => Ok(()),
+        None => Err(format!("signals of type {kind} do not exist")),
+    }
+}
+
+/// The signals that have come and are not followed yet.
+#[derive(Debug, Default)]
+pub struct Signals {
+    /// Number of the signal table, and the places of `id`, `type` and `data` in its rows.
+    table: Option<(u32, [usize; 3])>,
+    /// Signals with their ids, in order.
+    queue: VecDeque<(String, Signal)>,
+    /// The request that waits for the list of captured tables.
+    request: Option<(String, Request, Method)>,
+    /// The channel that the queue's signals came from, unless that is the signal table.
+    channel: Option<Channel>,
+}
+
+impl Signals {
+    /// Notes the signal table when the server announces it.
+    pub fn announce(&mut self, relation: &Relation, signal_table: Option<&str>) {
+        if signal_table != Some(&format!("{}.{}", relation.schema, relation.name)) {
+            return;
+        }
+        let place = |name: &str| relation.columns.iter().position(|column| column.name == name);
+        self.table = match (place("id"), place("type"), place("data")) {
+            (Some(id), Some(kind), Some(data)) => Some((relation.oid, [id, kind, data])),
+            _ => None,
+        };
+    }
+
+    /// Queues a new row, if it is one of the signal table. Says whether it is.
+    pub fn row(&mut self, oid: u32, mut row: Tuple<'_>, output: &mut Output) -> Result<bool> {
+        let Some((_, places)) = self.table.filter(|(signals, _)| *signals == oid) else { return Ok(false) };
+        let mut cells = Vec::new();
+        while let Some(cell) = row.next()? {
+            cells.push(match cell {
+                Cell::Text(text) => Some(String::from_utf8_lossy(text).into_owned()),
+                _ => None,
+            });
+        }
+        let [id, kind, data] = places.map(|place| cells.get(place).cloned().flatten());
+        self.push(id.unwrap_or_default(), &kind.unwrap_or_default(), data.as_deref(), output);
+        Ok(true)
+    }
+
+    /// Queues the signals of a channel.
+    pub fn fetched(&mut self, capture: &mut Capture, channel: Channel, signals: Vec<TaskSignal>) {
+        self.channel = Some(channel);
+        for TaskSignal { id, text, next } in signals {
+            match JsonSignal::parse(&text) {
+                Some(json) => self.push(json.id.unwrap_or(id), &json.kind, json.data.as_deref(), &mut capture.output),
+                // It only says where the topic of signals begins.
+                None if text.is_empty() => {}
+                None => capture.output.warn(format!("signal {id} is not followed: it is no JSON of type and data")),
+            }
+            capture.ledger.signals.extend(next);
+        }
+    }
+
+    fn push(&mut self, id: String, kind: &str, data: Option<&str>, output: &mut Output) {
+        match Signal::parse(kind, data) {
+            Ok(signal) => self.queue.extend(signal.map(|signal| (id, signal))),
+            Err(reason) => output.warn(format!("signal {id} ({kind}) is not followed: {reason}")),
+        }
+    }
+
+    /// Follows the queued signals, until one needs the list of captured tables. Signals leave their channel only behind an offset
+    /// that has what they asked for.
+    pub fn follow(&mut self, capture: &mut Capture, backfill: &mut Backfill) -> Vec<Wish> {
+        while let Some((id, signal)) = self.queue.pop_front() {
+            let tables = &mut capture.ledger.tables;
+            match signal {
+                Signal::Execute(request) => self.request = Some((id, request, Method::InChunks)),
+                Signal::Block(request) => self.request = Some((id, request, Method::Whole)),
+                Signal::Stop(names) => {
+                    let patterns = Patterns::new(&names);
+                    if tables.stop_chunks(|table| names.is_empty() || patterns.matches(table)) {
+                        backfill.held = None;
+                    }
+                }
+                Signal::Pause => tables.set_paused(true),
+                Signal::Resume => tables.set_paused(false),
+                Signal::Log(text) => capture.output.inform(format!("signal: {text}")),
+            }
+            if self.request.is_some() {
+                return vec![Wish::Query(Query::Captured)];
+            }
+        }
+        self.channel.take().map_or_else(Vec::new, |channel| vec![Wish::Checkpoint, Wish::ForgetSignals(channel)])
+    }
+
+    /// Asks for the tables that the waiting request means.
+    pub fn captured_listed(&mut self, capture: &mut Capture, captured: &[(u32, TableId)]) {
+        let Some((id, request, method)) = self.request.take() else { return };
+        let own = capture.config.snapshot.signal_table.as_deref();
+        let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
+        let tables = &mut capture.ledger.tables;
+        let room = Gathering::after(tables.waiting(method));
+        match (resolve(&id, request, &names, room, &mut capture.output), method) {
+            (Ok(asked), Method::InChunks) => tables.ask_in_chunks(asked),
+            (Ok(asked), Method::Whole) => tables.ask_whole(asked),
+            (Err(reason), _) => capture.output.warn(format!("signal {id} is not followed: {reason}")),
+        }
+    }
+}
+
+/// The `captured` tables that a request's patterns mean. The request is refused if an offset has no room for all of them. It is
+/// also refused if a condition fits none of them, because the table that was meant would be read without its condition.
+fn resolve(
+    id: &str,
+    request: Request,
+    captured: &[String],
+    mut room: Gathering,
+    output: &mut Output,
+) -> Result<Vec<Asked>, String> {
+    let mut conditions: Vec<_> =
+        request.conditions.iter().map(|condition| (Patterns::new(&[&condition.table]), condition, false)).collect();
+    let mut unknown = Vec::new();
+    for name in &request.tables {
+        let pattern = Patterns::new(&[name]);
+        let mut tables = captured.iter().filter(|table| pattern.matches(table)).peekable();
+        if tables.peek().is_none() {
+            output.warn(format!("signal {id}: no captured table is called {name}"));
+            unknown.push(name);
+        }
+        for table in tables {
+            let condition = conditions.iter_mut().find(|(pattern, ..)| pattern.matches(table));
+            let filter = condition.map(|(_, condition, used)| {
+                *used = true;
+                condition.filter.as_str()
+            });
+            room.push(table, filter)?;
+        }
+    }
+    let mut unused = conditions.iter().filter(|(.., used)| !used).map(|(_, condition, _)| &condition.table);
+    match unused.find(|table| !unknown.contains(table)) {
+        Some(table) => Err(format!("its condition for {table} fits none of the data-collections")),
+        None => Ok(room.tables()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_signal;
+
+    #[test]
+    fn signals_that_will_be_refused_are_known_before() {
+        let of = |kind: &str, data: &str| check_signal(&format!(r#"{{"type": "{kind}", "data": {data}}}"#));
+        assert_eq!(of("execute-snapshot", r#"{"data-collections": ["public.t"]}"#), Ok(()));
+        assert_eq!(of("pause-snapshot", "null"), Ok(()));
+        let keyed = of("execute-snapshot", r#"{"data-collections": ["public.t"], "surrogate-key": "id"}"#);
+        assert!(keyed.unwrap_err().contains("message.key.columns"));
+        assert!(of("dance", "{}").unwrap_err().contains("dance"));
+        assert!(check_signal("{").unwrap_err().contains("no signal"));
+    }
+}

@@ -1,0 +1,10 @@
+//! The machine against a made-up server, without sockets or clocks: cases by hand, and a seeded simulation.
+
+mod blocking;
+mod incremental;
+mod restart;
+mod server;
+mod shapes;
+mod simulation;
+mod snapshot;
+mod world;

@@ -1,0 +1,200 @@
+//! Random histories from seeds: writers, commits that queries see late, added columns, signals, and a crash at any step.
+
+use super::{
+    server::{A, B, KEYLESS, PAGES, Write, put},
+    world::World,
+};
+use std::collections::HashSet;
+
+/// Steps of a history.
+const STEPS: usize = 700;
+
+/// SplitMix64.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ (mixed >> 31)) % bound
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        items.get(self.below(items.len().max(1) as u64) as usize).copied()
+    }
+}
+
+struct Simulation {
+    world: World,
+    random: Random,
+    /// Whether a crash takes the events behind the stored offset with it, as with an exactly-once worker.
+    is_exactly_once: bool,
+    /// The last value that was written. Each write has a new one.
+    value: i32,
+}
+
+impl Simulation {
+    fn new(seed: u64) -> Self {
+        let mut random = Random(seed);
+        let entrance =
+            [("snapshot.mode", "initial"), ("snapshot.while.streaming", "true"), ("snapshot.mode", "no_data")];
+        let entrance = random.pick(&entrance).unwrap();
+        let mut world = World::new(&[
+            entrance,
+            ("table.include.list", "public.a,public.b,public.keyless"),
+            ("max.batch.size", random.pick(&["1", "3", "100"]).unwrap()),
+            ("incremental.snapshot.chunk.size", random.pick(&["2", "5"]).unwrap()),
+            ("include.schema.changes", random.pick(&["true", "false"]).unwrap()),
+            ("provide.transaction.metadata", random.pick(&["true", "false"]).unwrap()),
+            ("heartbeat.interval.ms", random.pick(&["0", "0", "5000"]).unwrap()),
+        ]);
+        if random.below(3) == 0 {
+            // A slot that is older than the snapshot.
+            world.server.make_slot();
+        }
+        for oid in [A, B, KEYLESS] {
+            world.server.fill(oid, 9);
+        }
+        if entrance.1 == "no_data" {
+            // Only signals have the rows read.
+            world.settle();
+            world.server.ask("incremental", "[ab]");
+            world.server.ask("blocking", "keyless");
+        }
+        Self { world, is_exactly_once: random.below(2) == 0, random, value: 0 }
+    }
+
+    fn write(&mut self, xid: u32) {
+        self.value += 1;
+        let (v, random) = (self.value, &mut self.random);
+        let [id, from] = [0; 2].map(|_| random.below(12) as i32 + 1);
+        let oid = random.pick(&[A, B]).unwrap();
+        let (oid, write) = match random.below(40) {
+            0 => (oid, Write::Truncate),
+            1..=4 => (oid, Write::AddColumn),
+            5..=10 => (oid, Write::Delete(id)),
+            11..=14 => (oid, Write::Move { from, id, v }),
+            15..=16 => (KEYLESS, put(100 + v, v)),
+            _ => (oid, Write::Put { id, v, page: random.below(PAGES) }),
+        };
+        self.world.server.write(xid, oid, write);
+    }
+
+    /// Something happens on the server.
+    fn disturb(&mut self) {
+        let running = self.world.server.running();
+        match (self.random.below(20), self.random.pick(&running)) {
+            (0..=5, _) if running.len() < 3 => {
+                let xid = self.world.server.begin();
+                (0..=self.random.below(3)).for_each(|_| self.write(xid));
+                if self.random.below(4) == 0 {
+                    self.world.server.share_position(xid);
+                }
+            }
+            (6..=7, Some((xid, false))) => self.write(xid),
+            (8..=15, Some((xid, false))) => self.world.server.commit(xid),
+            (8..=12, Some((xid, true))) => self.world.server.reveal(xid),
+            (16..=17, _) => {
+                let kind = self.random.pick(&["incremental", "incremental", "blocking"]).unwrap();
+                self.world.server.ask(kind, self.random.pick(&["a", "b", "[ab]"]).unwrap());
+            }
+            (18, _) => {
+                let kind = self.random.pick(&["pause-snapshot", "resume-snapshot", "resume-snapshot"]).unwrap();
+                self.world.server.signal(kind, "");
+            }
+            (19, _) => self.world.is_locked = self.random.below(5) == 0,
+            _ => drop(self.world.server.grow_log()),
+        }
+    }
+
+    fn crash(&mut self) {
+        let runtime = &mut self.world.runtime;
+        let unsure = if self.is_exactly_once { 0 } else { runtime.events.len() - runtime.committed };
+        runtime.events.truncate(runtime.committed + self.random.below(unsure as u64 + 1) as usize);
+        self.world.crash();
+    }
+
+    /// Runs the history, lets the reader catch up, and says what is wrong.
+    fn run(&mut self) -> Result<(), String> {
+        // Some histories are calm enough to get through long reads, and others crash all the time.
+        let crashes = self.random.pick(&[1, 4, 16]).unwrap();
+        for _ in 0..STEPS {
+            match self.random.below(1000) {
+                chance if chance < crashes => self.crash(),
+                chance if chance < 2 * crashes => self.world.break_reader(),
+                100..250 => self.disturb(),
+                250..350 => self.world.commit_one(),
+                350..400 => self.world.interrupt(),
+                // A slot that is ahead of the stored offset fails the start with a gap.
+                _ => drop(self.world.step().map_err(|error| error.to_string())?),
+            }
+        }
+        self.world.is_locked = false;
+        self.world.server.finish_all();
+        self.world.server.signal("resume-snapshot", "");
+        self.world.try_settle().map_err(|error| error.to_string())?;
+        self.check()
+    }
+
+    fn check(&mut self) -> Result<(), String> {
+        for oid in [A, B, KEYLESS] {
+            let (copy, table) = self.world.both(oid);
+            if copy != table {
+                return Err(format!("the last events of table {oid} give {copy:?}, and the table has {table:?}"));
+            }
+        }
+        let mut sent = HashSet::new();
+        let mut changes = self.world.runtime.events.iter().filter(|event| event.mark == "false");
+        if let Some(event) = changes.find(|event| self.is_exactly_once && !sent.insert((event.lsn, &event.text))) {
+            return Err(format!("{} came twice", event.text));
+        }
+        self.world.commit();
+        let stored = self.world.stored();
+        if stored.progress.is_some() || stored.log.commit != Some(self.world.server.lsn) {
+            return Err(format!("the stored offset has not caught up: {stored:?}"));
+        }
+        Ok(())
+    }
+}
+
+fn run(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
+        let mut simulation = Simulation::new(seed);
+        if let Err(wrong) = simulation.run() {
+            panic!("seed {seed}: {wrong}\n{:?}", simulation.world.texts(0));
+        }
+    }
+}
+
+#[test]
+fn the_last_event_of_each_row_is_its_last_state() {
+    run(0..40);
+}
+
+#[test]
+#[ignore = "many more seeds; part of make test-long"]
+fn the_last_event_of_each_row_is_its_last_state_in_many_more_histories() {
+    run(40..1500);
+}
+
+#[test]
+fn a_seed_gives_the_same_history_each_time() {
+    let events = || {
+        let mut simulation = Simulation::new(7);
+        simulation.run().unwrap();
+        simulation.world.texts(0)
+    };
+    assert_eq!(events(), events());
+}
+
+/// A machine that does not wait for pending commits behaves like the right one on a server that hides them.
+#[test]
+fn the_simulation_finds_a_planted_bug() {
+    let found = (0..500).find_map(|seed| {
+        let mut simulation = Simulation::new(seed);
+        simulation.world.server.hides_pending_commits = true;
+        simulation.run().err()
+    });
+    assert!(found.is_some_and(|wrong| wrong.contains("the last events")));
+}

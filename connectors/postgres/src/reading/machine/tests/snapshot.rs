@@ -1,0 +1,188 @@
+//! The first snapshot, and the other entrances at a start.
+
+use super::{
+    server::{A, B, KEYLESS, PAGES, Write, put},
+    world::{ONE_BY_ONE, Step, World},
+};
+use crate::reading::machine::tables::{PageCursor, TableState};
+use serde_json::json;
+
+/// A snapshot of nine rows whose first range of pages, with the rows 1 to 4, is stored.
+fn interrupted() -> World {
+    let mut world = World::new(&[]);
+    world.server.fill(A, 9);
+    assert_eq!(world.take(4).len(), 4);
+    assert!(matches!(world.state("a"), TableState::ReadWhole(PageCursor { page: 8192, .. })));
+    assert_eq!(world.state("b"), TableState::Waiting);
+    world.commit();
+    world.crash();
+    world
+}
+
+#[test]
+fn rows_come_with_their_marks_and_the_stream_follows() {
+    let mut world = World::new(&[]);
+    for (oid, count) in [(A, 3), (B, 2)] {
+        world.server.run(oid, (1..=count).map(|id| Write::Put { id, v: 0, page: PAGES }));
+    }
+    world.until(Step::Copy);
+    world.server.run(A, [put(1, 7)]);
+    assert_eq!(world.settle(), ["r a 1=0", "r a 2=0", "r a 3=0", "r b 1=0", "r b 2=0", "u a 1=7"]);
+    let marks: Vec<_> = world.runtime.events.iter().map(|event| event.mark.as_str()).collect();
+    assert_eq!(marks, ["first", "true", "last_in_data_collection", "first_in_data_collection", "last", "false"]);
+    world.commit();
+    assert_eq!((world.stored().snapshot, world.stored().progress), (None, None));
+}
+
+#[test]
+fn an_interrupted_snapshot_goes_on_behind_its_pages_and_finds_rows_that_moved_into_them() {
+    let mut world = interrupted();
+    world.server.run(A, [Write::Put { id: 9, v: 1, page: 0 }, Write::Delete(2)]);
+    assert_eq!(world.settle(), ["r a 9=1", "r a 5=0", "r a 6=0", "r a 7=0", "r a 8=0", "u a 9=1", "d a 2"]);
+    world.assert_copied(A);
+}
+
+#[test]
+fn a_table_that_was_rewritten_is_read_from_its_beginning() {
+    let mut world = interrupted();
+    world.server.tables.get_mut(&A).unwrap().file += 1;
+    assert_eq!(world.settle().len(), 9);
+}
+
+#[test]
+fn an_interrupted_snapshot_starts_over_when_its_slot_is_gone() {
+    let mut world = interrupted();
+    world.server.slot = None;
+    assert_eq!(world.settle().len(), 9);
+}
+
+#[test]
+fn a_snapshot_does_not_move_the_slot() {
+    let mut world = interrupted();
+    let slot = world.server.slot;
+    world.server.run(B, [put(1, 1)]);
+    world.take(4);
+    world.commit();
+    assert!(world.stored().in_snapshot());
+    assert_eq!((world.server.slot, Some(world.stored().resume().from)), (slot, slot));
+}
+
+#[test]
+fn changes_that_the_snapshot_has_do_not_come_again_and_a_late_commit_does() {
+    let keys = [("snapshot.include.collection.list", "public.a"), ONE_BY_ONE];
+    let mut world = World::new(&keys);
+    world.server.make_slot();
+    world.server.fill(A, 2);
+    world.server.fill(B, 1);
+    let late = world.server.pending(A, [put(3, 3)]);
+    world.until(Step::Copy);
+    assert_eq!(world.state("b"), TableState::LeftOut);
+    world.server.reveal(late);
+    assert_eq!(world.take(2), ["r a 1=0", "r a 2=0"]);
+    world.until(Step::Start);
+    // A restart remembers what the snapshot had.
+    world.restart_with(&keys);
+    assert_eq!(world.settle(), ["c b 1=0", "c a 3=3"]);
+    world.server.run(A, [put(1, 1)]);
+    assert_eq!(world.settle(), ["u a 1=1"]);
+    world.commit();
+    assert_eq!(world.stored().covered, None);
+}
+
+#[test]
+fn a_snapshot_that_begins_again_hides_no_deletion() {
+    let mut world = World::new(&[]);
+    world.server.fill(A, 4);
+    world.settle();
+    world.crash();
+    world.server.run(A, [Write::Delete(1), Write::Delete(2)]);
+    world.server.run(A, [put(2, 2), put(3, 3), Write::Move { from: 4, id: 5, v: 0 }]);
+    assert_eq!(world.settle()[3..], ["d a 1", "d a 2", "c a 2=2", "d a 4", "c a 5=0"]);
+    world.assert_copied(A);
+}
+
+#[test]
+fn a_later_snapshot_hides_no_deletion_and_a_broken_connection_does_not_repeat_it() {
+    let keys = [("snapshot.mode", "always")];
+    let mut world = World::new(&keys);
+    world.server.fill(A, 2);
+    world.settle();
+    world.restart_with(&keys);
+    world.server.run(A, [Write::Delete(1)]);
+    assert_eq!(world.settle(), ["r a 2=0", "d a 1"]);
+    world.break_reader();
+    assert!(world.settle().is_empty());
+}
+
+#[test]
+fn a_snapshot_that_nothing_follows_makes_no_slot_and_is_read_once() {
+    let keys = [("snapshot.mode", "initial_only")];
+    let mut world = World::new(&keys);
+    world.server.fill(A, 1);
+    assert_eq!(world.settle(), ["r a 1=0"]);
+    world.restart_with(&keys);
+    world.server.run(A, [put(2, 2)]);
+    assert_eq!((world.settle().len(), world.server.slot), (0, None));
+}
+
+#[test]
+fn while_streaming_tables_without_a_key_come_first_and_changes_come_between_the_chunks() {
+    let keys = [("snapshot.while.streaming", "true"), ("table.include.list", "public.a,public.keyless")];
+    let mut world = World::new(&keys);
+    world.server.fill(A, 6);
+    world.server.fill(KEYLESS, 1);
+    assert_eq!(world.take(4), ["r keyless 1=0", "r a 1=0", "r a 2=0", "r a 3=0"]);
+    world.restart_with(&keys);
+    world.server.run(A, [put(1, 1)]);
+    assert_eq!(world.settle(), ["u a 1=1", "r a 4=0", "r a 5=0", "r a 6=0"]);
+    world.restart_with(&keys);
+    assert!(world.settle().is_empty());
+}
+
+#[test]
+fn a_longer_list_has_the_new_table_read_once_and_no_other() {
+    let keys = |tables, new| [("table.include.list", tables), ("snapshot.new.tables", new)];
+    let mut world = World::new(&keys("public.a", "incremental"));
+    world.server.fill(A, 1);
+    world.server.fill(B, 2);
+    assert_eq!(world.settle(), ["r a 1=0"]);
+    for (tables, new, rows) in [
+        ("public.[ab]", "incremental", 2),
+        ("public.[ab]", "incremental", 0),
+        ("public.a", "off", 0),
+        // What was added while the key was off is not new.
+        ("public.[ab]", "incremental", 0),
+    ] {
+        world.restart_with(&keys(tables, new));
+        assert_eq!(world.settle().len(), rows, "{tables} {new}");
+        // An offset, so that the list is stored.
+        world.server.run(A, [put(1, 1)]);
+        world.settle();
+    }
+}
+
+/// The keys and their forms are those that the released version stores.
+#[test]
+fn a_stored_offset_with_both_kinds_of_reading_goes_on_and_is_written_as_it_was() {
+    let mut world = World::new(&[]);
+    world.server.fill(A, 9);
+    world.server.fill(B, 9);
+    let lsn = world.server.make_slot();
+    let asked = |table: &str| json!({"table": table, "filter": null});
+    let whole = json!({
+        "done": ["public.b"], "current": [{"table": "public.a", "file": 0, "page": 16_384, "xmin": 99}],
+        "asked": [asked("public.b"), asked("public.a")],
+    });
+    let chunks =
+        json!({"tables": [asked("public.b")], "last": ["6"], "most": ["8"], "paused": false, "read": 6, "done": 1});
+    let offset = json!({
+        "lsn": lsn, "lsn_proc": lsn, "lsn_commit": lsn, "ts_usec": 1, "messageType": "COMMIT", "levada_system": "1",
+        "levada_timeline": 1, "levada_publication": 1, "levada_snapshot": whole, "levada_incremental": chunks,
+    });
+    world.runtime.stored = offset.as_object().cloned();
+    world.crash();
+    world.until(Step::Copy);
+    world.commit();
+    assert_eq!(world.runtime.stored.as_ref(), offset.as_object());
+    assert_eq!(world.settle(), ["r a 9=0", "r b 7=0", "r b 8=0"]);
+}

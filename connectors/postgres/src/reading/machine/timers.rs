@@ -1,0 +1,65 @@
+//! The jobs of the stream that come at intervals.
+
+use super::now::Now;
+use crate::config::SourceConfig;
+use std::time::Duration;
+
+/// Shortest time between two offsets of an idle stream.
+const IDLE_CHECKPOINT: Duration = Duration::from_secs(1);
+
+/// A job that is due when an interval has passed since its last run.
+#[derive(Clone, Copy, Debug)]
+pub struct Timer {
+    interval: Duration,
+    due: Duration,
+}
+
+impl Timer {
+    /// When the job is due.
+    pub fn due(&self) -> Duration {
+        self.due
+    }
+
+    /// Begins the interval anew.
+    pub fn restart(&mut self, now: Now) {
+        self.due = now.elapsed.saturating_add(self.interval);
+    }
+
+    /// Says whether the job is due, and if so begins the interval anew.
+    pub fn fire(&mut self, now: Now) -> bool {
+        let is_due = self.due <= now.elapsed;
+        if is_due {
+            self.restart(now);
+        }
+        is_due
+    }
+}
+
+/// The timers of a stream.
+#[derive(Debug)]
+pub struct Timers {
+    /// Fetches signals from the worker and the file.
+    pub signals: Timer,
+    /// Delivers an offset when the position has moved without records.
+    pub checkpoint: Timer,
+    /// Sends a heartbeat, if `heartbeat.interval.ms` is set.
+    pub heartbeat: Option<Timer>,
+    /// Reads the slot's xmin when a transaction begins, if `xmin.fetch.interval.ms` is set.
+    pub xmin: Option<Timer>,
+}
+
+impl Timers {
+    /// For a stream that begins now.
+    pub fn new(config: &SourceConfig, now: Now) -> Self {
+        let at_once = |interval| Timer { interval, due: now.elapsed };
+        let later = |interval| Timer { interval, due: now.elapsed.saturating_add(interval) };
+        let if_set = |interval: Duration| Some(interval).filter(|interval| !interval.is_zero());
+        Self {
+            // A request by REST must not wait long, whatever the interval is.
+            signals: at_once(config.snapshot.signal_poll.clamp(Duration::from_millis(50), Duration::from_secs(1))),
+            checkpoint: later(IDLE_CHECKPOINT),
+            heartbeat: if_set(config.events.heartbeat_interval).map(later),
+            xmin: if_set(config.streaming.xmin_interval).map(at_once),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Follows the transactions of the stream: which one is open, which events an earlier stream has sent, and how the position moves.
+
+use super::{capture::Capture, now::WallTime};
+use crate::{
+    event::{Moment, SnapshotMark},
+    offset::{LogPosition, Sent},
+};
+use levada_connector_api::{Bytes, Str};
+
+/// The transaction whose changes are coming.
+#[derive(Clone, Debug)]
+pub struct Transaction {
+    /// Its number.
+    pub xid: u32,
+    /// Position of its commit.
+    pub commit: u64,
+    /// Time of its commit, microseconds since 1970.
+    pub micros: i64,
+    /// The replication origin that it came from, and its position there.
+    pub origin: Option<(Str, i64)>,
+}
+
+/// Where the stream stands among the transactions.
+#[derive(Debug)]
+pub struct Transactions {
+    /// The transaction whose changes are coming.
+    pub open: Option<Transaction>,
+    /// The slot's xmin, which events name.
+    pub xmin: Option<i64>,
+    /// The part of a transaction that was sent before this stream began.
+    sent_before: Option<Sent>,
+    /// End of the server's log when this stream began. The transaction that was sent in part commits before it.
+    log_end_at_start: u64,
+    /// Position behind the last commit, which events name.
+    last_commit: Option<u64>,
+}
+
+impl Transactions {
+    /// For a stream that goes on behind `log`.
+    pub fn new(log: &LogPosition, sent_before: Option<Sent>, log_end_at_start: u64) -> Self {
+        Self { open: None, xmin: None, sent_before, log_end_at_start, last_commit: log.commit.or(log.processed) }
+    }
+
+    /// Whether no transaction is open, and none is still to come of which a part was sent.
+    pub fn is_between(&self) -> bool {
+        self.open.is_none() && self.sent_before.is_none()
+    }
+
+    /// What an event at `lsn` says of its place and time.
+    pub fn moment(&self, log: &LogPosition, lsn: u64) -> Moment {
+        let open = self.open.as_ref();
+        Moment {
+            micros: open.map_or(log.micros, |open| open.micros),
+            tx_id: open.map(|open| i64::from(open.xid)),
+            lsn,
+            last_commit: self.last_commit,
+            xmin: self.xmin,
+            origin: open.and_then(|open| open.origin.clone()),
+            mark: SnapshotMark::Streaming,
+        }
+    }
+
+    /// Whether the open transaction's next event, at `lsn`, was sent before this stream began. Ask once for each event.
+    pub fn was_sent(&mut self, lsn: u64) -> bool {
+        let xid = self.open.as_ref().map(|open| open.xid);
+        self.sent_before.as_mut().is_some_and(|sent| xid.is_some_and(|xid| sent.is_of(xid)) && sent.has(lsn))
+    }
+
+    /// A transaction begins at `lsn`.
+    pub fn begin(&mut self, capture: &mut Capture, lsn: u64, transaction: Transaction) {
+        let (xid, log) = (transaction.xid, &mut capture.ledger.log);
+        (log.tx_id, log.micros) = (Some(i64::from(xid)), transaction.micros);
+        self.open = Some(transaction);
+        capture.output.emitter.begin(xid, &self.moment(log, lsn), &mut capture.output.batch);
+    }
+
+    /// The open transaction ends just before `end`. Gives its number.
+    pub fn commit(&mut self, capture: &mut Capture, end: u64) -> Option<u32> {
+        capture.output.emitter.end(&self.moment(&capture.ledger.log, end), &mut capture.output.batch);
+        capture.ledger.log.pass_commit(end);
+        self.last_commit = Some(end);
+        let xid = self.open.take()?.xid;
+        self.sent_before.take_if(|sent| sent.is_of(xid));
+        Some(xid)
+    }
+
+    /// The server has sent everything up to `end`, and no transaction is open. The position follows, so that the slot keeps no log
+    /// of a database whose captured tables are idle. Says whether the position moved.
+    pub fn idle(&self, log: &mut LogPosition, end: u64, time: WallTime) -> bool {
+        let awaits_rest = self.sent_before.is_some() && end <= self.log_end_at_start;
+        let moves = end > log.commit.unwrap_or(0) && !awaits_rest;
+        if moves {
+            log.pass_idle(end, time.micros());
+        }
+        moves
+    }
+
+    /// Everything that committed up to `end` was streamed.
+    pub fn reached(&mut self, end: u64) {
+        if end > self.log_end_at_start {
+            self.sent_before = None;
+        }
+    }
+
+    /// A message of `pg_logical_emit_message` that belongs to the open transaction.
+    pub fn message_within(&mut self, capture: &mut Capture, lsn: u64, prefix: &str, content: Bytes) {
+        if !self.was_sent(lsn) {
+            capture.ledger.log.pass_message(lsn);
+            capture.ledger.log.processed = Some(lsn);
+            let moment = self.moment(&capture.ledger.log, lsn);
+            emit_message(capture, prefix, content, &moment);
+        }
+    }
+
+    /// Such a message that belongs to no transaction. It comes in the order of the log, behind all that committed before it.
+    pub fn message_alone(&mut self, capture: &mut Capture, lsn: u64, prefix: &str, content: Bytes, time: WallTime) {
+        let log = &mut capture.ledger.log;
+        log.pass_message(lsn);
+        if self.open.is_none() {
+            (log.processed, log.commit, self.last_commit) = (Some(lsn), Some(lsn), Some(lsn));
+        }
+        let moment = Moment { tx_id: None, micros: time.micros(), ..self.moment(&capture.ledger.log, lsn) };
+        emit_message(capture, prefix, content, &moment);
+    }
+}
+
+fn emit_message(capture: &mut Capture, prefix: &str, content: Bytes, moment: &Moment) {
+    capture.output.batch.grow(content.len());
+    capture.output.emitter.message(prefix, content, moment, &mut capture.output.batch);
+}

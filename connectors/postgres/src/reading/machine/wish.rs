@@ -1,0 +1,106 @@
+//! What the stream asks of the shell, and what the shell answers.
+//!
+//! The shell carries out one wish at a time and gives its answer, if it has one, before it asks for the next wish. The stream gets
+//! no further message until it has no wish left.
+
+use super::{
+    chunk::{ChunkOutcome, ChunkRequest},
+    commits::DatabaseSnapshot,
+};
+use crate::{
+    catalog::{TableId, TableInfo},
+    error::Result,
+    event::Moment,
+    pgoutput::Relation,
+};
+use levada_connector_api::TaskSignal;
+use std::time::Duration;
+
+/// A way by which signals come, other than the signal table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Channel {
+    /// The worker: its REST interface, and the topic of signals.
+    Worker,
+    /// The file that `signal.file` names.
+    File,
+}
+
+/// Something that the shell has to do.
+#[derive(Debug)]
+pub enum Wish {
+    /// Hand the batch with its offset to the task, unless the batch is empty.
+    Deliver,
+    /// Hand an offset to the task, even without records.
+    Checkpoint,
+    /// Let this time pass.
+    Sleep(Duration),
+    /// Ask the server how far it has sent its log. The answer is a keepalive in the stream.
+    AskPosition,
+    /// Fetch the signals of a channel: [`Answer::Signals`], or no answer when there are none.
+    FetchSignals(Channel),
+    /// Remove the fetched signals from their channel: an offset has what they asked for.
+    ForgetSignals(Channel),
+    /// Use an SQL session.
+    Query(Query),
+}
+
+/// A wish that needs an SQL session. It may take long, because somebody may have locked a table.
+#[derive(Debug)]
+pub enum Query {
+    /// Find the partitioned tables above this table: [`Answer::Parents`].
+    Parents(u32),
+    /// Look this table up in the catalog, and load the types that the planner lacks for it: [`Answer::Described`].
+    Describe(Relation),
+    /// List the captured tables: [`Answer::Captured`].
+    Captured,
+    /// Read the slot's xmin: [`Answer::Xmin`].
+    Xmin,
+    /// Ask which transactions a query sees now: [`Answer::Snapshot`].
+    Snapshot,
+    /// Count those of these transactions that can't have committed before the time `since` of the server's clock:
+    /// [`Answer::Uncommitted`].
+    CountUncommitted {
+        /// Numbers of the transactions.
+        xids: Vec<u32>,
+        /// When the stream began.
+        since: String,
+    },
+    /// Begin the transaction of a chunk: [`Answer::Snapshot`].
+    BeginChunk {
+        /// Longest wait for a lock; zero is no limit.
+        lock_timeout: Duration,
+    },
+    /// Read a chunk in that transaction, and commit it: [`Answer::Chunk`].
+    ReadChunk(ChunkRequest),
+    /// Roll that transaction back.
+    AbandonChunk,
+    /// Read the tables of a blocking snapshot with a `WholeRead`, at this place of the log: [`Answer::ReadWhole`].
+    ReadWhole(Moment),
+    /// Run `heartbeat.action.query`: [`Answer::HeartbeatFailed`], or no answer when it worked.
+    Heartbeat(String),
+}
+
+/// What came of a wish.
+#[derive(Debug)]
+pub enum Answer {
+    /// The tables above a partition, the nearest first.
+    Parents(Vec<TableId>),
+    /// The table as the catalog has it now, unless it was dropped.
+    Described(Option<TableInfo>),
+    /// Number and name of every captured table.
+    Captured(Vec<(u32, TableId)>),
+    /// The slot's xmin.
+    Xmin(Option<i64>),
+    /// Which transactions the query or the chunk's transaction sees.
+    Snapshot(DatabaseSnapshot),
+    /// How many of the transactions had not committed.
+    Uncommitted(usize),
+    /// The chunk, or why there is none.
+    Chunk(Result<ChunkOutcome>),
+    /// How the blocking snapshot ended.
+    ReadWhole(Result<()>),
+    /// The signals of a channel.
+    Signals(Channel, Vec<TaskSignal>),
+    /// The heartbeat's query has failed.
+    HeartbeatFailed,
+}

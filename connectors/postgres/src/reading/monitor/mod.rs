@@ -1,0 +1,10 @@
+//! Watches the slot, the publication and the server's health in a session of its own. It goes on while the queue is full and
+//! during a snapshot.
+
+mod keyless;
+mod locks;
+mod new_tables;
+mod silence;
+mod watch;
+
+pub use watch::{conclude, drop_slot, report_set_up, watch};

@@ -1,0 +1,59 @@
+//! Notices a server that has stopped answering, through the session that watches the slot.
+//!
+//! The stream can't show this: it is also silent while the database is idle or the server decodes a large transaction. The
+//! task is reported as stalled only when a query gets no answer and a new session gets none either.
+
+use crate::{
+    alarm::{self, Asked},
+    error::{Error, Result},
+    net::{Dialer, Login, Sql},
+    problems::Problems,
+    reading::settings::Settings,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// Time without a query after which one is sent. With the alarm's own waits, a silence is reported within ten seconds.
+const PING_AFTER: Duration = Duration::from_secs(2);
+/// SQLSTATE of a query that took longer than `database.query.timeout.ms`.
+const TIMED_OUT: &str = "57014";
+
+/// Watches the queries of one session.
+pub(super) struct Silence {
+    asked: Asked,
+    problems: Arc<Problems>,
+    last_query: Instant,
+}
+
+impl Silence {
+    /// For the task's server.
+    pub fn new(settings: &Settings) -> Result<Self> {
+        let connection = &settings.config.connection;
+        let asked = Asked {
+            dialer: Dialer::new(connection)?,
+            login: Login::of(connection),
+            server: connection.hostname.clone(),
+            pid: Arc::default(),
+        };
+        Ok(Self { asked, problems: Arc::clone(&settings.problems), last_query: Instant::now() })
+    }
+
+    /// Waits for `query`. A silence stays reported until the server answers, even with a refusal.
+    pub async fn watched<T>(&mut self, query: impl Future<Output = Result<T>>) -> Result<T> {
+        let answer = Box::pin(alarm::raised_while(&self.asked, &self.problems, query)).await;
+        let is_refusal = |error: &Error| error.code().is_some_and(|code| code != TIMED_OUT);
+        if answer.as_ref().err().is_none_or(is_refusal) {
+            alarm::clear(&self.problems);
+        }
+        self.last_query = Instant::now();
+        answer
+    }
+
+    /// Sends a trivial query, unless another query ended a moment ago.
+    pub async fn ping(&mut self, sql: &Sql) -> Result<()> {
+        if self.last_query.elapsed() < PING_AFTER {
+            return Ok(());
+        }
+        self.watched(sql.execute("the server does not answer", "SELECT 1")).await
+    }
+}

@@ -1,0 +1,274 @@
+//! The monitor's loop. It reports how much log the slot keeps, and does what the configuration says when that is too much. It
+//! also looks at the publication and for new tables.
+
+use super::{keyless, locks::Locks, new_tables::NewTables, silence::Silence};
+use crate::{
+    catalog::{self, Publication, Slot, SlotState},
+    config::RetainedPolicy,
+    doctor::{self, Facts, Finding, Weight},
+    error::{Error, Result},
+    filter::Filters,
+    lsn::Lsn,
+    net::{self, Dialer, Login, Sql},
+    reading::{
+        server::{Change, Published},
+        settings::Settings,
+        shared::Shared,
+    },
+};
+use levada_connector_api::Problem;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The part of the task's problems that is about how the server is set up.
+const SET_UP: &str = "set-up";
+/// Time between two reports.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+/// Looks in a row without an advance, after which a slot counts as one that does not follow.
+const STANDSTILL: u32 = 3;
+/// Longest wait for the server to let go of a slot whose session has ended.
+const LET_GO: Duration = Duration::from_secs(10);
+
+/// What a look leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Nothing,
+    Alert,
+    End,
+}
+
+/// Judges what the slot keeps: pure.
+#[derive(Debug)]
+struct Limit {
+    most: i64,
+    policy: RetainedPolicy,
+    alerted: bool,
+    confirmed: Option<Lsn>,
+    stood: u32,
+}
+
+impl Limit {
+    /// A slot that catches up after a long stop keeps too much as well. It is left alone while it advances.
+    fn look(&mut self, slot: &SlotState) -> Step {
+        self.stood = if slot.confirmed == self.confirmed { self.stood + 1 } else { 0 };
+        self.confirmed = slot.confirmed;
+        if self.most == 0 || slot.retained <= self.most {
+            self.alerted = false;
+            return Step::Nothing;
+        }
+        if self.policy != RetainedPolicy::Alert && self.stood >= STANDSTILL {
+            return Step::End;
+        }
+        let new = !self.alerted;
+        self.alerted = true;
+        if new { Step::Alert } else { Step::Nothing }
+    }
+}
+
+/// Watches until the slot keeps too much, and then gives the failure of the task; when it does not, it never ends.
+pub async fn watch(settings: &Settings, shared: &Shared) -> Error {
+    let config = &settings.config.streaming;
+    let slot = Slot::new(config);
+    let every = config.status_interval.clamp(REPORT_EVERY, Duration::from_secs(10));
+    let mut limit =
+        Limit { most: config.retained_max, policy: config.retained_policy, alerted: false, confirmed: None, stood: 0 };
+    let most = u64::try_from(limit.most).ok().filter(|most| *most > 0);
+    let (mut session, mut looked) = (None, None::<Instant>);
+    let mut tables = Tables {
+        additions: NewTables::new(settings),
+        filters: Filters::new(&settings.config.capture),
+        locks: Locks::default(),
+    };
+    // The reading fails for the same reason, and reports the error.
+    let Ok(mut silence) = Silence::new(settings) else { return std::future::pending().await };
+    loop {
+        sleep(REPORT_EVERY).await;
+        if looked.is_none_or(|looked| looked.elapsed() >= every) {
+            looked = Some(Instant::now());
+            match silence.watched(look(settings, &slot, &mut session)).await {
+                Ok(state) => {
+                    let step = state.as_ref().map_or(Step::Nothing, |state| limit.look(state));
+                    let kept = state.as_ref().map_or(0, |state| state.retained);
+                    shared.progress.set_slot(state);
+                    let text = format!(
+                        "replication slot {} keeps {kept} bytes of log on the server, more than \
+                         slot.retained.max.bytes={}",
+                        slot.name(),
+                        limit.most
+                    );
+                    match step {
+                        Step::Nothing => {}
+                        Step::Alert => settings.context.warn(&text),
+                        Step::End => return ended(&text, limit.policy),
+                    }
+                }
+                Err(error) => {
+                    // The reader reports a server that is away. The monitor only tries again.
+                    tracing::debug!(%error, "the slot can't be looked at");
+                    session = None;
+                }
+            }
+            if let Some((sql, version)) = &session {
+                match silence.watched(tables.look(settings, shared, sql, *version)).await {
+                    Ok(None) => {}
+                    Ok(Some(gap)) => return gap,
+                    Err(error) => {
+                        tracing::debug!(%error, "the publication can't be looked at");
+                        session = None;
+                    }
+                }
+            }
+        }
+        if let Some((sql, _)) = &session
+            && let Err(error) = silence.ping(sql).await
+        {
+            tracing::debug!(%error, "the session that watches the slot is opened again");
+            (session, looked) = (None, None);
+        }
+        settings.context.set_progress(shared.progress.progress(slot.name(), most));
+    }
+}
+
+/// Reports the findings that leave captured changes out as the task's problems.
+pub fn report_set_up(settings: &Settings, findings: &[Finding]) {
+    let missing = findings.iter().filter(|finding| finding.weight == Weight::Missing);
+    let problems = missing.map(|finding| Problem::degraded(format!("{}: {}", finding.key, finding.text)));
+    settings.problems.set(SET_UP, problems.collect());
+}
+
+/// What is known of the captured tables.
+struct Tables {
+    additions: NewTables,
+    filters: Filters,
+    locks: Locks,
+}
+
+impl Tables {
+    /// Gives the failure of the task when changes are missing. New tables are added only once it is known that they are
+    /// new: one that was taken out of the publication would come back without what changed meanwhile.
+    async fn look(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<Option<Error>> {
+        let config = &settings.config;
+        self.locks.look(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
+        if settings.problems.any(SET_UP) {
+            // Somebody may have mended it meanwhile.
+            let facts = Facts::ask(sql, config, &self.filters).await?;
+            report_set_up(settings, &doctor::judge(config, &facts));
+        }
+        let Some(before) = shared.published() else { return Ok(None) };
+        let name = &config.streaming.publication_name;
+        let now = Published::look(sql, name, &self.filters).await?;
+        for change in now.compare(&before, sql, name, &self.filters).await? {
+            match change {
+                Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
+                Change::Renamed(table, name) => settings.context.warn(&format!(
+                    "captured table {table} is {name} now, which table.include.list and its like do not choose: its \
+                     changes do not come from then on"
+                )),
+                Change::Gap(error) => return Ok(Some(error)),
+            }
+        }
+        shared.set_published(now.clone());
+        if self.additions.follows(&now) {
+            let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;
+            captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));
+            self.additions.follow(settings, sql, &now, &captured).await?;
+        }
+        keyless::report(settings, sql, &now).await?;
+        Ok(None)
+    }
+}
+
+async fn look(settings: &Settings, slot: &Slot, session: &mut Option<(Sql, u32)>) -> Result<Option<SlotState>> {
+    if session.is_none() {
+        let sql = connect(settings).await?;
+        let version = catalog::server_version(&sql).await?;
+        *session = Some((sql, version));
+    }
+    match session {
+        Some((sql, version)) => slot.state(sql, *version).await,
+        None => Ok(None),
+    }
+}
+
+async fn connect(settings: &Settings) -> Result<Sql> {
+    let config = &settings.config;
+    net::connect(config, &Dialer::new(&config.connection)?, &Login::of(&config.connection)).await
+}
+
+fn ended(text: &str, policy: RetainedPolicy) -> Error {
+    if policy == RetainedPolicy::Drop {
+        return Error::Gap(format!(
+            "{text}, and did not follow: it was dropped, as slot.retained.policy says. Set snapshot.mode=when_needed and \
+             restart the task to read the tables anew"
+        ));
+    }
+    Error::Gap(format!(
+        "{text}, and does not follow: the task stopped, as slot.retained.policy says, and nothing is missing yet. See why \
+         the records are not taken, then restart the task; or drop the slot to free the server's disk"
+    ))
+}
+
+/// Drops the slot if `slot.retained.policy` says so. The reader must have ended: a slot in use can't be dropped.
+pub async fn conclude(settings: &Settings) -> Result<()> {
+    let config = &settings.config.streaming;
+    if config.retained_policy != RetainedPolicy::Drop {
+        return Ok(());
+    }
+    drop_slot(settings).await
+}
+
+/// Drops the slot, by a session of its own: the reader's may be in the middle of a query.
+pub async fn drop_slot(settings: &Settings) -> Result<()> {
+    let slot = Slot::new(&settings.config.streaming);
+    let (sql, since) = (connect(settings).await?, Instant::now());
+    loop {
+        match slot.drop(&sql).await {
+            Err(error) if error.code() == Some("55006") && since.elapsed() < LET_GO => {
+                sleep(Duration::from_millis(200)).await;
+            }
+            other => return other,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slot(retained: i64, confirmed: u64) -> SlotState {
+        SlotState {
+            plugin: "pgoutput".to_owned(),
+            database: "d".to_owned(),
+            active_pid: Some(1),
+            confirmed: Some(Lsn(confirmed)),
+            wal_status: "reserved".to_owned(),
+            invalid: None,
+            retained,
+            behind: 0,
+            safe: None,
+        }
+    }
+
+    fn limit(most: i64, policy: RetainedPolicy) -> Limit {
+        Limit { most, policy, alerted: false, confirmed: None, stood: 0 }
+    }
+
+    #[test]
+    fn an_alert_comes_once_for_each_crossing() {
+        let mut limit = limit(100, RetainedPolicy::Alert);
+        let steps: Vec<_> = [50, 101, 200, 100, 101].map(|kept| limit.look(&slot(kept, 1))).into();
+        assert_eq!(steps, [Step::Nothing, Step::Alert, Step::Nothing, Step::Nothing, Step::Alert]);
+        assert_eq!(super::Limit { most: 0, ..limit }.look(&slot(i64::MAX, 1)), Step::Nothing, "no limit");
+    }
+
+    #[test]
+    fn a_slot_that_follows_is_let_be() {
+        let mut limit = limit(100, RetainedPolicy::Drop);
+        assert_eq!(limit.look(&slot(500, 1)), Step::Alert);
+        for confirmed in 2..20 {
+            assert_eq!(limit.look(&slot(500, confirmed)), Step::Nothing);
+        }
+        let steps: Vec<_> = (0..STANDSTILL).map(|_| limit.look(&slot(500, 19))).collect();
+        assert_eq!(steps, [Step::Nothing, Step::Nothing, Step::End]);
+    }
+}

@@ -1,0 +1,80 @@
+//! The reading thread, as the task sees it.
+
+use super::{machine::Restart, monitor, queue::Popped, settings::Settings, shared::Shared, shell};
+use crate::error::Error;
+use std::{
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+/// Time after a stop at which connecting and queries are cut. Long waits listen to the stop by themselves.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The thread. Dropping it ends the thread.
+pub struct Reader {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Reader {
+    /// Starts reading where `restart` says.
+    pub fn start(settings: Settings, restart: Restart) -> std::io::Result<Self> {
+        let shared = Arc::new(Shared::new(&settings.config.streaming));
+        let name = format!("pg-{}", settings.context.connector());
+        let for_thread = Arc::clone(&shared);
+        let thread = thread::Builder::new().name(name).spawn(move || run(&settings, restart, &for_thread))?;
+        Ok(Self { shared, thread: Some(thread) })
+    }
+
+    /// The next records.
+    pub fn pop(&self, wait: Duration) -> Popped {
+        self.shared.queue.pop(wait)
+    }
+
+    /// Everything up to `lsn` is stored, so the server may forget it.
+    pub fn stored(&self, lsn: u64) {
+        self.shared.set_stored(lsn);
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.shared.request_stop();
+        if let Some(thread) = self.thread.take() {
+            // The thread ends at its next wait. If it has panicked, the queue's end says so.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Ends the queue when the thread panics.
+struct EndGuard<'a>(&'a Shared);
+
+impl Drop for EndGuard<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.0.queue.end(Err(Error::Protocol("something that made the reader panic".to_owned())));
+        }
+    }
+}
+
+fn run(settings: &Settings, restart: Restart, shared: &Shared) {
+    let _guard = EndGuard(shared);
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return shared.queue.end(Err(error.into())),
+    };
+    let end = runtime.block_on(async {
+        let failure = tokio::select! {
+            end = Box::pin(shell::run(settings, shared, restart)) => return end,
+            failure = Box::pin(monitor::watch(settings, shared)) => failure,
+            () = async { shared.stopped().await; tokio::time::sleep(STOP_TIMEOUT).await } => return Err(Error::Stopped),
+        };
+        // The shell is dropped by now, so nobody holds the slot.
+        monitor::conclude(settings).await?;
+        Err(failure)
+    });
+    shared.queue.end(end);
+    runtime.shutdown_timeout(Duration::from_millis(100));
+}

@@ -1,0 +1,111 @@
+//! The transaction that reads one chunk of an incremental snapshot.
+
+use super::{conditions::check_condition, database::Database, snapshot::estimate};
+use crate::{
+    catalog::{self, TableInfo},
+    error::Result,
+    net::{Sql, identifier, literal},
+    reading::machine::{ChunkOutcome, ChunkRequest, ChunkRows, DatabaseSnapshot, Planner},
+    table::Table,
+};
+use levada_connector_api::Bytes;
+use std::time::Duration;
+
+/// Bytes of rows after which a chunk ends, however few the rows are.
+const CHUNK_BYTES: usize = 16 << 20;
+
+/// Begins the transaction, and gives what it sees.
+pub async fn begin_chunk(database: &mut Database<'_>, lock_timeout: Duration) -> Result<DatabaseSnapshot> {
+    database.reconnect_if_closed().await?;
+    let timeout = lock_timeout.as_millis();
+    let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = {timeout}; ");
+    database.snapshot_after(&begin).await
+}
+
+/// Rolls the transaction back.
+pub async fn abandon_chunk(database: &Database<'_>) -> Result<()> {
+    database.sql.execute("the chunk can't be put off", "ROLLBACK -- a chunk is put off").await
+}
+
+/// Reads the chunk and commits the transaction.
+pub async fn read_chunk(
+    database: &Database<'_>,
+    planner: &mut Planner,
+    request: &ChunkRequest,
+) -> Result<ChunkOutcome> {
+    let mut outcome = read_rows(database, planner, request).await?;
+    database.sql.execute("the chunk can't be ended", "COMMIT").await?;
+    let end = database.end_of_log().await?;
+    if let ChunkOutcome::Rows(rows) = &mut outcome {
+        rows.log_end = end.0;
+    }
+    Ok(outcome)
+}
+
+async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &ChunkRequest) -> Result<ChunkOutcome> {
+    let (sql, asked) = (&database.sql, &request.asked);
+    let captured = database.captured(planner.filters()).await?;
+    let Some((oid, _)) = captured.iter().find(|(_, id)| id.to_string() == asked.table) else {
+        return Ok(ChunkOutcome::Gone);
+    };
+    let Some(info) = catalog::table_infos(sql, &[*oid]).await?.pop() else { return Ok(ChunkOutcome::Gone) };
+    if let Some(filter) = asked.filter.as_ref().filter(|_| request.is_first) {
+        check_condition(sql, &info.id, filter).await?;
+    }
+    let estimate = if request.is_first { Some(estimate(sql, &info).await?) } else { None };
+    let table = database.plan(&info, planner).await?;
+    if !planner.has_order(&info, &table) {
+        return Ok(ChunkOutcome::Unordered);
+    }
+    let key = planner.key_of(&info).to_vec();
+    let greatest = match &request.cursor.greatest {
+        Some(greatest) => Some(greatest.clone()),
+        None => greatest_key(sql, &info, &key, asked.filter.as_deref()).await?,
+    };
+    let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
+    let statement = statement(&table, &key, request, &greatest, database.config.snapshot.chunk_size);
+    let (mut lines, mut bytes) = (Vec::new(), 0);
+    let take = async |line: Bytes| {
+        if bytes < CHUNK_BYTES {
+            bytes += line.len();
+            lines.push(line);
+        }
+        Ok(())
+    };
+    sql.copy_out(&format!("a chunk of table {} can't be read", asked.table), &statement, take).await?;
+    Ok(ChunkOutcome::Rows(Box::new(ChunkRows { table, key, lines, greatest, estimate, log_end: 0 })))
+}
+
+async fn greatest_key(
+    sql: &Sql,
+    info: &TableInfo,
+    key: &[String],
+    filter: Option<&str>,
+) -> Result<Option<Vec<String>>> {
+    let columns: Vec<_> = key.iter().map(|name| identifier(name)).collect();
+    let descending: Vec<_> = columns.iter().map(|name| format!("{name} DESC")).collect();
+    let query = format!(
+        "SELECT {} FROM {}{} ORDER BY {} LIMIT 1",
+        columns.join(", "),
+        info.id.quoted(),
+        filter.map(|filter| format!(" WHERE ({filter})")).unwrap_or_default(),
+        descending.join(", ")
+    );
+    let row = sql.row("the greatest key can't be read", &query).await?;
+    Ok(row.map(|row| (0..key.len()).map(|index| row.get(index).unwrap_or_default().to_owned()).collect()))
+}
+
+fn statement(table: &Table, key: &[String], request: &ChunkRequest, greatest: &[String], rows: i32) -> String {
+    let list = |names: &[String]| names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
+    let values = |texts: &[String]| texts.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", ");
+    let key = list(key);
+    let mut conditions = vec![format!("({key}) <= ({})", values(greatest))];
+    conditions.extend(request.cursor.last.as_deref().map(|last| format!("({key}) > ({})", values(last))));
+    conditions.extend(request.asked.filter.as_ref().map(|filter| format!("({filter})")));
+    format!(
+        "COPY (SELECT {} FROM {} WHERE {} ORDER BY {key} LIMIT {rows}) TO STDOUT",
+        list(table.column_names()),
+        table.id.quoted(),
+        conditions.join(" AND "),
+    )
+}

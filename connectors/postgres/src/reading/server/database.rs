@@ -1,0 +1,221 @@
+//! The reader's SQL session, and what it asks about tables, types and transactions.
+
+use crate::{
+    catalog::{self, Publication, Slot, TableId, TableInfo},
+    config::{GuardrailAction, SourceConfig, identity},
+    doctor::too_many,
+    error::{Error, Result},
+    filter::Filters,
+    lsn::Lsn,
+    net::{self, Dialer, Login, Replication, Sql, application, literal},
+    pattern::Patterns,
+    pgoutput::Relation,
+    reading::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
+    table::Table,
+};
+use levada_connector_api::ErrorKind;
+use std::time::Duration;
+
+/// Longest wait of the heartbeat's query for a lock. The stream stands still meanwhile.
+const HEARTBEAT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest run of the heartbeat's query.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The captured database. Its session sleeps most of the time, and something may end it meanwhile, so it is opened again.
+pub struct Database<'a> {
+    /// The configuration.
+    pub config: &'a SourceConfig,
+    /// The session.
+    pub sql: Sql,
+    /// The server's version: 150004.
+    pub version: u32,
+    /// The replication slot.
+    pub slot: Slot,
+    /// The publication.
+    pub publication: Publication,
+    dialer: Dialer,
+    login: Login,
+}
+
+impl<'a> Database<'a> {
+    /// Connects.
+    pub async fn open(config: &'a SourceConfig) -> Result<Self> {
+        let (dialer, login) = (Dialer::new(&config.connection)?, Login::of(&config.connection));
+        let sql = net::connect(config, &dialer, &login).await?;
+        let version = catalog::server_version(&sql).await?;
+        let (slot, publication) = (Slot::new(&config.streaming), Publication::new(&config.streaming));
+        Ok(Self { config, sql, version, slot, publication, dialer, login })
+    }
+
+    /// Opens a further SQL session.
+    pub async fn connect(&self) -> Result<Sql> {
+        net::connect(self.config, &self.dialer, &self.login).await
+    }
+
+    /// Opens a replication session in the name of a connector.
+    pub async fn connect_replication(&self, connector: &str) -> Result<Replication> {
+        Replication::connect(&self.dialer, &self.login, &application(connector)).await
+    }
+
+    /// Replaces the session.
+    pub async fn reconnect(&mut self) -> Result<()> {
+        self.sql = self.connect().await?;
+        Ok(())
+    }
+
+    /// Replaces the session if it has ended.
+    pub async fn reconnect_if_closed(&mut self) -> Result<()> {
+        if self.sql.is_closed() { self.reconnect().await } else { Ok(()) }
+    }
+
+    /// Number and name of every captured table.
+    pub async fn captured(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
+        let mut tables = self.publication.candidates(&self.sql, self.version).await?;
+        tables.retain(|(_, id)| filters.table(&id.schema, &id.name));
+        let config = &self.config.capture;
+        let most = usize::try_from(config.max_tables).unwrap_or(0);
+        if most > 0 && tables.len() > most && config.max_tables_action == GuardrailAction::Fail {
+            return Err(Error::Setup(too_many(tables.len(), most)));
+        }
+        Ok(tables)
+    }
+
+    /// The catalog's view of an announced table. The planner gets the types that it needs for the table.
+    pub async fn describe(&mut self, relation: &Relation, planner: &mut Planner) -> Result<Option<TableInfo>> {
+        match self.describe_once(relation, planner).await {
+            Err(error) if is_worth_a_new_session(&error) => {
+                self.reconnect().await?;
+                self.describe_once(relation, planner).await
+            }
+            other => other,
+        }
+    }
+
+    async fn describe_once(&self, relation: &Relation, planner: &mut Planner) -> Result<Option<TableInfo>> {
+        let info = catalog::table_info(&self.sql, relation.oid).await?;
+        self.load_types(relation, planner).await?;
+        Ok(info)
+    }
+
+    /// The plan by which a snapshot reads a table.
+    pub async fn plan(&self, info: &TableInfo, planner: &mut Planner) -> Result<Table> {
+        let relation = planner.relation_to_read(info);
+        self.load_types(&relation, planner).await?;
+        Ok(planner.table(&relation, Some(info)))
+    }
+
+    async fn load_types(&self, relation: &Relation, planner: &mut Planner) -> Result<()> {
+        match planner.reload_for(relation) {
+            Some(Reload::Types) => catalog::load_types(&self.sql, &mut planner.types).await,
+            Some(Reload::Labels) => catalog::load_labels(&self.sql, &mut planner.types).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Which transactions a query sees now.
+    pub async fn snapshot(&mut self) -> Result<DatabaseSnapshot> {
+        match self.snapshot_after("").await {
+            Err(Error::Broken(_)) => {
+                self.reconnect().await?;
+                self.snapshot_after("").await
+            }
+            other => other,
+        }
+    }
+
+    /// Which transactions a query sees that follows the statements `before`.
+    pub(super) async fn snapshot_after(&self, before: &str) -> Result<DatabaseSnapshot> {
+        let text = snapshot_text(&self.sql, self.version, before).await?;
+        DatabaseSnapshot::parse(&text).ok_or_else(|| Error::Protocol(format!("{text:?} as the current snapshot")))
+    }
+
+    /// The transactions that have not ended, for a stream that begins now.
+    pub async fn pending_commits(&mut self) -> Result<PendingCommits> {
+        let snapshot = self.snapshot().await?;
+        let query = "SELECT clock_timestamp(), (SELECT string_agg(backend_xid::text, ',') FROM pg_stat_activity \
+                     WHERE datname = current_database())";
+        let row = self.sql.row("the server's clock and transactions can't be read", query).await?;
+        let field = |index| row.as_ref().and_then(|row| row.get(index));
+        let xids: Vec<_> = field(1).unwrap_or_default().split(',').filter_map(|xid| xid.parse().ok()).collect();
+        Ok(PendingCommits::new(&snapshot, &xids, field(0).unwrap_or("infinity")))
+    }
+
+    /// Counts those of the transactions that can't have committed before `since`. Such a transaction is idle even now, is in a
+    /// statement that began later, or is prepared while nobody commits a prepared one.
+    pub async fn count_uncommitted(&self, xids: &[u32], since: &str) -> Result<usize> {
+        let numbers: Vec<_> = xids.iter().map(|xid| format!("'{xid}'")).collect();
+        let (numbers, since) = (numbers.join(", "), literal(since));
+        let query = format!(
+            "SELECT (SELECT count(*) FROM pg_stat_activity WHERE backend_xid::text IN ({numbers}) \
+             AND (state LIKE 'idle in transaction%' OR query_start >= {since})) + \
+             (SELECT count(*) FROM pg_prepared_xacts WHERE transaction::text IN ({numbers}) AND NOT EXISTS \
+             (SELECT FROM pg_stat_activity WHERE query ILIKE 'commit prepared%' OR query = '<insufficient privilege>'))"
+        );
+        let row = self.sql.row("the running transactions can't be read", &query).await?;
+        Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|count| count.parse().ok()).unwrap_or(0))
+    }
+
+    /// Where the log ends. The server is made to write the log out up to there, so that the stream gets there soon.
+    pub async fn end_of_log(&self) -> Result<Lsn> {
+        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
+             CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() END";
+        let row = self.sql.row("the end of the log can't be read", query).await?;
+        let field = |index| row.as_ref().and_then(|row| row.get(index));
+        let end = field(0).and_then(|end| end.parse().ok());
+        let end = end.ok_or_else(|| Error::Protocol("no answer where its log ends".to_owned()))?;
+        if field(1) != Some("t") {
+            // Asynchronous commits are not written out yet. The end of a transaction that changed nothing wakes the
+            // log writer for all of them.
+            self.sql.execute("the log can't be written out", "SELECT txid_current()").await?;
+        }
+        Ok(end)
+    }
+
+    /// The oldest transaction whose rows the slot keeps.
+    pub async fn xmin(&self) -> Result<Option<i64>> {
+        let query = format!(
+            "SELECT coalesce(catalog_xmin, xmin) FROM pg_replication_slots WHERE slot_name = {}",
+            literal(self.slot.name())
+        );
+        let row = self.sql.row("the slot's xmin can't be read", &query).await?;
+        Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|text| text.parse().ok()))
+    }
+
+    /// Runs `heartbeat.action.query` within a short time, because somebody may have locked its table.
+    pub async fn run_heartbeat_query(&self, query: &str) -> Result<()> {
+        let action = "heartbeat.action.query failed";
+        let (lock, statement) = (HEARTBEAT_LOCK_TIMEOUT.as_millis(), HEARTBEAT_TIMEOUT.as_millis());
+        self.sql.execute(action, &format!("SET lock_timeout = {lock}; SET statement_timeout = {statement}")).await?;
+        self.sql.execute(action, query).await?;
+        self.sql.execute(action, "RESET lock_timeout; RESET statement_timeout").await
+    }
+}
+
+/// Whether the same query may work in a new session.
+pub(super) fn is_worth_a_new_session(error: &Error) -> bool {
+    matches!(error, Error::Broken(_) | Error::Server { .. }) && error.kind() == ErrorKind::Retriable
+}
+
+/// The snapshot of a query that follows the statements `before`, as `pg_current_snapshot` shows it.
+pub(super) async fn snapshot_text(sql: &Sql, version: u32, before: &str) -> Result<String> {
+    let function = if version < 130_000 { "txid_current_snapshot" } else { "pg_current_snapshot" };
+    let row = sql.row("the current snapshot can't be read", &format!("{before}SELECT {function}()")).await?;
+    Ok(row.as_ref().and_then(|row| row.get(0)).unwrap_or_default().to_owned())
+}
+
+/// Sets the replica identities of `replica.identity.autoset.values`; says whether there were any.
+pub async fn set_replica_identities(config: &SourceConfig, sql: &Sql, tables: &[&TableId]) -> Result<bool> {
+    let mut any = false;
+    for entry in config.streaming.replica_identity.iter().flatten() {
+        let (table, identity) =
+            identity(entry).map_err(|reason| Error::Setup(format!("replica.identity.autoset.values: {reason}")))?;
+        let pattern = Patterns::new(&[table]);
+        for id in tables.iter().filter(|id| pattern.matches(&id.to_string())) {
+            let action = format!("the replica identity of {id} can't be set");
+            let query = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", id.quoted());
+            sql.execute(&action, &query).await?;
+            any = true;
+        }
+    }
+    Ok(any)
+}

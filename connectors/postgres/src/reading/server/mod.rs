@@ -1,0 +1,17 @@
+//! The SQL of the change source: each function asks the server one thing, and decides nothing about the stream.
+
+mod chunk;
+mod conditions;
+mod database;
+mod identity;
+mod published;
+mod reselect;
+mod snapshot;
+
+pub use chunk::{abandon_chunk, begin_chunk, read_chunk};
+pub use conditions::check_plan;
+pub use database::{Database, set_replica_identities};
+pub use identity::{end_of_timeline, identify, timeline_history};
+pub use published::{Change, Published};
+pub use reselect::reselect;
+pub use snapshot::{SnapshotSession, estimate};

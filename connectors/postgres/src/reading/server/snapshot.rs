@@ -1,0 +1,169 @@
+//! A session that reads tables whole, in one transaction.
+
+use super::{
+    conditions::bare,
+    database::{Database, snapshot_text},
+};
+use crate::{
+    catalog::TableInfo,
+    config::{LockingMode, SnapshotConfig},
+    error::Result,
+    lsn::Lsn,
+    net::{Sql, identifier, literal},
+    reading::machine::{Range, TablePlan},
+};
+use levada_connector_api::Bytes;
+use std::str::FromStr;
+
+/// The session.
+pub struct SnapshotSession {
+    /// Its connection.
+    pub sql: Sql,
+}
+
+impl SnapshotSession {
+    /// Connects. The transaction begins with [`Self::begin`].
+    pub async fn open(database: &Database<'_>) -> Result<Self> {
+        Ok(Self { sql: database.connect().await? })
+    }
+
+    async fn value<T: FromStr>(&self, action: &str, query: &str) -> Result<Option<T>> {
+        let row = self.sql.row(action, query).await?;
+        Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|text| text.parse().ok()))
+    }
+
+    /// A transaction number for the events; a standby has none.
+    pub async fn transaction_id(&self) -> Result<Option<i64>> {
+        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN NULL ELSE txid_current() END";
+        self.value("the transaction's number can't be read", query).await
+    }
+
+    /// The position up to which a transaction that begins now sees everything.
+    pub async fn log_position(&self) -> Result<Lsn> {
+        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
+        Ok(self.value("the snapshot's position can't be read", query).await?.unwrap_or_default())
+    }
+
+    /// Begins the transaction, with an `exported` snapshot or with one of its own.
+    pub async fn begin(&self, exported: Option<&str>) -> Result<()> {
+        let import = exported.map(|name| format!("; SET TRANSACTION SNAPSHOT {}", literal(name))).unwrap_or_default();
+        let query = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY{import}");
+        self.sql.execute("the snapshot can't be opened", &query).await
+    }
+
+    /// Which transactions the transaction sees, as text. `None` on a standby, whose snapshots do not list running transactions.
+    pub async fn snapshot(&self, version: u32) -> Result<Option<String>> {
+        let standby: Option<String> =
+            self.value("the server's role can't be read", "SELECT pg_is_in_recovery()").await?;
+        if standby.as_deref() != Some("f") {
+            return Ok(None);
+        }
+        snapshot_text(&self.sql, version, "").await.map(Some)
+    }
+
+    /// The oldest transaction whose end the transaction may not see.
+    pub async fn xmin(&self) -> Result<u64> {
+        let query = "SELECT txid_snapshot_xmin(txid_current_snapshot())";
+        Ok(self.value("the snapshot can't be looked at", query).await?.unwrap_or(0))
+    }
+
+    /// Locks the tables against changes of their definition, if `snapshot.locking.mode` says so.
+    pub async fn lock(&self, config: &SnapshotConfig, tables: &[(TableInfo, Option<String>)]) -> Result<()> {
+        if config.locking != LockingMode::Shared || tables.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<_> = tables.iter().map(|(info, _)| info.id.quoted()).collect();
+        let query = format!(
+            "SET lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
+            config.lock_timeout.as_millis(),
+            names.join(", ")
+        );
+        self.sql.execute("the tables can't be locked", &query).await
+    }
+
+    /// This session and further ones that see the same, `count` in all.
+    pub async fn multiply(self, database: &Database<'_>, count: usize) -> Result<Vec<Self>> {
+        if count <= 1 {
+            return Ok(vec![self]);
+        }
+        let exported: Option<String> =
+            self.value("the snapshot can't be shared", "SELECT pg_export_snapshot()").await?;
+        let mut sessions = vec![self];
+        while sessions.len() < count {
+            let session = Self::open(database).await?;
+            session.begin(exported.as_deref()).await?;
+            sessions.push(session);
+        }
+        Ok(sessions)
+    }
+
+    /// Reads a range of a table, and gives `each` every line.
+    pub async fn copy(&self, plan: &TablePlan, range: Range, each: impl AsyncFnMut(Bytes) -> Result<()>) -> Result<()> {
+        self.sql.copy_out(&format!("table {} can't be read", plan.table.id), &statement(plan, range), each).await
+    }
+
+    /// Ends the transaction. A failure does no harm, because everything is read.
+    pub async fn commit(&self) {
+        if let Err(error) = self.sql.execute("the snapshot can't be ended", "COMMIT").await {
+            tracing::debug!(%error, "a session of the snapshot ends without its commit");
+        }
+    }
+}
+
+fn statement(plan: &TablePlan, range: Range) -> String {
+    let TablePlan { info, table, .. } = plan;
+    let columns: Vec<_> = table.column_names().iter().map(|name| identifier(name)).collect();
+    let (columns, name) = (columns.join(", "), info.id.quoted());
+    let condition = plan.condition().map_or_else(|| "true".to_owned(), |condition| format!("({condition})"));
+    if let Some(query) = plan.query.as_deref().map(bare) {
+        return format!("COPY (SELECT {columns} FROM ({query}) levada_override WHERE {condition}) TO STDOUT");
+    }
+    let computed = |name: &String| info.columns.iter().any(|column| column.generated && column.name == *name);
+    // COPY of a table itself refuses computed columns. It also leaves out the rows of tables that inherit from it.
+    let is_plain =
+        plan.filter.is_none() && info.kind == b'r' && !info.has_children && !table.column_names().iter().any(computed);
+    if is_plain && range == (Range::Pages { from: 0, to: None }) {
+        // `COPY t ()` is no SQL. A table without columns has nothing but its number of rows.
+        let source = if columns.is_empty() { format!("(SELECT FROM {name})") } else { format!("{name} ({columns})") };
+        return format!("COPY {source} TO STDOUT");
+    }
+    format!("COPY (SELECT {columns} FROM {name} WHERE {condition}{}) TO STDOUT", within(range))
+}
+
+/// What a condition needs in addition to choose the rows of a range.
+fn within(range: Range) -> String {
+    match range {
+        Range::Pages { from: 0, to: None } => String::new(),
+        Range::Pages { from, to: None } => format!(" AND ctid >= '({from},0)'"),
+        Range::Pages { from, to: Some(to) } => format!(" AND ctid >= '({from},0)' AND ctid < '({to},0)'"),
+        Range::Moved { before_page, xmin } => {
+            format!(" AND ctid < '({before_page},0)' AND age(xmin) <= age('{}'::xid)", xmin & 0xffff_ffff)
+        }
+    }
+}
+
+/// Rows of a table by the statistics or, for a table that was never analyzed, by the server's guess.
+pub async fn estimate(sql: &Sql, info: &TableInfo) -> Result<u64> {
+    if info.rows > 0.0 || info.pages == 0 {
+        return Ok(info.rows as u64);
+    }
+    let query = format!("EXPLAIN (FORMAT JSON) SELECT FROM ONLY {}", info.id.quoted());
+    let row = sql.row("a table's rows can't be estimated", &query).await?;
+    let plan = row.as_ref().and_then(|row| row.get(0)).and_then(|plan| serde_json::from_str(plan).ok());
+    let rows = plan.and_then(|plan: serde_json::Value| plan.pointer("/0/Plan/Plan Rows")?.as_f64());
+    Ok(rows.unwrap_or(0.0) as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_chosen_by_the_places_of_rows() {
+        assert_eq!(within(Range::Pages { from: 0, to: None }), "");
+        assert_eq!(within(Range::Pages { from: 0, to: Some(8) }), " AND ctid >= '(0,0)' AND ctid < '(8,0)'");
+        assert_eq!(within(Range::Pages { from: 8, to: None }), " AND ctid >= '(8,0)'");
+        let moved = Range::Moved { before_page: 8, xmin: (1 << 32) + 5 };
+        assert_eq!(within(moved), " AND ctid < '(8,0)' AND age(xmin) <= age('5'::xid)");
+    }
+}

@@ -1,0 +1,46 @@
+//! What a task gives each of its readers.
+
+use crate::{config::SourceConfig, problems::Problems};
+use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What a task runs on.
+#[derive(Clone)]
+pub struct Settings {
+    /// Typed configuration.
+    pub config: SourceConfig,
+    /// The configuration as it is, for keys that are patterns.
+    pub raw: Config,
+    /// The runtime's offers.
+    pub context: Arc<dyn SourceTaskContext>,
+    /// Identity of this run.
+    pub run_id: String,
+    /// Signals that are not followed yet.
+    pub inbox: Arc<Inbox>,
+    /// What is reported of the task's health.
+    pub problems: Arc<Problems>,
+}
+
+/// Signals that were taken from the runtime and that no offset has yet. If the reader that took them fails, the next one follows them.
+#[derive(Debug, Default)]
+pub struct Inbox(Mutex<Vec<TaskSignal>>);
+
+impl Inbox {
+    fn signals(&self) -> MutexGuard<'_, Vec<TaskSignal>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The signals that a failed reader has left or, if there are none, those that have come since.
+    pub fn fetch(&self, context: &dyn SourceTaskContext) -> Vec<TaskSignal> {
+        let mut signals = self.signals();
+        if signals.is_empty() {
+            *signals = context.take_signals();
+        }
+        signals.clone()
+    }
+
+    /// Forgets the fetched signals.
+    pub fn clear(&self) {
+        self.signals().clear();
+    }
+}

@@ -1,0 +1,59 @@
+//! Keeps rare captured rows from holding on to large blocks of input.
+//!
+//! A record shares the memory of the block that its frame was read into, but queues count only the record's own bytes. If captured
+//! rows are dense, the two are about the same. If they are rare, each would keep a whole block alive. So after a stretch without a
+//! captured row, frames are copied out of their block until a captured row has come.
+
+use crate::net::Frame;
+use bytes::Bytes;
+
+/// Bytes without a captured row behind which frames are copied.
+const APART: usize = 8 * 1024;
+
+/// Bytes of frames since the last captured row.
+#[derive(Debug, Default)]
+pub(super) struct FrameCopier(usize);
+
+impl FrameCopier {
+    /// The frame, in memory of its own where captured rows are rare, and its length.
+    pub fn detach(&self, frame: Frame) -> (Frame, usize) {
+        match frame {
+            Frame::Data { start, sent, message } => {
+                let length = message.len();
+                let message = if self.0 > APART { Bytes::copy_from_slice(&message) } else { message };
+                (Frame::Data { start, sent, message }, length)
+            }
+            Frame::Keepalive { .. } => (frame, 0),
+        }
+    }
+
+    /// Counts a frame of this length; `captured` says whether it became a record.
+    pub fn count(&mut self, length: usize, captured: bool) {
+        self.0 = if captured { 0 } else { self.0.saturating_add(length) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_copied(copier: &FrameCopier, block: &Bytes) -> bool {
+        let (frame, length) = copier.detach(Frame::Data { start: 1, sent: 0, message: block.slice(100..200) });
+        let Frame::Data { message, .. } = frame else { panic!("another frame") };
+        assert_eq!((&message, length), (&block.slice(100..200), 100));
+        message.as_ptr() != block.slice(100..200).as_ptr()
+    }
+
+    #[test]
+    fn a_rare_row_does_not_keep_its_block() {
+        let block = Bytes::from(vec![7; 65_536]);
+        let mut copier = FrameCopier::default();
+        assert!(!is_copied(&copier, &block));
+        for _ in 0..10 {
+            copier.count(1000, false);
+        }
+        assert!(is_copied(&copier, &block));
+        copier.count(100, true);
+        assert!(!is_copied(&copier, &block), "rows that stand together share their block");
+    }
+}
