@@ -4,8 +4,8 @@
 //! fingerprints of the last places that were read tell it in both cases.
 
 use super::{
-    identity::{Fingerprint, Progress, TAIL},
-    input::Input,
+    identity::{Fingerprint, HEAD, Progress, TAIL},
+    input::{HOLE, Input},
 };
 use std::io;
 
@@ -36,6 +36,16 @@ impl Trail {
         }
     }
 
+    /// Adds the middle of the first batch, whose `bytes` stand at `position`. A copy that ends inside that batch would hold no
+    /// place otherwise. A middle within the first [`HEAD`] bytes tells no more than they do.
+    pub fn begin(&mut self, position: u64, bytes: &[u8]) {
+        let half = bytes.len() / 2;
+        let middle = position + half as u64;
+        if self.first.is_none() && half > 0 && middle > HEAD as u64 {
+            self.first = bytes.get(half.saturating_sub(TAIL)..half).map(|tail| (middle, Fingerprint::of(tail)));
+        }
+    }
+
     /// Forgets all.
     pub fn clear(&mut self) {
         *self = Self::default();
@@ -49,6 +59,9 @@ pub struct Original {
     pub progress: Progress,
     /// Its first bytes, [`HEAD`] at most; empty where only their fingerprint is known.
     pub first: Vec<u8>,
+    /// Length of the zeros that it begins with; 0 if there are none, or if the length is not known. All files of a writer that
+    /// does not append begin with zeros, so only this length tells their beginnings apart.
+    pub hole: u64,
     /// Places before.
     pub trail: Trail,
 }
@@ -78,6 +91,14 @@ impl Original {
         }
         if first.is_empty() || input.may_be_packed()? {
             return Ok(Likeness::Unclear);
+        }
+        if self.hole > 0 && first.starts_with(HOLE) {
+            match input.behind_hole() {
+                Ok(Some(hole)) if hole == self.hole => {}
+                Ok(Some(_)) => return Ok(Likeness::Different),
+                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+                Ok(None) | Err(_) => return Ok(Likeness::Unclear),
+            }
         }
         Ok(match first.get(..head.len) {
             Some(start) if Fingerprint::of(start) == head => Likeness::Copy(self.progress.clone()),
@@ -141,7 +162,6 @@ pub fn all_of(input: &mut Input) -> io::Result<Progress> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tail::identity::HEAD;
     use std::io::Write;
 
     fn input(content: &[u8]) -> Input {

@@ -31,6 +31,8 @@ pub enum Kind {
     Xz,
 }
 
+/// What a hole begins with, and no text does.
+pub const HOLE: &[u8] = &[0; 4];
 /// Most bytes that are read to count lines.
 const MOST_COUNTED: u64 = 64 * 1024 * 1024;
 /// Bytes that tell the kind.

@@ -4,7 +4,7 @@ use super::{
     copies::{Original, Trail, all_of},
     discovery::Facts,
     identity::{FileId, Fingerprint, HEAD, Progress, TAIL},
-    input::{Behind, Input, Kind, id_of, open},
+    input::{Behind, HOLE, Input, Kind, id_of, open},
     rotation::{Held, Phase},
 };
 use crate::text::{
@@ -64,6 +64,8 @@ pub struct Life {
     pub damage: Option<String>,
     /// The first bytes, [`HEAD`] at most: kept while the file is open.
     first: Vec<u8>,
+    /// Length of the hole at its start.
+    hole: u64,
     trail: Trail,
     /// Encoding that the file's byte order mark names.
     marked: Option<Encoding>,
@@ -94,6 +96,7 @@ impl Life {
             changed: false,
             damage: None,
             first: Vec::new(),
+            hole: 0,
             trail: Trail::default(),
             marked: None,
             looked_for_mark: false,
@@ -113,7 +116,12 @@ impl Life {
 
     /// The file as one that others may be copies of.
     pub fn original(&self) -> Original {
-        Original { progress: self.progress.clone(), first: self.first.clone(), trail: self.trail.clone() }
+        Original {
+            progress: self.progress.clone(),
+            first: self.first.clone(),
+            hole: self.hole,
+            trail: self.trail.clone(),
+        }
     }
 
     /// Closes the handle.
@@ -136,6 +144,9 @@ impl Life {
             && let Ok(Some(first)) = input.bytes(0, head.len)
             && Fingerprint::of(&first) == head
         {
+            if self.hole == 0 && first.starts_with(HOLE) {
+                self.hole = input.behind_hole().ok().flatten().unwrap_or(0);
+            }
             self.first = first;
         }
         self.input = Some(input);
@@ -258,7 +269,7 @@ impl Life {
     pub fn restart(&mut self) {
         self.kind = Kind::Plain;
         self.progress = Progress { id: Some(self.id), ..Progress::default() };
-        (self.seen, self.scanned, self.block) = (0, 0, None);
+        (self.seen, self.scanned, self.hole, self.block) = (0, 0, 0, None);
         (self.changed, self.damage, self.marked, self.looked_for_mark) = (false, None, None, false);
         self.first.clear();
         self.trail.clear();
@@ -270,6 +281,7 @@ impl Life {
     /// Says that `block` gave out lines: the progress is now where it is.
     pub fn advance(&mut self, part: u32) {
         let Some(block) = &self.block else { return };
+        self.trail.begin(self.progress.position, block.given_out(self.progress.position).unwrap_or_default());
         self.progress.position = block.position();
         self.progress.part = part;
         self.progress.tail = Fingerprint::of(block.behind(TAIL));
@@ -327,10 +339,10 @@ impl Life {
         let Some(input) = &mut self.input else { return Ok(false) };
         let metadata = input.metadata()?;
         let packed = input.kind()? != Kind::Plain;
-        if self.progress.position == 0 && input.first().is_ok_and(|first| first.starts_with(&[0; 4])) {
+        if self.progress.position == 0 && input.first().is_ok_and(|first| first.starts_with(HOLE)) {
             // A writer that does not append went on at its old place after the file was emptied.
             match input.behind_hole()? {
-                Some(data) => self.progress.position = data,
+                Some(data) => (self.progress.position, self.hole) = (data, data),
                 None => {
                     self.seen = metadata.len();
                     return Ok(false);
@@ -344,6 +356,12 @@ impl Life {
         input.begin(position, &mut buffer)?;
         loop {
             let behind = input.read(position, &mut buffer)?;
+            if !packed && position == self.hole && buffer.starts_with(HOLE) {
+                // The hole was made, or has grown, since the look at the start.
+                buffers.put_back(buffer);
+                self.restart();
+                return self.read(rules, buffers);
+            }
             if !packed && !buffer.is_empty() && is_replaced(input, &self.progress)? {
                 self.changed = true;
                 buffers.put_back(buffer);

@@ -142,6 +142,36 @@ fn a_hole_at_the_start_is_no_text() {
 }
 
 #[test]
+fn a_copy_with_a_hole_does_not_wait_for_the_next_file_with_a_hole() {
+    // While a copy waits it has no offset, and a restart would send all its lines again.
+    let world = World::new();
+    let behind = |hole: usize, text: &str| [vec![0; hole], text.into()].concat();
+    world.write("a.log", behind(4000, "one\n"));
+    let mut run = world.files("a.log*", &[("rotate.wait.ms", "3600000")]);
+    assert_eq!(run.take_texts(1), ["one"]);
+    world.write("a.log", behind(4008, "three\n"));
+    assert_eq!(run.take_texts(1), ["three"]);
+    world.write("a.log.1.gz", gzip(&behind(4000, "one\ntwo\n")));
+    assert_eq!(run.take_texts(1), ["two"]);
+    run.commit().unwrap();
+    run.stop();
+    world.files("a.log*", &[]).expect_nothing();
+}
+
+#[test]
+fn a_copy_that_ends_inside_the_only_batch_is_not_sent_again() {
+    // The last two lines came between the copy and the truncation.
+    let world = World::new();
+    world.write("a.log", lines("old", 400));
+    let mut run = world.files("a.log*", &[]);
+    assert_eq!(run.take_texts(400), texts("old", 400));
+    world.write("a.log", "new\n");
+    assert_eq!(run.take_texts(1), ["new"]);
+    world.write("a.log.1", lines("old", 398));
+    run.expect_nothing();
+}
+
+#[test]
 fn a_compressed_file_in_the_making_is_waited_for() {
     let world = World::new();
     let packed = gzip(lines("x", 1000).as_bytes());
