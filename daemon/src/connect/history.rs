@@ -54,7 +54,8 @@ pub struct Latest {
 struct Track {
     /// Records moved and failed of each task at the last look.
     counted: BTreeMap<usize, (u64, u64)>,
-    looked: bool,
+    /// Time of the last look, also of one that did not find the connector yet.
+    looked: Option<i64>,
     points: VecDeque<Point>,
     health: Option<(HealthState, i64)>,
 }
@@ -62,6 +63,8 @@ struct Track {
 /// See the module's documentation.
 pub struct History {
     tracks: Mutex<BTreeMap<String, Track>>,
+    /// Time of the last look.
+    looked: Mutex<Option<i64>>,
     clock: Arc<dyn Clock>,
     watch: Mutex<Option<tokio::task::JoinHandle<()>>>,
 }
@@ -77,7 +80,7 @@ impl Drop for History {
 impl History {
     /// An empty one that nobody fills.
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { tracks: Mutex::default(), clock, watch: Mutex::default() })
+        Arc::new(Self { tracks: Mutex::default(), looked: Mutex::default(), clock, watch: Mutex::default() })
     }
 
     /// Follows the herder's connectors on the current runtime, until it is dropped.
@@ -91,6 +94,7 @@ impl History {
     /// Looks once.
     pub fn look(&self, view: &View) {
         let now = self.clock.wall_ms();
+        let looked = self.looked.lock().replace(now);
         let names = view.names();
         let running = view.running_tasks();
         let by_connector = by_connector(&running);
@@ -101,7 +105,8 @@ impl History {
             let (_, health) = view.health(&name, view.status(&name).as_ref(), tasks);
             let lag = view.positions(&name).map(|positions| positions.lag());
             let counted = tasks.iter().filter_map(|(id, task)| Some((id.task, counts(&**task)?))).collect();
-            self.tracks.lock().entry(name).or_default().add(now, health.state, lag, counted);
+            let mut tracks = self.tracks.lock();
+            tracks.entry(name).or_insert_with(|| Track::new(looked)).add(now, health.state, lag, counted);
         }
     }
 
@@ -134,22 +139,27 @@ async fn watch(history: Weak<History>, herder: HerderHandle) {
 }
 
 impl Track {
+    /// Of a connector that the look at `looked` did not find: all that its tasks have counted was moved since then.
+    fn new(looked: Option<i64>) -> Self {
+        Self { looked, ..Self::default() }
+    }
+
     fn add(&mut self, now: i64, state: HealthState, lag: Option<u64>, counted: BTreeMap<usize, (u64, u64)>) {
         if self.health.is_none_or(|(known, _)| known != state) {
             self.health = Some((state, now));
         }
-        let before = self.points.back().map(|point| point.at);
+        let before = self.looked.replace(now);
         let (mut moved, mut failed) = (0, 0);
         for (task, (records, failures)) in &counted {
             // A task that was started anew counts from 0.
             let known = self.counted.get(task).filter(|(known, _)| known <= records).copied().unwrap_or_default();
             // What was counted before the first look belongs to no interval.
-            if self.looked {
+            if before.is_some() {
                 moved += records - known.0;
                 failed += failures.saturating_sub(known.1);
             }
         }
-        (self.counted, self.looked) = (counted, true);
+        self.counted = counted;
         let interval = before.map_or(INTERVAL.as_millis() as i64, |before| (now - before).max(1));
         if self.points.len() >= KEPT {
             self.points.pop_front();
@@ -196,5 +206,13 @@ mod tests {
             track.add(at * 10_000, HealthState::Healthy, None, counted(50, 0));
         }
         assert_eq!(track.points.len(), KEPT);
+    }
+
+    #[test]
+    fn what_a_new_connector_moves_before_it_is_first_seen_counts() {
+        let mut track = Track::new(Some(0));
+        track.add(10_000, HealthState::Healthy, None, BTreeMap::from([(0, (500, 2))]));
+        let rates: Vec<_> = track.points.iter().map(|point| (point.records_per_second, point.failed)).collect();
+        assert_eq!(rates, [(50.0, 2)]);
     }
 }
