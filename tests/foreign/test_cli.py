@@ -1,4 +1,5 @@
 """The command line against a running node: each command once, bad input, readers that leave early, odd names, nobody there."""
+import base64
 import json
 import os
 import pty
@@ -89,6 +90,8 @@ def test_a_connector_from_its_file_to_its_end(cli, scratch, unique):
 
     cli.run("connectors", "pause", name, "--wait")
     assert "resume" in cli.text("why", name)
+    assert "configuration created" in [event["text"] for event in cli.json("connectors", "get", name)["events"]]
+    assert "EVENT" in cli.text("connectors", "get", name)
     cli.run("connectors", "resume", name, "--wait")
     cli.run("connectors", "restart", name, "--wait")
     cli.run("connectors", "stop", name, "--wait")
@@ -139,6 +142,10 @@ def test_dead_letters_by_error_and_back_again(cli, scratch, unique):
     assert "no JSON" in cli.text("dlq", "show", name)
     error = cli.text("dlq", "list", name, "-o", "name").splitlines()[0]
     assert cli.json("dlq", "send", name, "--error", error, "--dry-run")["sent"] >= 1
+    assert cli.json("dlq", "send", name, "--error", error[:12], "--dry-run")["sent"] >= 1
+    assert cli.text("dlq", "show", name, "--error", error[:12], "-o", "name")
+    for absent in ("zz", "z" * len(error)):
+        cli.refused("dlq", "send", name, "--error", absent, "--dry-run", code=FAILED, words=[absent, "dlq list"])
     other = f"{topic}-mended"
     cli.run("topics", "create", other, "-p", 1)
     sent = cli.json("dlq", "send", name, "0@0", "--topic", other, "--rate", 10)
@@ -151,6 +158,39 @@ def test_dead_letters_by_error_and_back_again(cli, scratch, unique):
     assert name in cli.text("logs", name) or cli.text("logs", name, "-n", 5) != ""
     cli.refused("logs", unique("absent"), code=FAILED, words=["absent"])
     cli.run("connectors", "delete", name)
+
+
+def test_a_dead_letter_is_mended(cli, scratch, unique):
+    name, topic = unique("cli-mend"), unique("cli-mend")
+    cli.run("topics", "create", topic, f"{topic}-dead", "-p", 1)
+    cli.run("produce", f"{topic}-dead", "--key", "old", "--value", "one", "--value", "\x01")
+    cli.run("connectors", "create", "-", stdin=json.dumps({"name": name, "config": connect.file_sink(scratch / "out", topic, **{
+        "errors.tolerance": "all", "errors.deadletterqueue.topic.name": f"{topic}-dead"})}))
+    assert "base64:AQ==" in cli.text("dlq", "show", name)
+    (scratch / "value").write_bytes(b"\xff\n")
+    cli.refused("dlq", "send", name, "--all", "--value", "x", code=VALIDATION, words=["one letter"])
+    cli.refused("dlq", "send", name, "0@0", "--value-file", scratch / "absent", code=VALIDATION, words=["absent"])
+    cli.run("dlq", "send", name, "0@0", "--topic", topic, "--key", "new", "--value", "mended")
+    cli.run("dlq", "send", name, "0@1", "--topic", topic, "--value-file", scratch / "value")
+    records = [json.loads(line) for line in cli.text("consume", topic, "-o", "json").splitlines()]
+    assert [(record["key"], record["value"]) for record in records] == [("new", "mended"), ("old", {"base64": "/wo="})]
+    cli.run("connectors", "delete", name)
+
+
+def test_records_are_decoded_by_the_converters_of_the_node(cli, broker, unique):
+    topic = unique("cli-avro")
+    cli.run("topics", "create", topic, "-p", 1)
+    schema = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "number", "type": "int"}]})
+    number = connect.Connect(broker.rest_url).call("POST", f"/registry/subjects/{topic}-value/versions", {"schema": schema}).body["id"]
+    binary = lambda data: {"base64": base64.b64encode(data).decode()}
+    records = [{"key": binary(n.to_bytes(8, "big")), "value": binary(b"\0" + number.to_bytes(4, "big") + bytes([n % 50 * 2]))} for n in range(450)]
+    cli.run("produce", topic, "--input", "json", stdin="".join(f"{json.dumps(record)}\n" for record in [*records, {"value": "no Avro"}]))
+    done = cli.run("consume", topic, "--keys-as", "long", "--values-as", "avro", "-F", "%k %v\\n")
+    assert done.stdout.splitlines() == [*(f'{n} {{"number":{n % 50}}}' for n in range(450)), " no Avro"]
+    assert f"the value of {topic}/0@450 is not decoded" in done.stderr
+    assert cli.text("consume", topic, "--values-as", "auto", "--search", ":49}", "-n", 2, "-F", "%o ") == "49 99 "
+    cli.refused("consume", topic, "--values-as", "xml", code=VALIDATION, words=["xml", "avro"])
+    cli.refused("consume", topic, "--values-as", "avro", environment={"LEVADA_URL": ""}, code=VALIDATION, words=["--url"])
 
 
 def test_a_log_is_followed_until_its_reader_leaves(cli, scratch, unique):

@@ -100,7 +100,7 @@ fn no_text() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "it is not UTF-8")
 }
 
-fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let file = RealDisk::new().open(path, OpenOptions::READ)?;
     let length = file.len()?;
     if length > LARGEST_FILE {

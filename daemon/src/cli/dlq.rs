@@ -3,19 +3,22 @@
 use super::{
     CliError,
     answer::{Answer, Cell, Table, Tone, clean, painted, say},
-    complete,
+    complete, config,
     remote::{Access, Rest, block_on},
 };
+use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_env::time::{self, Duration};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
-use std::fmt::Write;
+use std::{fmt::Write, path::PathBuf};
 
 /// Time between two looks at how far sending is.
 const EVERY: Duration = Duration::from_millis(500);
+/// Characters of an error's whole id.
+const ID_LENGTH: usize = 16;
 
 /// `levada dlq`.
 #[derive(Args, Clone, Debug)]
@@ -24,6 +27,7 @@ const EVERY: Duration = Duration::from_millis(500);
   levada dlq show orders --error 3f2a
   levada dlq send orders --error 3f2a --dry-run
   levada dlq send orders --all --rate 100
+  levada dlq send orders 0@17 --value-file mended.json
 
 A letter that was sent again is not sent a second time.")]
 pub struct DlqArgs {
@@ -50,7 +54,7 @@ pub enum DlqCommand {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
-        /// Only those of this error, as `levada dlq list` names it
+        /// Only those of this error, by its id in `levada dlq list` or the beginning of that id
         #[arg(long, value_name = "ID")]
         error: Option<String>,
         /// Only those that were sent again, or with `false` those that were not
@@ -86,7 +90,7 @@ pub struct SendArgs {
     #[arg(long, conflicts_with_all = ["letters", "error"])]
     pub all: bool,
 
-    /// All letters of this error
+    /// All letters of this error, by its id in `levada dlq list` or the beginning of that id
     #[arg(long, value_name = "ID", conflicts_with = "letters")]
     pub error: Option<String>,
 
@@ -101,6 +105,18 @@ pub struct SendArgs {
     /// Topic to write to, for all letters [default: the one that each came from]
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
+
+    /// Send the one named letter with this key instead of its own
+    #[arg(long, value_name = "TEXT")]
+    pub key: Option<String>,
+
+    /// Send the one named letter with this value instead of its own
+    #[arg(long, value_name = "TEXT")]
+    pub value: Option<String>,
+
+    /// Like --value, with all bytes of a file
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub value_file: Option<PathBuf>,
 }
 
 /// Runs `levada dlq`.
@@ -113,6 +129,10 @@ pub(super) fn run(arguments: &DlqArgs) -> Result<(), CliError> {
             DlqCommand::List { connector: Some(connector) } => errors(&rest, connector).await?.print(format),
             DlqCommand::Show { connector, error, sent, count } => {
                 let (count, sent) = (count.to_string(), sent.map(|sent| sent.to_string()));
+                let error = match error {
+                    Some(error) => Some(error_id(&rest, connector, error).await?),
+                    None => None,
+                };
                 let mut query = vec![("limit", count.as_str())];
                 query.extend(error.as_deref().map(|error| ("error", error)));
                 query.extend(sent.as_deref().map(|sent| ("sent", sent)));
@@ -183,11 +203,41 @@ async fn errors(rest: &Rest, connector: &str) -> Result<Answer, CliError> {
     Ok(Answer::list(data, "id", &table))
 }
 
+/// The whole id of the error whose id begins with `beginning`.
+async fn error_id(rest: &Rest, connector: &str, beginning: &str) -> Result<String, CliError> {
+    // A whole id may belong to letters that are older than those whose errors are listed.
+    if beginning.len() == ID_LENGTH {
+        return Ok(beginning.to_owned());
+    }
+    let answer = rest.call(Method::GET, &path(connector), &[("limit", "1")], None).await?;
+    let ids = answer["errors"].as_array().into_iter().flatten().filter_map(|error| error["id"].as_str());
+    the_one_beginning_with(ids, connector, beginning)
+}
+
+fn the_one_beginning_with<'a>(
+    ids: impl Iterator<Item = &'a str>,
+    connector: &str,
+    beginning: &str,
+) -> Result<String, CliError> {
+    match ids.filter(|id| !beginning.is_empty() && id.starts_with(beginning)).collect::<Vec<_>>().as_slice() {
+        [] => Err(no_such_error(connector, beginning)),
+        [id] => Ok((*id).to_owned()),
+        several => Err(CliError::config(format!("--error {beginning} fits {}: name one", several.join(", ")))),
+    }
+}
+
+fn no_such_error(connector: &str, id: &str) -> CliError {
+    CliError::runtime(format!("no dead letter has the error {id:?}; `levada dlq list {connector}` shows the errors"))
+}
+
 /// A key or value as the node tells it.
 fn part(part: &Json) -> String {
     match part {
         Json::String(text) => text.clone(),
-        Json::Object(part) => part.get("text").and_then(Json::as_str).unwrap_or_default().to_owned(),
+        Json::Object(_) => {
+            let mark = if part["format"] == "bytes" { "base64:" } else { "" };
+            format!("{mark}{}", part["text"].as_str().unwrap_or_default())
+        }
         _ => "null".to_owned(),
     }
 }
@@ -214,8 +264,9 @@ fn letters(answer: Json) -> Answer {
 
 async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Answer, CliError> {
     let mut body = json!({ "dry_run": arguments.dry_run });
+    let mends = mends(arguments)?;
     if let Some(error) = &arguments.error {
-        body["error"] = json!(error);
+        body["error"] = json!(error_id(rest, &arguments.connector, error).await?);
     } else if arguments.all {
         body["all"] = json!(true);
     } else if arguments.letters.is_empty() {
@@ -223,6 +274,9 @@ async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Answer, CliError> {
     } else {
         body["letters"] =
             arguments.letters.iter().map(|letter| named(letter)).collect::<Result<Vec<Json>, _>>()?.into();
+        for (name, part) in mends {
+            body["letters"][0][name] = part;
+        }
     }
     if let Some(rate) = arguments.rate {
         body["rate"] = json!(rate);
@@ -246,7 +300,25 @@ async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Answer, CliError> {
     if let Some(error) = answer["error"].as_str() {
         return Err(CliError::runtime(format!("{error}; {} letters are sent", answer["sent"])));
     }
+    if let Some(error) = arguments.error.as_ref().filter(|_| answer["state"] != "stopped" && answer["letters"] == 0) {
+        return Err(no_such_error(&arguments.connector, error));
+    }
     Ok(summary(answer, arguments.dry_run))
+}
+
+/// The key and the value that a letter gets instead of its own, as the node wants them.
+fn mends(arguments: &SendArgs) -> Result<Vec<(&'static str, Json)>, CliError> {
+    let mut mends = Vec::new();
+    mends.extend(arguments.key.as_ref().map(|key| ("key", json!(key))));
+    mends.extend(arguments.value.as_ref().map(|value| ("value", json!(value))));
+    if let Some(path) = &arguments.value_file {
+        let bytes = config::read_bytes(path).map_err(|cause| config::unreadable(path, &cause))?;
+        mends.push(("value", json!({ "base64": BASE64_STANDARD.encode(bytes) })));
+    }
+    if !mends.is_empty() && arguments.letters.len() != 1 {
+        return Err(CliError::config("--key, --value and --value-file mend one letter: name it by PARTITION@OFFSET"));
+    }
+    Ok(mends)
 }
 
 fn summary(answer: Json, dry_run: bool) -> Answer {
@@ -295,6 +367,13 @@ mod tests {
     fn letters_are_named_by_partition_and_offset() {
         assert_eq!(named("3@17").unwrap(), json!({"partition": 3, "offset": 17}));
         assert!(named("3/17").is_err() && named("-1@2").is_err());
+    }
+
+    #[test]
+    fn an_error_is_named_by_a_beginning_that_no_other_has() {
+        let find = |beginning| the_one_beginning_with(["3f2a", "3f7b"].into_iter(), "orders", beginning).ok();
+        assert_eq!(find("3f2").as_deref(), Some("3f2a"));
+        assert_eq!([find("3f"), find("4"), find("")], [None, None, None]);
     }
 
     #[test]

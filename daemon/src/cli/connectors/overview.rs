@@ -51,6 +51,11 @@ pub(in crate::cli) async fn overview(rest: &Rest) -> Result<Vec<Overview>, CliEr
     let expand = [("expand", "status"), ("expand", "info")];
     let all = rest.call(Method::GET, &["connectors"], &expand, None).await?;
     let health = health(rest, &["v1", "connectors"]).await?;
+    joined(all, health)
+}
+
+/// Joins Connect's expanded list and Levada's list of healths.
+fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
     let mut health: Map<String, Json> = health
         .and_then(|found| found.as_array().cloned())
         .into_iter()
@@ -67,6 +72,8 @@ pub(in crate::cli) async fn overview(rest: &Rest) -> Result<Vec<Overview>, CliEr
             read(name, &entry["status"], &entry["info"]["config"], health)
         })
         .collect();
+    // Connect's list leaves out the connectors that have no status yet, also those whose start hangs.
+    all.extend(health.into_iter().map(|(name, health)| read(name, &Json::Null, &Json::Null, Some(health))));
     all.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(all)
 }
@@ -155,6 +162,15 @@ pub(super) fn text(value: &Json, key: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_connector_without_a_status_is_listed() {
+        let expanded = json!({"b": {"status": {"connector": {"state": "RUNNING"}}}});
+        let health = json!([{"name": "a", "health": "STALLED"}, {"name": "b", "health": "HEALTHY"}]);
+        let all = joined(expanded, Some(health)).unwrap();
+        let all: Vec<_> = all.iter().map(|one| (one.name.as_str(), one.health.as_str())).collect();
+        assert_eq!(all, [("a", "STALLED"), ("b", "HEALTHY")]);
+    }
 
     #[test]
     fn a_worker_without_levadas_calls_still_has_a_health() {

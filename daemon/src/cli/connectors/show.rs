@@ -6,10 +6,13 @@ use crate::cli::{
     answer::{Answer, Cell, Format, Table, Tone, clean, painted},
     remote::Rest,
 };
+use jiff::Timestamp;
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
 const HEALTHS: [&str; 7] = ["STARTING", "HEALTHY", "PAUSED", "STOPPED", "DEGRADED", "STALLED", "FAILED"];
+/// Events in the table for people; `-o json` has all.
+const EVENTS: usize = 10;
 
 pub(super) async fn list(rest: &Rest, wanted: &[String], format: Format) -> Result<(), CliError> {
     if let Some(unknown) = wanted.iter().find(|wanted| !HEALTHS.iter().any(|known| known.eq_ignore_ascii_case(wanted)))
@@ -39,11 +42,29 @@ pub(super) async fn get(rest: &Rest, name: &str, format: Format) -> Result<(), C
     let config = rest.get(&["connectors", name, "config"]).await?;
     let topics = rest.get(&["connectors", name, "topics"]).await.unwrap_or_default();
     let topics = topics[name]["topics"].clone();
-    let text = describe(&found, &config, &topics, painted());
+    // A worker of Apache Kafka has no events.
+    let events = rest.get(&["v1", "connectors", name, "events"]).await.unwrap_or_default()["events"].clone();
+    let text = describe(&found, &config, &topics, painted()) + &newest_events(&events, painted());
     let mut data = json!(found);
     data["config"] = config;
     data["topics"] = topics;
+    data["events"] = events;
     Answer { data, names: vec![name.to_owned()], text }.print(format)
+}
+
+fn newest_events(events: &Json, painted: bool) -> String {
+    let Some(events) = events.as_array().filter(|events| !events.is_empty()) else { return String::new() };
+    let mut table = Table::new(["TIME", "EVENT", "TASK", "TEXT"]);
+    for event in events.iter().skip(events.len().saturating_sub(EVENTS)) {
+        let time = event["timestamp"].as_i64().and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        table.row([
+            time.map(|time| format!("{time:.0}")).unwrap_or_default().into(),
+            event["kind"].as_str().unwrap_or_default().into(),
+            Cell::number(event["task"].as_i64()),
+            event["text"].as_str().unwrap_or_default().into(),
+        ]);
+    }
+    format!("\n{}", table.render(painted))
 }
 
 fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> String {

@@ -1,6 +1,7 @@
 //! `levada consume`: records of topics, from and up to where people want, outside of any group.
 
 use super::{
+    decode::Decoder,
     form::{self, Template},
     position::{Position, partitions, positions},
 };
@@ -15,7 +16,10 @@ use clap_complete::ArgValueCandidates;
 use levada_client::{ReaderOptions, admin::LATEST};
 use levada_env::time::Duration;
 use levada_wire::records::Record;
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 /// How long one fetch waits for records that are not there yet.
 const WAIT: Duration = Duration::from_secs(1);
@@ -27,6 +31,7 @@ const WAIT: Duration = Duration::from_secs(1);
   levada consume orders --from -10 --follow
   levada consume orders/3 --from 4711 -n 1 -o json
   levada consume orders --from -2h --until -1h --key customer-17
+  levada consume orders --values-as avro
   levada consume orders --format '%k\\t%v\\n' >orders.tsv
 
 A position is earliest, latest, an offset, -N for the last N records of each partition, a time (2026-12-22T06:00Z, @MILLISECONDS), or how
@@ -50,7 +55,7 @@ pub struct ConsumeArgs {
 
     /// End after so many records
     #[arg(long, short = 'n', value_name = "COUNT")]
-    pub count: Option<u64>,
+    pub count: Option<usize>,
 
     /// Only records with this key
     #[arg(long, short, value_name = "KEY")]
@@ -59,6 +64,14 @@ pub struct ConsumeArgs {
     /// Only records whose value has this text
     #[arg(long, value_name = "TEXT")]
     pub search: Option<String>,
+
+    /// Decode keys with a converter of the node; the formats are those of --values-as
+    #[arg(long, value_name = "FORMAT")]
+    pub keys_as: Option<String>,
+
+    /// Decode values with a converter of the node: auto, avro, protobuf, jsonschema, long, ... [default: the bytes as they are]
+    #[arg(long, value_name = "FORMAT")]
+    pub values_as: Option<String>,
 
     /// Template for each record: %t topic, %p partition, %o offset, %d time, %k key, %v value, %h headers, \n \t
     #[arg(long, short = 'F', value_name = "TEMPLATE", conflicts_with = "output")]
@@ -72,10 +85,11 @@ pub struct ConsumeArgs {
 /// Runs `levada consume`.
 pub(in crate::cli) fn run(arguments: &ConsumeArgs) -> Result<(), CliError> {
     let target = arguments.access.target()?;
-    block_on(async { consume(&Kafka::connect(&target).await?, arguments).await })
+    let decoder = Decoder::new(&target, arguments.keys_as.clone(), arguments.values_as.clone())?;
+    block_on(async { consume(&Kafka::connect(&target).await?, decoder.as_ref(), arguments).await })
 }
 
-async fn consume(kafka: &Kafka, arguments: &ConsumeArgs) -> Result<(), CliError> {
+async fn consume(kafka: &Kafka, decoder: Option<&Decoder>, arguments: &ConsumeArgs) -> Result<(), CliError> {
     let mut read: Vec<(Arc<str>, i32)> = Vec::new();
     for topic in &arguments.topics {
         read.extend(partitions(kafka, topic).await?);
@@ -99,19 +113,31 @@ async fn consume(kafka: &Kafka, arguments: &ConsumeArgs) -> Result<(), CliError>
     let mut reader =
         kafka.cluster.reader("levada-cli", ReaderOptions { read_committed: true, ..ReaderOptions::default() });
     reader.assign(&wanted).await?;
-    let mut left = arguments.count.unwrap_or(u64::MAX);
+    let mut left = arguments.count.unwrap_or(usize::MAX);
     while left > 0 && !wanted.is_empty() {
-        let mut out = Vec::new();
+        let mut fetched: BTreeMap<(Arc<str>, i32), Vec<Record>> = BTreeMap::new();
         let next = reader.next(WAIT, |topic, partition, _, record| {
-            let before_end = ends.get(&(topic.clone(), partition)).is_none_or(|end| record.offset < *end);
-            if left > 0 && before_end && is_wanted(arguments, &record) {
-                left -= 1;
-                put(&mut out, arguments, topic, partition, &record);
+            let place = (topic.clone(), partition);
+            if ends.get(&place).is_none_or(|end| record.offset < *end) {
+                fetched.entry(place).or_default().push(record);
             }
         });
         match next.await {
             Err(error) if error.is_retriable() && arguments.follow => {}
             done => drop(done?),
+        }
+        let mut out = Vec::new();
+        for ((topic, partition), mut records) in fetched {
+            if arguments.key.is_none() && arguments.search.is_none() {
+                records.truncate(left);
+            }
+            if let Some(decoder) = decoder.filter(|_| left > 0) {
+                decoder.decode(&topic, partition, &mut records).await?;
+            }
+            for record in records.iter().filter(|record| is_wanted(arguments, record)).take(left) {
+                left -= 1;
+                put(&mut out, arguments, &topic, partition, record);
+            }
         }
         if !out.is_empty() && !write(&out)? {
             return Ok(());

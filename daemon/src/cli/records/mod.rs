@@ -1,6 +1,7 @@
 //! `levada produce` and `levada consume`: records of any cluster that speaks Kafka's protocol.
 
 mod consume;
+mod decode;
 mod form;
 mod position;
 mod produce;

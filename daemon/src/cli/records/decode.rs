@@ -1,0 +1,127 @@
+//! Keys and values as the node's converters read them, which is how the web page shows them.
+//!
+//! The records come by Kafka's protocol. The REST API is asked only for their texts, because the node knows the schemas.
+
+use crate::cli::{
+    CliError,
+    answer::say,
+    remote::{Rest, Target},
+};
+use bytes::Bytes;
+use levada_wire::records::Record;
+use reqwest::Method;
+use serde_json::Value as Json;
+use std::collections::HashMap;
+
+/// Most records that one call asks for.
+const PAGE: usize = 200;
+/// Longest text of a key or value.
+const MAX_CHARS: &str = "16000000";
+/// The format of a key or value that no converter has read.
+const UNREAD: &str = "bytes";
+
+/// Replaces keys and values by their texts.
+pub(super) struct Decoder {
+    rest: Rest,
+    key_format: Option<String>,
+    value_format: Option<String>,
+}
+
+impl Decoder {
+    /// `None` if neither keys nor values have a format.
+    pub(super) fn new(
+        target: &Target,
+        key_format: Option<String>,
+        value_format: Option<String>,
+    ) -> Result<Option<Self>, CliError> {
+        if key_format.is_none() && value_format.is_none() {
+            return Ok(None);
+        }
+        // The default REST address may belong to another cluster.
+        if target.bootstrap.is_some() && target.url.is_none() {
+            return Err(CliError::config(
+                "--keys-as and --values-as need a Levada node of this cluster: name its REST address with --url",
+            ));
+        }
+        Ok(Some(Self { rest: Rest::new(target)?, key_format, value_format }))
+    }
+
+    /// Decodes records of one partition, which are in the order of their offsets. What can't be read keeps its bytes, and standard
+    /// error says why.
+    pub(super) async fn decode(&self, topic: &str, partition: i32, records: &mut [Record]) -> Result<(), CliError> {
+        let mut known = HashMap::new();
+        let mut left = records.len();
+        for record in records {
+            if !known.contains_key(&record.offset) {
+                known = self.page(topic, partition, record.offset, left.min(PAGE)).await?;
+            }
+            left -= 1;
+            let mut found = known.remove(&record.offset);
+            // The records of a page share a limit of characters.
+            if found.as_ref().is_some_and(|found| found["key"]["cut"] == true || found["value"]["cut"] == true) {
+                found = self.page(topic, partition, record.offset, 1).await?.remove(&record.offset);
+            }
+            let place = format!("{topic}/{partition}@{}", record.offset);
+            let Some(found) = found else {
+                say(&format!("{place} is not decoded: {} does not have this record", self.rest.address()));
+                continue;
+            };
+            let parts = [("key", &self.key_format, &mut record.key), ("value", &self.value_format, &mut record.value)];
+            for (name, _, bytes) in parts.into_iter().filter(|(_, format, _)| format.is_some()) {
+                match text(&found[name]) {
+                    Ok(Some(text)) => *bytes = Some(Bytes::copy_from_slice(text.as_bytes())),
+                    Ok(None) => {}
+                    Err(cause) => say(&format!("the {name} of {place} is not decoded: {cause}")),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records from `offset` on, by their offsets.
+    async fn page(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        limit: usize,
+    ) -> Result<HashMap<i64, Json>, CliError> {
+        let (partition, offset, limit) = (partition.to_string(), offset.to_string(), limit.to_string());
+        let mut query =
+            vec![("partition", &*partition), ("offset", &*offset), ("limit", &*limit), ("max_chars", MAX_CHARS)];
+        query.extend(self.key_format.as_deref().map(|format| ("key_format", format)));
+        query.extend(self.value_format.as_deref().map(|format| ("value_format", format)));
+        let page = self.rest.call(Method::GET, &["v1", "topics", topic, "records"], &query, None).await?;
+        let records = page["records"].as_array().into_iter().flatten();
+        Ok(records.filter_map(|record| Some((record["offset"].as_i64()?, record.clone()))).collect())
+    }
+}
+
+/// The whole text of a key or value; `None` for a null and for binary data, else the reason why there is none.
+fn text(part: &Json) -> Result<Option<&str>, &str> {
+    if let Some(error) = part["error"].as_str() {
+        return Err(error);
+    }
+    if part["format"] == UNREAD {
+        return Ok(None);
+    }
+    if part["cut"] == true {
+        return Err("its text is too long");
+    }
+    Ok(part["text"].as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_whole_text_replaces_the_bytes() {
+        assert_eq!(text(&json!({"text": "{}", "format": "avro", "cut": false, "error": null})), Ok(Some("{}")));
+        assert_eq!(text(&json!({"text": "AAE=", "format": "bytes", "cut": false, "error": null})), Ok(None));
+        assert_eq!(text(&Json::Null), Ok(None));
+        assert_eq!(text(&json!({"text": "x", "format": "string", "cut": false, "error": "no Avro"})), Err("no Avro"));
+        assert!(text(&json!({"text": "{", "format": "avro", "cut": true, "error": null})).is_err());
+    }
+}
