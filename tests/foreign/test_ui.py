@@ -8,6 +8,7 @@ import os
 import pathlib
 import re
 import shutil
+import tempfile
 import time
 
 import pytest
@@ -19,6 +20,7 @@ from playwright.sync_api import expect, sync_playwright
 
 import connect
 import levada
+import postgres
 import rights
 from cluster import Cluster
 
@@ -156,6 +158,54 @@ def test_a_failed_connector_is_mended_on_its_page(view, rest, unique, scratch):
     worker.delete(name)
 
 
+@pytest.fixture
+def database():
+    """A PostgreSQL server, in a directory that the user postgres can reach."""
+    home = tempfile.mkdtemp(prefix="levada-pg-")
+    server = postgres.Server(home)
+    yield server
+    server.stop()
+    shutil.rmtree(home)
+
+
+def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser, daemons, database):
+    database.sql("CREATE TABLE items (id int PRIMARY KEY, note text); INSERT INTO items VALUES (1, 'before')")
+    view = View(browser, daemons().rest_url)
+    page = view.open("new?class=io.debezium.connector.postgresql.PostgresConnector")
+    page.get_by_label("Name of the connector").fill("shop")
+    page.get_by_label("Configuration as JSON").fill(json.dumps({
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "plugin.name": "pgoutput",
+        "database.hostname": "127.0.0.1", "database.port": "none", "database.user": "postgres", "database.dbname": "postgres",
+        "key.converter": connect.JSON, "value.converter": connect.JSON}))
+    port = page.get_by_label("database.port", exact=True)
+    expect(port).to_have_attribute("aria-invalid", "true")
+    port.fill(str(database.port))
+    page.get_by_role("button", name="Create").click()
+    expect(page.locator("main .head .state")).to_have_text("Healthy")
+    worker = connect.Connect(view.url)
+    levada.wait_for(lambda: worker.get("/v1/topics/shop.public.items/records").body.get("records"), 60, "the row is in its topic")
+
+    database.stop()
+    expect(view.open("connectors").locator("tbody tr")).to_contain_text(f"127.0.0.1:{database.port}", timeout=90_000)
+    expect(page.locator("main h1")).to_have_text("1 of 1 connectors needs you")
+    view.check()
+    database.start()
+    database.sql("INSERT INTO items VALUES (2, 'after')")
+    page = view.open("topic/shop.public.items")
+    page.get_by_label("Live").check()
+    # The list shows the row, not the schema in front of it.
+    newest = page.get_by_role("region", name="Records").locator("tbody tr").first
+    expect(newest).to_contain_text('"after":{"id":2,"note":"after"}', timeout=90_000)
+    expect(newest.locator("td.key")).to_have_text('{"id":2}')
+    view.check()
+    page.context.close()
+
+
+def test_an_address_with_a_bare_percent_sign_is_a_name(view):
+    expect(view.open("connector/100%").get_by_role("alert")).to_contain_text("Connector 100% not found")
+    view.check()
+
+
 def test_dead_letters_are_mended_and_sent_again_once(view, rest, unique, scratch):
     worker, name, topic = connect.Connect(rest), unique("clicks"), unique("clicks")
     make_topic(worker, topic)
@@ -234,7 +284,7 @@ def write_again(view, worker, topic):
 def test_a_record_is_written_again_byte_for_byte(view, rest, unique):
     worker, topic = connect.Connect(rest), unique("again")
     make_topic(worker, topic)
-    headers = {"binary": {"base64": "AAEC"}, "none": None, "trace": " a\nb: c", "long": "x" * 3000}
+    headers = {"binary": {"base64": "AAEC"}, "none": None, "trace": " a\nb: c", "long": "x" * 30_000}
     write(worker, topic, [{"key": "", "value": "one\r\ntwo", "headers": headers}])
     original, copy = write_again(view, worker, topic)
     assert copy == original
@@ -320,6 +370,16 @@ def test_a_value_of_megabytes_breaks_no_view(view, rest, unique):
         page.get_by_role("button", name="CSV").click()
     assert pathlib.Path(saved.value.path()).read_text().count("x") == 900_000
     view.check()
+    # The browser lays out only the pieces that are in view.
+    expect(page.locator("main pre .piece").last).to_have_css("content-visibility", "auto")
+
+
+def test_a_value_that_is_too_long_to_edit_is_written_again_as_it_is(view, rest, unique):
+    worker, topic = connect.Connect(rest), unique("long")
+    make_topic(worker, topic)
+    write(worker, topic, [{"value": "x" * 300_000}])
+    original, copy = write_again(view, worker, topic)
+    assert copy == original and copy[1]["bytes"] == 300_000
 
 
 def test_a_groups_offsets_are_moved_by_time(view, rest, broker, unique):

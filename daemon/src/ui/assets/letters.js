@@ -1,7 +1,7 @@
 // Dead letters: by error, with the record and the cause; sent again, each once.
 import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
-import { back, headers, line, opening, whole } from "./records.js";
+import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
 
 /** All queues. */
 export async function show({ main, life }) {
@@ -39,7 +39,7 @@ export async function letters(place, { name, at, life, parameters, own }) {
       table("Letters", [["Record of"], ["From"], ["Key"], ["Value"], ["Error"]], body), end));
 
   async function load(more = false) {
-    page = await get(query(base, { error, before: more ? before : null, sent: open.checked ? "false" : null }), life.signal);
+    page = await get(query(base, { error, max_chars: MAX_CHARS, before: more ? before : null, sent: open.checked ? "false" : null }), life.signal);
     before = page.before;
     if (!more) {
       fill(note, `${count(page.records)} in topic ${page.topic}${page.looked_at < page.records ? `; counted are the newest ${count(page.looked_at)}` : ""}`);

@@ -19,10 +19,15 @@ const sections = { connector: "connectors", new: "connectors", topic: "topics", 
 const main = document.getElementById("main");
 let life = new Life();
 
+/** A part of an address; one that was typed with a bare % is taken as it is. */
+function decoded(part) {
+  try { return decodeURIComponent(part); } catch { return part; }
+}
+
 /** The parts of an address. */
 function parse(hash) {
   const [way, parameters] = hash.replace(/^#\/?/, "").split("?");
-  const [view = "", ...parts] = way.split("/").map(decodeURIComponent);
+  const [view = "", ...parts] = way.split("/").map(decoded);
   return { view, parts, parameters: new URLSearchParams(parameters) };
 }
 

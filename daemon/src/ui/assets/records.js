@@ -1,11 +1,20 @@
 // Keys, values and headers of records, shown alike everywhere.
 import { bytes, h, pretty } from "./dom.js";
 
+/** Characters of a key or value that lists ask for: a change event in JSON begins with some thousands for its schema. */
+export const MAX_CHARS = 20000;
+
+/** The payload of what a JsonConverter wrote with its schema; any other text as it is. */
+function payload({ text, cut }) {
+  const head = /^\{"schema":(?:null|\{.*?\}),"payload":/.exec(text);
+  return head ? text.slice(head[0].length, cut ? undefined : -1) : text;
+}
+
 /** One line of a key or value. */
 export function line(part) {
   if (!part) return h("span.soft", {}, "null");
   if (part.format === "bytes") return h("span.mono.soft", {}, `${bytes(part.bytes)} of binary data`);
-  return h("span.mono", {}, part.text.slice(0, 600) || h("span.soft", {}, "empty"));
+  return h("span.mono", {}, payload(part).slice(0, 600) || h("span.soft", {}, "empty"));
 }
 
 function hex(text) {
@@ -20,12 +29,26 @@ function hex(text) {
   return rows.join("\n");
 }
 
+/** A text in pieces that the browser lays out only when they come into view: megabytes in one piece block it for minutes. */
+function pieces(text) {
+  if (text.length <= MAX_CHARS) return text;
+  const all = [];
+  for (let at = 0; at < text.length;) {
+    let piece = text.slice(at, at + MAX_CHARS);
+    // A piece ends with a line if it has one, and never in the middle of a character.
+    if (at + MAX_CHARS < text.length) piece = piece.slice(0, piece.lastIndexOf("\n") + 1) || piece.replace(/[\uD800-\uDBFF]$/, "");
+    all.push(h("span.piece", {}, piece));
+    at += piece.length;
+  }
+  return all;
+}
+
 /** A whole key or value. */
 export function whole(name, part) {
   const about = part ? [part.format, bytes(part.bytes), part.cut && "only the beginning is shown"].filter(Boolean).join(", ") : "null";
   return h("div", {}, h("div.row.small.soft", {}, h("strong", {}, name), about),
     part?.error && h("p.finding.error", {}, `It can't be read as asked: ${part.error}`),
-    part && h("pre.sunk", { tabindex: "0", "aria-label": name, dir: "auto" }, part.format === "bytes" ? hex(part.text) : pretty(part.text) || " "));
+    part && h("pre.sunk", { tabindex: "0", "aria-label": name, dir: "auto" }, part.format === "bytes" ? hex(part.text) : pieces(pretty(part.text) || " ")));
 }
 
 export const headers = list => list.length > 0 && h("div", {}, h("div.small.soft", {}, h("strong", {}, "Headers")),

@@ -1,12 +1,14 @@
 // One topic: its records, partitions and configuration.
 import { ask, bytes, choice, count, counted, field, fill, h, save, say, short, state, table, time, toast } from "./dom.js";
 import { get, patch, path, post, query, remove } from "./api.js";
-import { back, headers, line, opening, whole } from "./records.js";
+import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
 
 const TABS = { "": "Records", partitions: "Partitions", config: "Configuration" };
 const FORMATS = ["auto", "string", "json", "avro", "jsonschema", "protobuf", "bytearray", "long", "integer", "short", "double", "float", "boolean"];
 /** Formats that give keys and values as they are stored. */
 const STORED = { key_format: "bytearray", value_format: "bytearray" };
+/** Longest value in a text area: megabytes block the browser for minutes. */
+const EDITABLE = 200000;
 
 const isCut = record => [record.key, record.value, ...record.headers.map(header => header.value)].some(part => part?.cut);
 
@@ -37,7 +39,8 @@ async function produce(at, name, from = {}) {
   const more = h("textarea", { rows: "2", spellcheck: "false", placeholder: "name: value, one a line" }), none = h("input", { type: "checkbox" });
   const binary = part => part?.format === "bytes";
   key.value = from.key ? from.key.text : "";
-  value.value = from.value ? from.value.text : "";
+  if (from.value?.text.length > EDITABLE) Object.assign(value, { disabled: true, placeholder: "The value is too long to be changed here. It is written as it is." });
+  else value.value = from.value ? from.value.text : "";
   const headerLine = header => `${header.name}: ${header.value?.text ?? ""}`.replace(/[\r\n]/g, " ");
   const oldHeaders = new Map((from.headers || []).map(header => [headerLine(header), [header.name, back(header.value)]]));
   more.value = (from.headers || []).map(headerLine).join("\n");
@@ -135,7 +138,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
     const begin = { latest: {}, earliest: { from: "earliest" }, timestamp: { timestamp: new Date(moment.value || Date.now()).getTime() }, offset: { offset: offset.value || 0 } }[from.value];
     let page;
     do {
-      page = await get(query(`${at}/records`, { ...filters(), ...cursor ? { cursor } : begin }), life.signal);
+      page = await get(query(`${at}/records`, { ...filters(), max_chars: MAX_CHARS, ...cursor ? { cursor } : begin }), life.signal);
       if (own !== turn) return;
       warnOfOffline(page);
       if (!newer || !goOn && !shown.length) newer = page.newer;
@@ -169,7 +172,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
   async function follow() {
     while (live.checked && !life.isOver) {
       if (document.hidden) { await new Promise(resolve => setTimeout(resolve, 1000)); continue; }
-      const page = await get(query(`${at}/records`, { ...filters(), cursor: newer, limit: 200, wait_ms: 15000 }), life.signal);
+      const page = await get(query(`${at}/records`, { ...filters(), max_chars: MAX_CHARS, cursor: newer, limit: 200, wait_ms: 15000 }), life.signal);
       newer = page.newer;
       warnOfOffline(page);
       if (page.records.length) {
