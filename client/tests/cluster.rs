@@ -10,9 +10,11 @@ use levada_env::{Rng, SeededRng, time};
 use levada_wire::{
     ErrorCode, RecordSet, RequestKind, ResponseKind,
     messages::{
-        DescribeConfigsResponse, FetchRequest, FetchResponse, ListOffsetsResponse, ProduceRequest, ProduceResponse,
+        DescribeConfigsResponse, FetchRequest, FetchResponse, ListGroupsRequest, ListGroupsResponse,
+        ListOffsetsResponse, ProduceRequest, ProduceResponse,
         fetch::{FetchableTopicResponse, PartitionData},
         init_producer_id::InitProducerIdResponse,
+        list_groups::ListedGroup,
         list_offsets::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
         metadata::{MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
         produce::{LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse},
@@ -34,6 +36,8 @@ enum Health {
     Up,
     /// Refuses connections.
     Down,
+    /// Refuses connections, and the others still list it.
+    JustDied,
     /// Takes requests and never answers, nor acts upon them.
     Silent,
 }
@@ -114,7 +118,13 @@ impl World {
             partitions: self.partitions.lock().iter().enumerate().map(partition).collect(),
             ..Default::default()
         };
-        MetadataResponse { brokers: self.up().map(broker).collect(), topics: vec![topic], ..Default::default() }
+        let health = self.health.lock().clone();
+        let listed = health.into_iter().filter(|(_, health)| matches!(health, Health::Up | Health::JustDied));
+        MetadataResponse {
+            brokers: listed.map(|(id, _)| broker(id)).collect(),
+            topics: vec![topic],
+            ..Default::default()
+        }
     }
 
     /// Appends by the rules of the idempotent producer.
@@ -201,7 +211,7 @@ impl Transport for Broker {
             let health = self.world.health.lock()[&self.id];
             match health {
                 Health::Up => {}
-                Health::Down => {
+                Health::Down | Health::JustDied => {
                     let address = format!("broker {}", self.id);
                     return Err(TransportError::Connection { address, cause: "refused".to_owned() });
                 }
@@ -215,6 +225,10 @@ impl Transport for Broker {
                 }
                 RequestKind::Metadata(_) => self.world.metadata().into(),
                 RequestKind::DescribeConfigs(_) => DescribeConfigsResponse::default().into(),
+                RequestKind::ListGroups(_) => {
+                    let groups = vec![ListedGroup { group_id: self.id.to_string(), ..Default::default() }];
+                    ListGroupsResponse { groups, ..Default::default() }.into()
+                }
                 RequestKind::InitProducerId(_) => {
                     InitProducerIdResponse { producer_id: 7, ..Default::default() }.into()
                 }
@@ -329,4 +343,34 @@ async fn a_leader_is_looked_up_again_when_the_look_up_of_another_topic_dropped_i
     world.set(3, Health::Down);
     admin.topic("other").await.unwrap();
     assert_eq!(admin.list_offsets(&[("t".into(), 2)], levada_client::admin::LATEST, false).await.unwrap(), [0]);
+}
+
+/// Each broker lists one group, which has the broker's id as its name.
+async fn groups(cluster: &Cluster) -> Result<String, TransportError> {
+    let answer = cluster.call(ListGroupsRequest::default().into()).await?;
+    let ResponseKind::ListGroups(answer) = answer else { panic!("{answer:?}") };
+    Ok(answer.groups.into_iter().map(|group| group.group_id).collect())
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_are_listed_by_the_brokers_that_run_now() {
+    let world = World::new(false);
+    let cluster = world.cluster();
+    assert_eq!(groups(&cluster).await.unwrap(), "123");
+    for (first, then) in [(Health::Down, Health::Down), (Health::JustDied, Health::Down), (Health::Up, Health::Silent)]
+    {
+        world.set(3, first);
+        let changes = async {
+            // After the look-up of the brokers has been answered, and before they answer.
+            time::sleep(Duration::from_micros(if first == Health::Up { 1000 } else { 2_000_000 })).await;
+            tokio::task::yield_now().await;
+            world.set(3, then);
+        };
+        let (listed, ()) = tokio::join!(groups(&cluster), changes);
+        assert_eq!(listed.unwrap(), "12", "{first:?}, then {then:?}");
+        world.set(3, Health::Up);
+        assert_eq!(groups(&cluster).await.unwrap(), "123", "the broker is back");
+    }
+    world.set(3, Health::JustDied);
+    assert!(groups(&cluster).await.is_err(), "a list without the groups of a listed broker is no answer");
 }

@@ -8,9 +8,9 @@ use super::{
     view::{CoordinatorKey, NOBODY, View},
 };
 use crate::{BoxFuture, TransportError};
-use levada_env::time;
+use levada_env::{Instant, time};
 use levada_wire::{
-    RequestKind, ResponseKind,
+    ErrorCode, RequestKind, ResponseKind,
     messages::{FindCoordinatorRequest, MetadataRequest, metadata::MetadataRequestTopic},
 };
 use std::{collections::BTreeSet, task::Poll, time::Duration};
@@ -22,6 +22,10 @@ const LOOK_UP_PATIENCE: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(1);
 /// The longest wait between two such questions.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
+/// How long a question to all brokers is repeated. A dead broker stays listed for some seconds, and its heirs load its groups.
+const EACH_PATIENCE: Duration = Duration::from_secs(5);
+/// The wait between two such rounds.
+const EACH_PAUSE: Duration = Duration::from_millis(100);
 
 type Answer = Result<ResponseKind, TransportError>;
 
@@ -115,13 +119,28 @@ impl Cluster {
         Err(failed)
     }
 
+    /// Asks every broker for its part. All are asked again while one can't answer, because others may have taken over its part.
     async fn ask_each(&self, request: RequestKind) -> Answer {
-        if self.shared.view.read().brokers().next().is_none() {
+        let end = Instant::now() + EACH_PATIENCE;
+        loop {
+            // A broker that has joined since the last look-up has a part too.
             self.refresh(&BTreeSet::new()).await?;
+            let brokers: Vec<i32> = self.shared.view.read().brokers().collect();
+            let ask = |broker| {
+                let has_left = move || Box::pin(self.has_left(broker)) as BoxFuture<'_, bool>;
+                Box::pin(self.ask_unless(broker, SILENCE, request.clone(), has_left)) as BoxFuture<'_, _>
+            };
+            let answer = merged(all(brokers.into_iter().map(ask).collect()).await);
+            if !lacks_a_part(&answer) || Instant::now() >= end {
+                return answer;
+            }
+            time::sleep(EACH_PAUSE).await;
         }
-        let brokers: Vec<i32> = self.shared.view.read().brokers().collect();
-        let asked = brokers.into_iter().map(|broker| Box::pin(self.ask(broker, request.clone())) as BoxFuture<'_, _>);
-        merged(all(asked.collect()).await)
+    }
+
+    /// Whether the cluster no longer lists the broker.
+    async fn has_left(&self, broker: i32) -> bool {
+        self.refresh(&BTreeSet::new()).await.is_ok() && self.shared.view.read().node(broker).is_none()
     }
 
     async fn refresh(&self, topics: &BTreeSet<String>) -> Result<(), TransportError> {
@@ -267,6 +286,18 @@ impl Cluster {
 
 fn gone(broker: i32, cause: &str) -> TransportError {
     TransportError::Connection { address: format!("broker {broker}"), cause: cause.to_owned() }
+}
+
+/// Whether a broker could not give its part of an answer just now.
+fn lacks_a_part(answer: &Answer) -> bool {
+    match answer {
+        Ok(ResponseKind::ListGroups(answer)) => matches!(
+            ErrorCode::from_code_or_unknown(answer.error_code),
+            ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable
+        ),
+        Ok(_) => false,
+        Err(error) => matches!(error, TransportError::Connection { .. }),
+    }
 }
 
 /// Questions about the cluster, which another broker may be asked as well.

@@ -6,7 +6,8 @@
 //! broken connection, silence) is looked up again before the next request for it.
 //!
 //! A call is made once. Whether to make it again is its caller's matter, who knows what a repetition means: [`crate::Producer`],
-//! [`crate::Consumer`] and [`crate::Admin`] do it within their deadlines.
+//! [`crate::Consumer`] and [`crate::Admin`] do it within their deadlines. Only look-ups and the list of groups, which change nothing, are
+//! repeated here.
 
 mod asking;
 mod clients;
