@@ -18,6 +18,14 @@ use crate::security::{Operation, Resource};
 /// The type of resource that consumer groups are in Kafka's configuration APIs. Levada has no configuration for single groups.
 pub(super) const GROUP: i8 = 32;
 
+/// Kafka's limits on moving partitions. Levada has a limit of its own, and refuses to set these. They can be deleted, which
+/// `kafka-reassign-partitions --verify` always does.
+const MOVE_THROTTLES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// One operation on a key.
 #[derive(Debug, Clone)]
 pub(super) enum Op {
@@ -207,6 +215,12 @@ fn check(resource: &ConfigResource, key: &str, value: Option<&str>) -> Result<()
             Some(value) => Ok(check_topic_config(key, value)?),
             None => Ok(()),
         },
+        ConfigResource::Broker(_) if MOVE_THROTTLES.contains(&key) => match value {
+            Some(_) => Err(ConfigChangeError::Request(format!(
+                "{key} is not available: each node copies moving partitions with at most its replica.catch.up.bytes.per.second. Leave out --throttle"
+            ))),
+            None => Ok(()),
+        },
         ConfigResource::Broker(_) => {
             let Some(def) = broker_key(key) else {
                 let nearest = nearest(key, BROKER_KEYS.iter().map(|def| def.name));
@@ -227,5 +241,20 @@ pub(super) fn outcome(result: Result<(), ConfigChangeError>) -> (i16, Option<Str
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
         Err(error) => (error.error_code().code(), Some(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafkas_throttles_can_be_deleted_and_the_refusal_to_set_one_names_levadas_key() {
+        let broker = ConfigResource::Broker(Some(1));
+        for key in MOVE_THROTTLES {
+            check(&broker, key, None).unwrap();
+            let refusal = check(&broker, key, Some("1000")).unwrap_err().to_string();
+            assert!(refusal.contains("replica.catch.up.bytes.per.second"), "{refusal}");
+        }
     }
 }
