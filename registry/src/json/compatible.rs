@@ -135,6 +135,12 @@ impl<'a> Comparison<'a> {
         match (reader.shape(), writer.shape()) {
             (_, Shape::AnyOf(parts)) => return parts.into_iter().try_for_each(|part| self.parts(reader, part, path)),
             (Shape::AllOf(parts), _) => return parts.into_iter().try_for_each(|part| self.parts(part, writer, path)),
+            (Shape::Simple(Some("string")), Shape::Simple(Some("number")))
+            | (Shape::Simple(Some("number")), Shape::Simple(Some("string")))
+                if holds_bytes(reader.node) && holds_bytes(writer.node) =>
+            {
+                return Ok(());
+            }
             (Shape::Simple(read), Shape::Simple(written)) => {
                 compare_types(read, written, path)?;
                 return self.constraints(reader.node, writer.node, written, path);
@@ -268,6 +274,12 @@ impl<'a> Comparison<'a> {
         }
         self.schemas(new_rest, old_rest, &format!("{path}/items"))
     }
+}
+
+/// Whether Connect reads the value as bytes. Confluent's converters have declared a decimal as a string and as a number,
+/// so Confluent's registry lets one follow the other.
+fn holds_bytes(schema: JsonNode) -> bool {
+    schema.text("connect.type") == Some("bytes")
 }
 
 fn compare_types(read: Option<&str>, written: Option<&str>, path: &str) -> Outcome {

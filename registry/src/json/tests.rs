@@ -36,6 +36,13 @@ fn a_schema_may_get_wider_and_not_narrower() {
 }
 
 #[test]
+fn a_decimal_of_connect_may_be_a_string_or_a_number() {
+    let [text, number] = ["string", "number"].map(|kind| json!({"type": kind, "connect.type": "bytes"}));
+    assert_eq!((problem(&number, &text), problem(&text, &number)), (None, None));
+    assert_eq!(problem(&json!({"type": "number"}), &text), Some("TYPE_CHANGED"));
+}
+
+#[test]
 fn the_comparison_of_recursive_and_very_deep_schemas_ends() {
     let list = |kind| json!({"properties": {"next": {"$ref": "#"}, "value": {"type": kind}}});
     assert_eq!(problem(&list("number"), &list("integer")), None);

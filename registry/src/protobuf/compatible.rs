@@ -60,7 +60,6 @@ impl Comparison {
     }
 
     fn fields(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
-        let is_repeated = |field: &FieldDescriptor| field.cardinality() == Cardinality::Repeated;
         let kind = match (reader.kind(), writer.kind()) {
             (Kind::Message(new), Kind::Message(old)) => {
                 if local_name(&new) == local_name(&old) || (new.is_map_entry() && old.is_map_entry()) {
@@ -71,14 +70,13 @@ impl Comparison {
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             (new, old) if encoding(&new) != encoding(&old) => "FIELD_SCALAR_KIND_CHANGED",
-            // Repeated numbers are packed into one value, which is no number.
-            (new, _) if encoding(&new) != Kind::Bytes && is_repeated(reader) != is_repeated(writer) => {
+            // Repeated numbers are packed into one value, which is no number. An optional number may be missing.
+            (new, _) if encoding(&new) != Kind::Bytes && label(reader) != label(writer) => {
                 "FIELD_NUMERIC_LABEL_CHANGED"
             }
             _ => return,
         };
-        let [new, old] = [reader, writer]
-            .map(|field| format!("{}{}", if is_repeated(field) { "repeated " } else { "" }, type_name(&field.kind())));
+        let [new, old] = [reader, writer].map(|field| format!("{}{}", label(field), type_name(&field.kind())));
         let text = format!("field number {} is {new} and was {old}: give the field a new number", reader.number());
         self.report(kind, reader.full_name(), &text);
     }
@@ -93,13 +91,25 @@ impl Comparison {
                     if former.is_some() { "FIELD_MOVED_TO_EXISTING_ONEOF" } else { "MULTIPLE_FIELDS_MOVED_TO_ONEOF" };
                 self.report(kind, oneof.full_name(), "the oneof holds fields that earlier data may have set together");
             }
-            let Some(former) = former.or_else(|| writer.oneofs().find(|old| old.name() == oneof.name())) else {
-                continue;
-            };
-            if let Some(old) = former.fields().find(|old| reader.get_field(old.number()).is_none()) {
+        }
+        let is_kept = |old: &FieldDescriptor| reader.get_field(old.number()).is_some();
+        for former in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
+            // A oneof may go as a whole, with its name and all its fields.
+            let remains =
+                former.fields().any(|old| is_kept(&old)) || reader.oneofs().any(|new| new.name() == former.name());
+            if remains && let Some(old) = former.fields().find(|old| !is_kept(old)) {
                 self.report("ONEOF_FIELD_REMOVED", old.full_name(), "the field was removed from its oneof");
             }
         }
+    }
+}
+
+/// The word before the field's type, with its space; empty for a field that may be missing.
+fn label(field: &FieldDescriptor) -> &'static str {
+    match field.cardinality() {
+        Cardinality::Optional => "",
+        Cardinality::Required => "required ",
+        Cardinality::Repeated => "repeated ",
     }
 }
 

@@ -79,6 +79,10 @@ fn changes_are_compatible_when_the_bytes_keep_their_meaning() {
         ("repeated int32 a = 1;", "int32 a = 1;", Some("FIELD_NUMERIC_LABEL_CHANGED")),
         ("message N {}", "", Some("MESSAGE_REMOVED")),
         ("oneof o { M a = 1; M b = 2; }", "oneof o { M a = 1; }", Some("ONEOF_FIELD_REMOVED")),
+        ("oneof o { M a = 1; M b = 2; }", "M a = 1;", Some("ONEOF_FIELD_REMOVED")),
+        ("oneof o { M a = 1; }", "oneof o { M b = 2; }", Some("ONEOF_FIELD_REMOVED")),
+        ("oneof o { M a = 1; M b = 2; }", "M a = 1; M b = 2;", None),
+        ("oneof o { M a = 1; M b = 2; }", "", None),
         ("M a = 1; M b = 2;", "oneof o { M a = 1; M b = 2; }", Some("MULTIPLE_FIELDS_MOVED_TO_ONEOF")),
         ("oneof o { M a = 1; } M b = 2;", "oneof o { M a = 1; M b = 2; }", Some("FIELD_MOVED_TO_EXISTING_ONEOF")),
     ] {
@@ -86,6 +90,15 @@ fn changes_are_compatible_when_the_bytes_keep_their_meaning() {
         assert_eq!(problems(&reader, &writer).first().map(|problem| problem.kind), kind, "{old} to {new}");
     }
     assert_eq!(problems(&parse("package a;"), &parse("package b;"))[0].kind, "PACKAGE_CHANGED");
+}
+
+#[test]
+fn a_number_may_not_become_required_or_optional() {
+    let [optional, required] = ["optional", "required"]
+        .map(|label| ProtobufSchema::parse(&format!("message M {{ {label} int32 a = 1; }}"), &[]).unwrap());
+    assert_eq!(problems(&required, &optional)[0].kind, "FIELD_NUMERIC_LABEL_CHANGED");
+    assert_eq!(problems(&optional, &required)[0].kind, "FIELD_NUMERIC_LABEL_CHANGED");
+    assert!(problems(&required, &required).is_empty());
 }
 
 #[test]
