@@ -32,7 +32,7 @@ test: ## everything CI runs: formatting, clippy, Rust tests, packages, foreign c
 	@$(PART) --end
 
 test-long: ## more seeds, more kill -9 rounds, fuzz runs
-	@scripts/setup-test-tools.sh test
+	@scripts/setup-test-tools.sh long
 	$(CARGO) test --locked --workspace -- --include-ignored
 	$(CARGO) build --release --locked -p levada
 	@scripts/package.sh

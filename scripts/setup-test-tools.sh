@@ -4,6 +4,7 @@
 #   scripts/setup-test-tools.sh demo     ... and curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     ... and foreign Kafka clients: kcat, Java, Go, Python; Chromium for the web page
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
+#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -188,10 +189,23 @@ setup_kafka_streams() {
   stamped kafka-streams
 }
 
+# The schema registry that the long tests compare Levada's with, and run the converters against.
+setup_apicurio() {
+  local pom=tests/foreign/apicurio/pom.xml dir=$TOOLS/apicurio
+  stamp apicurio $pom && [ -d "$dir/lib" ] && return
+  say "Apicurio's schema registry into target/test-tools/apicurio"
+  rm -rf "$dir"
+  mvn -q -B -f $pom dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$dir" </dev/null
+  tar -xzf "$dir"/*.tar.gz -C "$dir"
+  rm "$dir"/*.tar.gz
+  stamped apicurio
+}
+
 case "${1:-test}" in
   build) want_build; apt_install; check_cargo ;;
   demo) want_build; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) want_build; want_demo; want_test; apt_install; check_cargo; setup_python; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams ;;
+  long) scripts/setup-test-tools.sh test; setup_apicurio ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
-  *) say "unknown: $1 (build, demo, test or bench)"; exit 2 ;;
+  *) say "unknown: $1 (build, demo, test, long or bench)"; exit 2 ;;
 esac
