@@ -106,11 +106,18 @@ export async function form(place, { name, kind, config }) {
   text.addEventListener("input", () => {
     try {
       const read = JSON.parse(text.value);
+      if (read?.constructor !== Object) throw new Error("a configuration is an object");
+      const nested = Object.keys(read).find(key => read[key] !== null && typeof read[key] === "object");
+      if (nested) throw new Error(`the value of ${nested} must be a string`);
       for (const key of Object.keys(values)) delete values[key];
       for (const [key, value] of Object.entries(read)) if (value !== null) values[key] = String(value);
       fill(wrong);
       fromValues(text);
     } catch (error) {
+      // A save would store the last valid text, not the one on the screen. A check under way would wipe the error.
+      save.disabled = true;
+      clearTimeout(timer);
+      turn++;
       fill(wrong, `No valid JSON: ${error.message}`);
     }
   });

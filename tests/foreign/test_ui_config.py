@@ -1,0 +1,23 @@
+"""The page's editor of configurations, in a real browser."""
+import json
+
+from playwright.sync_api import expect
+
+import connect
+from test_ui import browser, view  # noqa: F401 (fixtures)
+
+
+def test_a_configuration_with_wrong_json_can_not_be_saved(view, rest, unique, scratch):
+    worker, name = connect.Connect(rest), unique("typo")
+    config = connect.file_source(scratch / "in.txt", name)
+    assert worker.create(name, config, initial_state="STOPPED").status == 201
+    page = view.open(f"connector/{name}/config")
+    text, save = page.get_by_label("Configuration as JSON"), page.get_by_role("button", name="Save")
+    valid = json.dumps({**config, "topic": "another"})
+    for wrong in (valid[:-1], "null", json.dumps({**config, "topic": {"a": 1}})):
+        text.fill(valid)
+        expect(save).to_be_enabled()
+        text.fill(wrong)
+        expect(save).to_be_disabled()
+        expect(page.locator("main")).to_contain_text("No valid JSON")
+    worker.delete(name)
