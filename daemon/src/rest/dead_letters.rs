@@ -17,6 +17,7 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -48,11 +49,18 @@ fn queue(rest: &RestState, name: &str) -> Result<String> {
     watch::queue_of(&rest.herder, name).ok_or_else(missing)
 }
 
+/// The other connectors that write to the same queue. The letters of a connector that has left the queue, or was deleted, count for all that remain.
+fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
+    let shares = |other: &String| other != name && watch::queue_of(&rest.herder, other).as_deref() == Some(queue);
+    rest.herder.view().names().into_iter().filter(shares).collect()
+}
+
 /// `GET /v1/connectors/{connector}/dead-letters`.
 pub async fn list(State(rest): State<RestState>, params: Params, query: Query) -> Result<Answer<Value>> {
     let name = params.get(0);
     let queue = queue(&rest, name)?;
     let wanted = DeadLetterQuery {
+        sharers: sharers(&rest, name, &queue),
         error: query.first("error").map(str::to_owned),
         sent: query.first("sent").map(|sent| sent.eq_ignore_ascii_case("true")),
         limit: query.number("limit")?.unwrap_or(50).clamp(1, PAGE),
@@ -85,7 +93,8 @@ pub async fn resend(State(rest): State<RestState>, params: Params, Json(body): J
     if body.rate == Some(0) {
         return Err(RestError::bad_request("\"rate\" must be at least 1 record per second; leave it out for no limit"));
     }
-    let request = ResendRequest { choice, dry_run: body.dry_run, rate: body.rate, topic: body.topic };
+    let sharers = sharers(&rest, name, &queue);
+    let request = ResendRequest { choice, sharers, dry_run: body.dry_run, rate: body.rate, topic: body.topic };
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };
     let resend = rest.admin.resend(name, &queue, request).await?;
     if !dry_run {

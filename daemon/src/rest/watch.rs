@@ -46,8 +46,8 @@ pub async fn connectors(State(rest): State<RestState>) -> Answer<Value> {
 
 /// The topic of a connector's dead letters.
 pub(super) fn queue_of(herder: &HerderHandle, name: &str) -> Option<String> {
-    let config = herder.view().describe(name)?.config;
-    let topic = config.get("errors.deadletterqueue.topic.name").map(|topic| topic.trim())?;
+    let topic = herder.view().setting(name, "errors.deadletterqueue.topic.name")?;
+    let topic = topic.trim();
     (!topic.is_empty()).then(|| topic.to_owned())
 }
 

@@ -6,6 +6,7 @@ use crate::admin::{
 };
 use levada_wire::records::{Record, RecordHeader};
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// What all of Connect's headers begin with.
 const CONTEXT: &str = "__connect.errors.";
@@ -75,6 +76,11 @@ fn text(record: &Record, name: &str) -> Option<String> {
     // A record that failed twice has two of each; the last is of the last failure.
     let value = record.headers.iter().rfind(is_it)?.value.as_ref()?;
     Some(String::from_utf8_lossy(value).chars().take(LONGEST).collect())
+}
+
+/// Whether the letter names one of these connectors as its writer.
+pub(super) fn is_of(record: &Record, connectors: &BTreeSet<String>) -> bool {
+    !connectors.is_empty() && text(record, "connector.name").is_some_and(|name| connectors.contains(&name))
 }
 
 pub(super) fn failure(record: &Record) -> Failure {

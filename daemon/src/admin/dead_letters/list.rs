@@ -9,7 +9,10 @@ use levada_client::admin::{EARLIEST, LATEST};
 use levada_env::{Instant, time::Duration};
 use levada_wire::{ErrorCode, records::Record};
 use serde::Serialize;
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 /// Letters of one partition that are looked at for one page.
 const WINDOW: i64 = 10_000;
@@ -23,6 +26,8 @@ const ERRORS: usize = 1000;
 /// What is wanted of a queue.
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetterQuery {
+    /// Other connectors that write to this queue; their letters are left out.
+    pub sharers: BTreeSet<String>,
     /// Only letters of this error.
     pub error: Option<String>,
     /// Only letters that were sent again, or were not.
@@ -109,6 +114,9 @@ impl LogAdmin {
                 let mut newer = VecDeque::new();
                 let each = |record: Record| {
                     page.looked_at += 1;
+                    if letter::is_of(&record, &query.sharers) {
+                        return true;
+                    }
                     let sent = log.marks.is_sent(Queue { name: queue, id: &id }, partition, record.offset);
                     let error = count(&mut page.errors, &record, sent);
                     if query.sent.is_none_or(|wanted| wanted == sent)

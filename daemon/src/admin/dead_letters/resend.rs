@@ -64,6 +64,8 @@ pub struct LetterChange {
 pub struct ResendRequest {
     /// Which ones.
     pub choice: Choice,
+    /// Other connectors that write to this queue; their letters are left out.
+    pub sharers: BTreeSet<String>,
     /// Only say what would be sent.
     pub dry_run: bool,
     /// Most records per second.
@@ -93,7 +95,7 @@ pub struct Resend {
     pub error: Option<String>,
 }
 
-/// Resends of this node, one at a time.
+/// Resends of this node. They take turns, a batch each.
 pub(in crate::admin) struct Resends {
     node: i32,
     process: String,
@@ -195,14 +197,13 @@ impl LogAdmin {
     }
 
     async fn run(&self, queue: &str, request: &ResendRequest, job: &Job) -> Result<()> {
-        // Whatever this node was sending before is in doubt now: there is only this request.
-        let _turn = self.shared.resends.turn.lock().await;
         self.settle_doubts().await?;
         let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
         let id = self.topic_id(queue).await?;
         let queue = Queue { name: queue, id: &id };
         for mut span in spans(&request.choice, &self.queue(queue.name).await?)? {
             while span.from < span.to && !job.stopped.load(Ordering::Relaxed) {
+                let turn = self.shared.resends.turn.lock().await;
                 let (letters, next) = self.gather(queue, span, request, most, job).await?;
                 span.from = next;
                 let count = letters.len();
@@ -210,6 +211,8 @@ impl LogAdmin {
                     count_sent(job, letters.iter().map(|letter| letter.topic.as_str()));
                 } else if !letters.is_empty() {
                     self.send_batch(queue, letters, job).await?;
+                    // A request with a low rate can take hours; the others go on while it waits.
+                    drop(turn);
                     if let Some(rate) = request.rate {
                         time::sleep(Duration::from_secs_f64(count as f64 / f64::from(rate.max(1)))).await;
                     }
@@ -232,6 +235,9 @@ impl LogAdmin {
         self.refresh_marks(&mut log).await?;
         let (mut letters, mut bytes) = (Vec::new(), 0);
         let each = |record: Record| {
+            if letter::is_of(&record, &request.sharers) {
+                return true;
+            }
             if let Choice::Error(wanted) = &request.choice
                 && letter::failure(&record).id != *wanted
             {
@@ -309,6 +315,7 @@ impl LogAdmin {
     async fn settle_doubts(&self) -> Result<()> {
         let mut log = self.shared.resends.marks.lock().await;
         self.refresh_marks(&mut log).await?;
+        // `send_batch` holds the marks until its mark is final. So an open mark of this node has no sender any more.
         let (node, now) = (self.shared.resends.node, self.shared.clock.wall_ms());
         let doubts = log.marks.in_doubt(|mark| mark.node == node || now - mark.at > SILENCE_MS);
         for (batch, mark) in doubts {
@@ -398,7 +405,7 @@ mod tests {
     use super::*;
 
     fn request(choice: Choice, topic: Option<&str>) -> ResendRequest {
-        ResendRequest { choice, dry_run: false, rate: None, topic: topic.map(str::to_owned) }
+        ResendRequest { choice, sharers: BTreeSet::new(), dry_run: false, rate: None, topic: topic.map(str::to_owned) }
     }
 
     #[test]

@@ -98,6 +98,11 @@ impl View {
         Some(ConnectorDescription { name: name.to_owned(), config, tasks: entry.tasks.len(), kind })
     }
 
+    /// The value of one key in a connector's configuration.
+    pub fn setting(&self, name: &str, key: &str) -> Option<String> {
+        self.config.read().config(name)?.get(key).cloned()
+    }
+
     /// A connector's committed task configurations.
     pub fn task_configs(&self, name: &str) -> Option<Vec<Config>> {
         self.config.read().connector(name).map(|entry| entry.tasks.clone())
