@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::broker_keys::{BROKER_KEYS, broker_key};
 use super::key::{KeyDef, ValueError, nearest, parse_bool, split_list};
-use super::listeners::{Endpoint, parse_endpoints, parse_protocol_map};
+use super::listeners::{Endpoint, inter_broker_listener, parse_endpoints, parse_protocol_map};
 use super::security::{SecurityConfig, SecurityProtocol, bare_key};
 
 /// Longer times mean this: they are added to the clock, which does not reach much further.
@@ -139,7 +139,12 @@ impl BrokerConfig {
             endpoints
         };
         let mut listeners = endpoints("listeners", &mut errors);
-        put_first(&mut listeners, get_or_default(values, "inter.broker.listener.name"));
+        if errors.is_empty() {
+            let at = keep(&mut errors, inter_broker_listener(&listeners, |key| get_or_default(values, key)));
+            if let Some(front) = listeners.get_mut(..=at) {
+                front.rotate_right(1);
+            }
+        }
         let advertised = endpoints("advertised.listeners", &mut errors);
         let mut protocols = Vec::new();
         if errors.is_empty() {
@@ -244,22 +249,6 @@ fn keep<T: Default>(errors: &mut Vec<ValueError>, result: Result<T, ValueError>)
         errors.push(error);
         T::default()
     })
-}
-
-/// Brings the listener that other nodes use to the front.
-fn put_first(listeners: &mut Vec<Endpoint>, inter_broker: &str) {
-    let name = inter_broker.trim();
-    match listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(name)) {
-        Some(at) => {
-            let own = listeners.remove(at);
-            listeners.insert(0, own);
-        }
-        None if name.is_empty() || listeners.is_empty() => {}
-        None => tracing::warn!(
-            "inter.broker.listener.name={name} is not among the listeners; other nodes use the first one, {}",
-            listeners.first().map_or("", |first| &first.name)
-        ),
-    }
 }
 
 fn check_listeners(
@@ -375,6 +364,36 @@ mod tests {
             config.listeners.iter().map(|listener| listener.name.to_string()).collect::<String>()
         };
         assert_eq!((&*names("c"), &*names("A"), &*names("elsewhere")), ("CAB", "ABC", "ABC"));
+    }
+
+    #[test]
+    fn nodes_use_the_protocol_that_was_asked_for_or_do_not_start() {
+        let first = |name: &str, protocol: &str| {
+            let mut keys = vec![
+                ("listeners", "PLAINTEXT://:1,INSIDE://:2,SSL://:3,LOGIN://:4"),
+                ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,INSIDE:SSL,SSL:SSL,LOGIN:SASL_SSL"),
+                ("ssl.keystore.location", "node.pem"),
+                ("sasl.enabled.mechanisms", "PLAIN"),
+                ("inter.broker.listener.name", name),
+                ("security.inter.broker.protocol", protocol),
+            ];
+            keys.retain(|(_, value)| !value.is_empty());
+            from(&keys).map_or_else(|errors| errors[0].to_string(), |config| config.listeners[0].name.to_string())
+        };
+        for (name, protocol, listener) in
+            [("", "", "PLAINTEXT"), ("", "SSL", "SSL"), ("", "SASL_SSL", "LOGIN"), ("inside", "SSL", "INSIDE")]
+        {
+            assert_eq!(first(name, protocol), listener);
+        }
+        for (name, protocol, mend) in [
+            ("", "SASL_PLAINTEXT", "add SASL_PLAINTEXT://HOST:PORT"),
+            ("PLAINTEXT", "SSL", "remove one of the two keys"),
+            ("INSDIE", "", "is not encrypted"),
+            ("", "TLS", "expected one of"),
+        ] {
+            let refusal = first(name, protocol);
+            assert!(refusal.contains(mend), "{refusal}");
+        }
     }
 
     #[test]

@@ -506,6 +506,13 @@ const LOG_KEYS: &[KeyDef] = &[
         "A follower that has not caught up with its leader for this long is no longer in sync.",
     ),
     fixed(
+        "security.inter.broker.protocol",
+        KeyType::String,
+        None,
+        Allowed::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
+        "Other nodes use the listener with this protocol. inter.broker.listener.name chooses among several.",
+    ),
+    fixed(
         "socket.listen.backlog.size",
         KeyType::Int,
         Some("1024"),

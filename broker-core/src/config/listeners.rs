@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::key::{ValueError, split_list};
+use super::security::SecurityProtocol;
 
 /// One `NAME://HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,6 +78,51 @@ pub fn parse_protocol_map(key: &str, list: &str) -> Result<BTreeMap<String, Stri
         map.insert(name.trim().to_ascii_uppercase(), protocol.trim().to_ascii_uppercase());
     }
     Ok(map)
+}
+
+/// The place among `listeners` of the one that other nodes use. `get` gives the value of a broker key, or its default.
+///
+/// `inter.broker.listener.name` and `security.inter.broker.protocol` choose it; without them it is the first. A choice that can't be kept is
+/// refused where nodes might otherwise talk without encryption.
+pub fn inter_broker_listener<'a>(listeners: &[Endpoint], get: impl Fn(&str) -> &'a str) -> Result<usize, ValueError> {
+    let map_key = "listener.security.protocol.map";
+    let map = parse_protocol_map(map_key, get(map_key))?;
+    let protocol_of = |listener: &Endpoint| map.get(&*listener.name).map_or("", String::as_str);
+    let is_encrypted =
+        |listener: &Endpoint| SecurityProtocol::from_name(protocol_of(listener)).is_some_and(SecurityProtocol::has_tls);
+    let place_of = |name: &str| listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(name));
+    let (name, protocol) = (get("inter.broker.listener.name").trim(), get("security.inter.broker.protocol").trim());
+    let named = place_of(name);
+    if !protocol.is_empty() {
+        let fits = |at: &usize| listeners.get(*at).is_some_and(|listener| protocol_of(listener) == protocol);
+        let (found, mend) = match named {
+            Some(at) => (
+                Some(at).filter(fits),
+                format!("inter.broker.listener.name={name} has another protocol; remove one of the two keys"),
+            ),
+            None => (
+                place_of(protocol).into_iter().chain(0..listeners.len()).find(fits),
+                format!("no listener has that protocol; add {protocol}://HOST:PORT to listeners, or remove the key"),
+            ),
+        };
+        return found.ok_or_else(|| ValueError::Conflict {
+            text: format!("security.inter.broker.protocol is {protocol}, but {mend}"),
+        });
+    }
+    if let Some(first) = listeners.first().filter(|_| named.is_none() && !name.is_empty()) {
+        if !is_encrypted(first) && listeners.iter().any(is_encrypted) {
+            let text = format!(
+                "inter.broker.listener.name={name} is not among the listeners, and the first one, {}, is not encrypted; name one of the listeners",
+                first.name
+            );
+            return Err(ValueError::Conflict { text });
+        }
+        tracing::warn!(
+            "inter.broker.listener.name={name} is not among the listeners; other nodes use the first one, {}",
+            first.name
+        );
+    }
+    Ok(named.unwrap_or(0))
 }
 
 #[cfg(test)]

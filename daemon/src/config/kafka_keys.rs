@@ -82,11 +82,6 @@ const INSTEAD: &[(Table, &str, &str)] = &[
     (Table::Broker, "log.dirs", "the data is where node.data.dir says"),
     (Table::Broker, "metadata.log.dir", "the data is where node.data.dir says"),
     (
-        Table::Broker,
-        "security.inter.broker.protocol",
-        "nodes use the first listener, encrypted or not, unless inter.broker.listener.name names another",
-    ),
-    (
         Table::Worker,
         "offset.storage.file.filename",
         "source offsets are in the topic that offset.storage.topic names, so sources that ran with that file begin anew",

@@ -9,7 +9,10 @@ use crate::{
     },
 };
 use levada_broker::{
-    Broker, BrokerConfig, StartError, cluster::Identity, config::listeners::parse_endpoints, log::OpenError,
+    Broker, BrokerConfig, StartError,
+    cluster::Identity,
+    config::listeners::{inter_broker_listener, parse_endpoints},
+    log::OpenError,
     security::node_tls,
 };
 use levada_env::{Disk, Env, RealDisk};
@@ -137,10 +140,10 @@ pub fn own_address(settings: &Settings, encrypted: bool) -> Result<String, NodeE
         parsed.map_err(|error| NodeError::Config(format!("[broker] {error}")))
     };
     let (listeners, advertised) = (endpoints("listeners")?, endpoints("advertised.listeners")?);
-    let name = settings.text(Table::Broker, "inter.broker.listener.name");
-    let named = listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
+    let at = inter_broker_listener(&listeners, |key| settings.text(Table::Broker, key));
+    let at = at.map_err(|error| NodeError::Config(format!("[broker] {error}")))?;
     let no_listener = || NodeError::Config("broker.listeners is empty: name a node".to_owned());
-    let listener = named.or(listeners.first()).ok_or_else(no_listener)?;
+    let listener = listeners.get(at).ok_or_else(no_listener)?;
     // A certificate has the name that clients use.
     let advertised = advertised.iter().find(|advertised| encrypted && advertised.name == listener.name);
     let mut door = advertised.unwrap_or(listener).clone();
@@ -203,5 +206,10 @@ mod tests {
         assert_eq!(address("PLAINTEXT://10.0.0.1:9093,SSL://:1", "", false), "10.0.0.1:9093");
         assert_eq!(address("PLAINTEXT://10.0.0.1:9093,SSL://:1", "SSL", true), "node.example:9094");
         assert_eq!(address("INSIDE://:1", "", true), "localhost:1");
+        let by_protocol = Settings::default()
+            .with(Table::Broker, "listeners", "PLAINTEXT://:1,SSL://:2")
+            .with(Table::Broker, "listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL")
+            .with(Table::Broker, "security.inter.broker.protocol", "SSL");
+        assert_eq!(own_address(&by_protocol, true).unwrap(), "localhost:2");
     }
 }
