@@ -37,10 +37,16 @@ fn has_login(value: &str) -> bool {
     logins.any(|(_, password)| is_hidden(password))
 }
 
+/// Whether a value is Oracle's form of an address with a password: `jdbc:oracle:thin:user/password@host`.
+fn has_oracle_login(value: &str) -> bool {
+    let login = value.strip_prefix("jdbc:oracle:").and_then(|rest| rest.rsplit_once('@'));
+    login.and_then(|(login, _)| login.split_once('/')).is_some_and(|(_, password)| is_hidden(password))
+}
+
 /// Whether a parameter or an HTTP header is named like a credential and has a value other than a placeholder.
 fn is_credential((name, value): (&str, &str)) -> bool {
     let name = name.trim().to_ascii_lowercase().replace(['-', '_'], "");
-    let is_named = secret(&name) || ["authorization", "apikey", "cookie"].iter().any(|end| name.ends_with(end));
+    let is_named = secret(&name) || ["authorization", "apikey", "cookie", "pwd"].iter().any(|end| name.ends_with(end));
     is_named && is_hidden(value.trim().trim_start_matches("Bearer ").trim_start_matches("Basic "))
 }
 
@@ -48,9 +54,14 @@ fn is_credential((name, value): (&str, &str)) -> bool {
 /// `Authorization: Bearer x` in a list of headers.
 pub fn holds_password(key: &str, value: &str) -> bool {
     let has_parameters = value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param");
-    let mut parameters = value.split(['?', '&']).filter_map(|parameter| parameter.split_once('='));
+    // JDBC drivers put `;` between parameters (SQL Server, Db2, H2), or `,` (Teradata, MySQL). A password may begin with either, so each
+    // cut is tried alone.
+    let pieces =
+        value.split(['?', '&']).flat_map(|piece| [piece].into_iter().chain(piece.split(';')).chain(piece.split(',')));
+    let mut parameters = pieces.filter_map(|parameter| parameter.split_once('='));
     let mut headers = value.split(['|', ',', ';', '\n']).filter_map(|header| header.split_once(':'));
     has_login(value)
+        || has_oracle_login(value)
         || (has_parameters && parameters.any(is_credential))
         || (key.contains("headers") && headers.any(is_credential))
 }
@@ -138,6 +149,13 @@ mod tests {
         for (key, value, hidden) in [
             ("connection.url", "jdbc:postgresql://h/db?user=u&password=pw", true),
             ("connection.url", "jdbc:postgresql://h/db?user=u&password=${env:PW}", false),
+            ("connection.url", "jdbc:postgresql://h/db?user=u&password=;pw", true),
+            ("connection.url", "jdbc:sqlserver://h;user=u;password=pw;encrypt=true", true),
+            ("connection.url", "jdbc:sqlserver://h;user=u;password=${env:PW};encrypt=true", false),
+            ("connection.url", "jdbc:databricks://h;UID=u;PWD=pw", true),
+            ("connection.url", "jdbc:teradata://h/USER=u,PASSWORD=pw", true),
+            ("connection.url", "jdbc:oracle:thin:u/pw@//h:1521/db", true),
+            ("connection.url", "jdbc:oracle:thin:@//h:1521/db", false),
             ("url", "https://h/orders?api_key=k", true),
             ("url", "https://h/token?page=1", false),
             ("headers", "Accept:text/plain|Authorization: Bearer t", true),
