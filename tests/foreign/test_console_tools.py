@@ -20,6 +20,7 @@ TOOLS = {
     "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
     "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "kafka-broker-api-versions": "org.apache.kafka.tools.BrokerApiVersionsCommand",
+    "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
     "kafka-dump-log": "org.apache.kafka.tools.DumpLogSegments",
 }
 
@@ -141,3 +142,13 @@ def test_dump_log_reads_the_segments_on_disk(broker, tool, unique):
     index, time_index = segments[0].with_suffix(".index"), segments[0].with_suffix(".timeindex")
     assert index.stat().st_size > 0 and "passed sanity check" in run("kafka-dump-log", "--index-sanity-check", "--files", index)
     assert time_index.stat().st_size > 0 and "Found" not in run("kafka-dump-log", "--files", time_index), "time index and log differ"
+
+
+def test_a_reassignment_is_verified(tool, unique, tmp_path):
+    topic = unique("tools")
+    tool("kafka-topics", "--create", "--topic", topic, "--partitions", 1, "--replication-factor", 1)
+    node = int(re.search(r"Replicas: (\d+)", tool("kafka-topics", "--describe", "--topic", topic))[1])
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [node]}]}))
+    # The tool also deletes the throttles of all brokers, whether or not there are any.
+    assert f"{topic}-0 is completed" in tool("kafka-reassign-partitions", "--reassignment-json-file", plan, "--verify")
