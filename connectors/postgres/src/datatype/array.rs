@@ -1,10 +1,15 @@
 //! Arrays from the server's text: `{1,NULL,"a,b"}`.
 
-use super::{Decode, DecodeError};
+use super::DecodeError;
 use levada_connector_api::{Bytes, Value};
 
 /// Decodes each element; they are apart by `apart`. Arrays of more than one dimension have no place in a schema of one.
-pub fn decode(text: &[u8], owner: &Bytes, element: &Decode, apart: u8) -> Result<Value, DecodeError> {
+pub fn decode(
+    text: &[u8],
+    owner: &Bytes,
+    element: impl Fn(&[u8], &Bytes) -> Result<Value, DecodeError>,
+    apart: u8,
+) -> Result<Value, DecodeError> {
     let wrong = || DecodeError::new("an array");
     // Bounds other than 1: `[0:2]={...}`.
     let text = match text.first() {
@@ -19,13 +24,13 @@ pub fn decode(text: &[u8], owner: &Bytes, element: &Decode, apart: u8) -> Result
             Some(b'{') => return Err(DecodeError::new("an array of one dimension")),
             Some(b'"') => {
                 let (bytes, after) = quoted(rest).ok_or_else(wrong)?;
-                (element.decode(&bytes, &bytes)?, after)
+                (element(&bytes, &bytes)?, after)
             }
             _ => {
                 let end = memchr::memchr(apart, rest).unwrap_or(rest.len());
                 let (item, after) = rest.split_at(end);
                 let null = item.eq_ignore_ascii_case(b"NULL");
-                (if null { Value::Null } else { element.decode(item, owner)? }, after)
+                (if null { Value::Null } else { element(item, owner)? }, after)
             }
         };
         values.push(value);
@@ -56,10 +61,11 @@ fn quoted(text: &[u8]) -> Option<(Bytes, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::datatype::Decode;
 
     fn texts(text: &'static str) -> Result<Value, DecodeError> {
         let owner = Bytes::from_static(text.as_bytes());
-        decode(&owner, &owner, &Decode::Text, b',')
+        decode(&owner, &owner, |raw, owner| Decode::Text.decode(raw, owner), b',')
     }
 
     #[test]
@@ -73,6 +79,9 @@ mod tests {
             assert!(texts(wrong).is_err(), "{wrong}");
         }
         let boxes = Bytes::from_static(b"{(1,1),(0,0);(2,2),(1,1)}");
-        assert_eq!(decode(&boxes, &boxes, &Decode::Text, b';').unwrap(), list(&["(1,1),(0,0)", "(2,2),(1,1)"]));
+        assert_eq!(
+            decode(&boxes, &boxes, |raw, owner| Decode::Text.decode(raw, owner), b';').unwrap(),
+            list(&["(1,1),(0,0)", "(2,2),(1,1)"])
+        );
     }
 }

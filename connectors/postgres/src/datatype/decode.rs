@@ -1,24 +1,10 @@
 //! From the server's text to a value.
 
-use super::{array, geometry, hstore, interval::Interval, numeric, time, time::Moment, time::Unit};
+use super::{DecodeError, array, geometry, hstore, interval::Interval, numeric, time, time::Moment, time::Unit};
 use crate::config::BinaryMode;
 use base64::{Engine, engine::general_purpose as base64s};
 use levada_connector_api::{Bytes, Schema, Str, Value};
 use std::sync::Arc;
-
-/// A text that is not of its type. Never holds the text, which may be anybody's secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the value is not {expected}")]
-pub struct DecodeError {
-    expected: &'static str,
-}
-
-impl DecodeError {
-    /// It is not `expected`.
-    pub fn new(expected: &'static str) -> Self {
-        Self { expected }
-    }
-}
 
 /// How a type's text becomes a value.
 #[derive(Clone, Debug)]
@@ -250,7 +236,7 @@ impl Decode {
             Self::Vector => numbers(raw, Value::Float64)?,
             Self::HalfVector => numbers(raw, |number| Value::Float32(number as f32))?,
             Self::SparseVector(schema) => sparse(raw, schema)?,
-            Self::Array(element, apart) => array::decode(raw, owner, element, *apart)?,
+            Self::Array(element, apart) => array::decode(raw, owner, |raw, owner| element.decode(raw, owner), *apart)?,
             Self::IsoDate => match time::date(raw)? {
                 Moment::At(date) => Value::String(time::iso_date(date)),
                 _ => return text(raw, owner),

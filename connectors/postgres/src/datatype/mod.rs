@@ -8,6 +8,7 @@ mod calendar;
 mod codec;
 mod decode;
 mod default;
+mod error;
 mod geometry;
 mod hstore;
 mod interval;
@@ -19,8 +20,9 @@ mod time;
 
 pub use calendar::days;
 pub use codec::Codec;
-pub use decode::{Decode, DecodeError, Placeholder, binary};
+pub use decode::{Decode, Placeholder, binary};
 pub use default::default_value;
+pub use error::DecodeError;
 pub use interval::interval_precision;
 pub use numeric::fixed;
 pub use registry::{Kind, TypeInfo, TypeRegistry};

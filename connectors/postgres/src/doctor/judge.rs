@@ -23,7 +23,7 @@ pub fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     slot(config, facts, &mut findings);
     reading(config, facts, &mut findings);
     publication(config, facts, &mut findings);
-    findings.0.extend(super::partitions::judge(config, facts));
+    findings.0.extend(super::partitions::judge(config, &facts.partitions, facts.publication.is_some()));
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
     identities(config, facts, &mut findings);

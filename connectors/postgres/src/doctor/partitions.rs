@@ -2,7 +2,7 @@
 //! partitioned table is named, or the other way round. Their rows would be missing without a word.
 
 use super::{
-    Facts, Finding,
+    Finding,
     Weight::{Missing, Unfit, Warning},
 };
 use crate::{
@@ -68,17 +68,18 @@ impl Partitions {
 }
 
 /// What is wrong with them.
-pub fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
+pub fn judge(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Vec<Finding> {
     const KEY: &str = "publish.via.partition.root";
-    let Partitions { by_root, any, missed } = &facts.partitions;
+    let Partitions { by_root, any, missed } = partitions;
     let (name, wanted) = (&config.streaming.publication_name, config.streaming.via_partition_root);
-    let turn = match facts.publication {
-        Some(_) => format!(
+    let turn = if has_publication {
+        format!(
             "run: ALTER PUBLICATION {} SET (publish_via_partition_root = {});",
             identifier(name),
             if *by_root { "false" } else { "true" }
-        ),
-        None => format!("set {KEY}={}", !by_root),
+        )
+    } else {
+        format!("set {KEY}={}", !by_root)
     };
     if let Some((table, comes_as)) = missed.first() {
         let others = match missed.len() {
@@ -95,10 +96,10 @@ pub fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
              of its rows would come{others}. Name {comes_as} in table.include.list, or {turn}"
         );
         // Where the configuration says one thing and the publication another, nobody can tell what is meant.
-        let differs = facts.publication.is_some() && *by_root != wanted;
+        let differs = has_publication && *by_root != wanted;
         return vec![Finding { key: KEY, weight: if differs { Unfit } else { Missing }, text }];
     }
-    if facts.publication.is_some() && *any && wanted && !by_root {
+    if has_publication && *any && wanted && !by_root {
         let text = format!(
             "it is true, and publication {name}, which is there already, shows changes of partitions as their own: they come so. \
              If they are to come as those of the partitioned table, {turn}"
@@ -112,7 +113,7 @@ pub fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
 mod tests {
     use super::super::judge::tests::{config, sound};
     use super::*;
-    use crate::catalog::PublicationState;
+    use crate::{catalog::PublicationState, doctor::Facts};
 
     #[test]
     fn rows_that_would_be_missing_are_an_error_where_key_and_publication_disagree() {
@@ -124,7 +125,10 @@ mod tests {
             Facts { publication, partitions: Partitions { by_root, any: true, missed }, ..sound() }
         };
         let found = |config: &SourceConfig, facts: &Facts| {
-            judge(config, facts).into_iter().map(|finding| (finding.weight, finding.text)).next()
+            judge(config, &facts.partitions, facts.publication.is_some())
+                .into_iter()
+                .map(|finding| (finding.weight, finding.text))
+                .next()
         };
         let (weight, text) = found(&root, &facts(there(false), false, &[("par", "p1")])).unwrap();
         assert!(weight == Unfit && text.contains("SET (publish_via_partition_root = true)"), "{text}");

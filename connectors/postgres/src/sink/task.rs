@@ -76,7 +76,7 @@ impl PostgresSinkTask {
 impl SinkTask for PostgresSinkTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(self.dialect, &config)?;
-        for found in ignored(self.dialect, &config) {
+        for found in ignored(self.dialect, &self.dialect.config_def(), &config) {
             context.warn(&format!("{}: {}", found.key, found.reason));
         }
         let dialer = Dialer::new(&settings.connection).map_err(|error| fatal(error, settings.keys.user))?;

@@ -5,11 +5,15 @@ use super::{
     jdbc::{JdbcConnection, JdbcRows},
     rules,
 };
-use levada_connector_api::ConnectorConfig;
+use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
+
+fn check(config: &Config) -> Vec<KeyError> {
+    rules::aiven(config, &AivenConfig::config_def())
+}
 
 /// Keys of `io.aiven.connect.jdbc.JdbcSinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[config(rule = rules::aiven)]
+#[config(rule = check)]
 pub struct AivenConfig {
     /// Where the rows go.
     #[config(flatten)]

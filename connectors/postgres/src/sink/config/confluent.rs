@@ -5,12 +5,16 @@ use super::{
     jdbc::{JdbcConnection, JdbcRows},
     rules,
 };
-use levada_connector_api::ConnectorConfig;
+use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 use std::time::Duration;
+
+fn check(config: &Config) -> Vec<KeyError> {
+    rules::confluent(config, &ConfluentConfig::config_def())
+}
 
 /// Keys of `io.confluent.connect.jdbc.JdbcSinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[config(rule = rules::confluent)]
+#[config(rule = check)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub struct ConfluentConfig {
     /// Where the rows go.

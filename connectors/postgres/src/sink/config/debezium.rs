@@ -2,12 +2,19 @@
 
 use super::{OwnConfig, rules};
 use crate::jdbc::url;
-use levada_connector_api::{ConnectorConfig, config::Secret};
+use levada_connector_api::{
+    Config, ConnectorConfig,
+    config::{KeyError, Secret},
+};
 use std::time::Duration;
+
+fn check(config: &Config) -> Vec<KeyError> {
+    rules::debezium(config, &DebeziumConfig::config_def())
+}
 
 /// Keys of `io.debezium.connector.jdbc.JdbcSinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[config(rule = rules::debezium)]
+#[config(rule = check)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub struct DebeziumConfig {
     /// `jdbc:postgresql://host:port/database?parameters`; several hosts are tried in order.

@@ -3,6 +3,7 @@
 mod aiven;
 mod confluent;
 mod debezium;
+mod dialect;
 mod jdbc;
 mod own;
 mod rules;
@@ -12,6 +13,7 @@ pub use crate::jdbc::JdbcUrl;
 pub use aiven::AivenConfig;
 pub use confluent::ConfluentConfig;
 pub use debezium::DebeziumConfig;
+pub use dialect::Dialect;
 pub use own::{NestedValues, OwnConfig};
 pub use rules::ignored;
-pub use settings::{Dialect, InsertMode, PkMode, Settings};
+pub use settings::{InsertMode, PkMode, Settings};

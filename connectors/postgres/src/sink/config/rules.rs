@@ -1,8 +1,8 @@
 //! Rules over several keys, and keys that are known but have no effect.
 
-use super::{AivenConfig, ConfluentConfig, DebeziumConfig, Dialect, JdbcUrl};
+use super::{Dialect, JdbcUrl};
 use crate::sink::naming::unknown_variable;
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
+use levada_connector_api::{Config, ConfigDef, config::KeyError};
 
 /// A key that is set to something without effect, and what follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,9 +44,7 @@ const LIMITS: &[Limit] = &[
     ("date.calendar.system", &["PROLEPTIC_GREGORIAN", "LEGACY"], false, "dates are those of the proleptic calendar"),
 ];
 
-fn limited(dialect: Dialect, config: &Config, refused: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let known = dialect.config_def();
-    let config = config.clone();
+fn limited(known: &ConfigDef, config: &Config, refused: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
     LIMITS.iter().filter(move |limit| limit.2 == refused).filter_map(move |(key, fine, _, reason)| {
         let value = config.get(*key)?.trim();
         let wrong = !fine.iter().any(|fine| fine.eq_ignore_ascii_case(value));
@@ -54,10 +52,10 @@ fn limited(dialect: Dialect, config: &Config, refused: bool) -> impl Iterator<It
     })
 }
 
-/// What of `config` has no effect, told at the start of a task.
-pub fn ignored(dialect: Dialect, config: &Config) -> Vec<Ignored> {
+/// What of `config` has no effect, told at the start of a task. `known` has the keys of the dialect.
+pub fn ignored(dialect: Dialect, known: &ConfigDef, config: &Config) -> Vec<Ignored> {
     let mut found: Vec<_> =
-        limited(dialect, config, false).map(|(key, reason)| Ignored { key: key.to_owned(), reason }).collect();
+        limited(known, config, false).map(|(key, reason)| Ignored { key: key.to_owned(), reason }).collect();
     if let Some(Ok(url)) = config.get("connection.url").map(|url| JdbcUrl::parse(url)) {
         let reason = "this parameter of the URL is the Java driver's and has no effect";
         let ignored = url.without_effect().into_iter();
@@ -76,14 +74,14 @@ fn shown<'a>(config: &'a Config, key: &str, default: &'a str) -> &'a str {
     config.get(key).map_or(default, |value| value.trim())
 }
 
-fn common(config: &Config, dialect: Dialect) -> Vec<KeyError> {
+fn common(config: &Config, known: &ConfigDef, dialect: Dialect) -> Vec<KeyError> {
     let names = dialect.key_names();
-    let mut errors: Vec<_> = limited(dialect, config, true)
+    let mut errors: Vec<_> = limited(known, config, true)
         .map(|(key, reason)| KeyError::invalid(key, shown(config, key, ""), reason))
         .collect();
     for key in ["collection.name.format", "table.name.format"] {
         let format = shown(config, key, "");
-        if dialect.config_def().key(key).is_some()
+        if known.key(key).is_some()
             && let Some(unknown) = unknown_variable(format)
         {
             let reason = format!("{unknown} stands for nothing; known are {VARIABLES}");
@@ -110,13 +108,13 @@ fn common(config: &Config, dialect: Dialect) -> Vec<KeyError> {
 }
 
 /// Of Confluent's keys.
-pub fn confluent(config: &Config) -> Vec<KeyError> {
-    common(config, Dialect::Confluent)
+pub fn confluent(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
+    common(config, known, Dialect::Confluent)
 }
 
 /// Of Aiven's keys.
-pub fn aiven(config: &Config) -> Vec<KeyError> {
-    let mut errors = common(config, Dialect::Aiven);
+pub fn aiven(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
+    let mut errors = common(config, known, Dialect::Aiven);
     let mapping = shown(config, "topics.to.tables.mapping", "");
     let pairs = mapping.split(',').map(str::trim).filter(|pair| !pair.is_empty());
     for pair in pairs {
@@ -129,8 +127,8 @@ pub fn aiven(config: &Config) -> Vec<KeyError> {
 }
 
 /// Of Debezium's keys.
-pub fn debezium(config: &Config) -> Vec<KeyError> {
-    let mut errors = common(config, Dialect::Debezium);
+pub fn debezium(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
+    let mut errors = common(config, known, Dialect::Debezium);
     if !shown(config, "field.include.list", "").is_empty() && !shown(config, "field.exclude.list", "").is_empty() {
         let value = shown(config, "field.exclude.list", "");
         errors.push(KeyError::invalid(
@@ -140,15 +138,4 @@ pub fn debezium(config: &Config) -> Vec<KeyError> {
         ));
     }
     errors
-}
-
-impl Dialect {
-    /// The keys.
-    pub fn config_def(self) -> levada_connector_api::ConfigDef {
-        match self {
-            Self::Debezium => DebeziumConfig::config_def(),
-            Self::Confluent => ConfluentConfig::config_def(),
-            Self::Aiven => AivenConfig::config_def(),
-        }
-    }
 }

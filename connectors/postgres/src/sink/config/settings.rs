@@ -2,6 +2,7 @@
 
 use super::{
     AivenConfig, ConfluentConfig, DebeziumConfig, JdbcUrl, NestedValues, OwnConfig,
+    dialect::{Dialect, KeyNames},
     jdbc::{JdbcConnection, JdbcRows},
     own::ExactlyOnceMode,
 };
@@ -14,17 +15,6 @@ use crate::{
 use levada_connector_api::{Config, ConnectorConfig, ConnectorError, Result, config::Secret};
 use levada_formats::sink::TypingRule;
 use std::time::Duration;
-
-/// Whose keys a configuration has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
-    /// Debezium's JDBC sink.
-    Debezium,
-    /// Confluent's.
-    Confluent,
-    /// Aiven's.
-    Aiven,
-}
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,25 +40,6 @@ pub enum PkMode {
     RecordValue,
     /// The record's headers.
     RecordHeader,
-}
-
-/// Names of keys, for error texts.
-#[derive(Clone, Copy, Debug)]
-pub struct KeyNames {
-    /// Where key columns come from.
-    pub pk_mode: &'static str,
-    /// Which they are.
-    pub pk_fields: &'static str,
-    /// What makes tables.
-    pub create: &'static str,
-    /// What adds columns.
-    pub evolve: &'static str,
-    /// What names tables.
-    pub table: &'static str,
-    /// How often is tried again.
-    pub max_retries: &'static str,
-    /// The user.
-    pub user: &'static str,
 }
 
 /// Which fields of a value are written.
@@ -170,37 +141,19 @@ struct Given {
     own: OwnConfig,
 }
 
-const JDBC: KeyNames = KeyNames {
-    pk_mode: "pk.mode",
-    pk_fields: "pk.fields",
-    create: "auto.create",
-    evolve: "auto.evolve",
-    table: "table.name.format",
-    max_retries: "max.retries",
-    user: "connection.user",
-};
-const DEBEZIUM: KeyNames = KeyNames {
-    pk_mode: "primary.key.mode",
-    pk_fields: "primary.key.fields",
-    create: "schema.evolution",
-    evolve: "schema.evolution",
-    table: "collection.name.format",
-    max_retries: "flush.max.retries",
-    user: "connection.username",
-};
+/// Longest time for a batch: a server that says nothing for so long is taken for gone.
+const MAX_BATCH_TIME: Duration = Duration::from_secs(240);
 
 impl Dialect {
-    /// How its keys are called.
-    pub fn key_names(self) -> KeyNames {
+    /// The keys.
+    pub fn config_def(self) -> levada_connector_api::ConfigDef {
         match self {
-            Self::Debezium => DEBEZIUM,
-            Self::Confluent | Self::Aiven => JDBC,
+            Self::Debezium => DebeziumConfig::config_def(),
+            Self::Confluent => ConfluentConfig::config_def(),
+            Self::Aiven => AivenConfig::config_def(),
         }
     }
 }
-
-/// Longest time for a batch: a server that says nothing for so long is taken for gone.
-const MAX_BATCH_TIME: Duration = Duration::from_secs(240);
 
 impl Settings {
     /// Which instants get the clock of [`Settings::zone`].
