@@ -1,11 +1,14 @@
 //! `cargo xtask tidy`: what the compiler does not hold by itself.
 //!
 //! Dependency direction between crates and between the layers inside one, the rule that only `env` names
-//! the operating system, file sizes, module headers, names that say nothing, and invariants that are cited but not listed.
+//! the operating system, file sizes, module headers, names that say nothing, invariants that are cited but not listed,
+//! import circles, and types that are implemented over many files.
 
+mod circles;
 mod invariants;
 mod layers;
 mod source;
+mod structure;
 
 use anyhow::{Context, Result, bail};
 use source::SourceFile;
@@ -30,6 +33,11 @@ pub fn run(root: &Path) -> Result<()> {
         findings.extend(layers::check_modules(file));
     }
     findings.extend(invariants::check(root, &files)?);
+    let structure = structure::check(&files);
+    for note in &structure.notes {
+        eprintln!("note: {note}");
+    }
+    findings.extend(structure.findings);
     for finding in &findings {
         eprintln!("{finding}");
     }

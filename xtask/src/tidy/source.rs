@@ -27,6 +27,35 @@ impl SourceFile {
             .filter(|(_, line)| !line.starts_with("//"))
     }
 
+    /// The code without comment lines and without the module of unit tests at its end.
+    pub fn product_code(&self) -> String {
+        let code = self.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        code.lines().map(str::trim_start).filter(|line| !line.starts_with("//")).collect::<Vec<_>>().join("\n")
+    }
+
+    /// The directory of the crate whose `src` has this file.
+    pub fn crate_directory(&self) -> Option<String> {
+        Some(self.path.to_string_lossy().replace('\\', "/").split_once("/src/")?.0.to_owned())
+    }
+
+    /// The path of this file's module from the crate's root.
+    pub fn module(&self) -> Vec<String> {
+        let path = self.path.with_extension("");
+        let parts =
+            path.iter().map(|part| part.to_string_lossy().into_owned()).skip_while(|part| part != "src").skip(1);
+        let mut module: Vec<_> = parts.collect();
+        if module.last().is_some_and(|last| last == "mod") || module == ["lib"] || module == ["main"] {
+            module.pop();
+        }
+        module
+    }
+
+    /// A file that a test makes up.
+    #[cfg(test)]
+    pub fn of(path: &str, text: &str) -> Self {
+        Self { path: path.into(), text: text.to_owned(), generated: false }
+    }
+
     /// Whether this is test, example or bench code.
     pub fn is_test(&self) -> bool {
         let in_test_dir = self.path.iter().any(|part| part == "tests" || part == "examples" || part == "benches");

@@ -1,0 +1,149 @@
+//! The shape of each crate: no import circle, no type whose methods are spread over many files, and no I/O in a state machine.
+
+use super::{circles, source::SourceFile};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The crates in which a circle or a spread type is a finding. In the others it is a note; add a crate once it has none.
+const STRICT: [&str; 1] = ["connectors/postgres"];
+/// Most files with an `impl` of one type's own methods.
+const MOST_FILES: usize = 2;
+/// Directories that only decide.
+const PURE: [&str; 1] = ["connectors/postgres/src/reading/machine"];
+/// Words that such a directory must not use.
+const IMPURE: [&str; 9] = ["async", "await", "tokio", "fs", "thread", "Instant", "SystemTime", "Sql", "Replication"];
+
+/// What is wrong with the shape of the crates.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// What has to be mended.
+    pub findings: Vec<String>,
+    /// What is only printed.
+    pub notes: Vec<String>,
+}
+
+/// Checks the product code of every crate.
+pub fn check(files: &[SourceFile]) -> Report {
+    let mut crates: BTreeMap<String, Vec<&SourceFile>> = BTreeMap::new();
+    for file in files.iter().filter(|file| !file.is_test() && !file.generated) {
+        if let Some(directory) = file.crate_directory() {
+            crates.entry(directory).or_default().push(file);
+        }
+    }
+    let mut report = Report::default();
+    for (directory, files) in &crates {
+        let list = if STRICT.contains(&directory.as_str()) { &mut report.findings } else { &mut report.notes };
+        list.extend(
+            circles::find(files).into_iter().chain(spread_types(files)).map(|text| format!("{directory}: {text}")),
+        );
+        report.findings.extend(files.iter().filter_map(|file| impurity(file)));
+    }
+    report
+}
+
+/// One text for each type that is implemented in too many of a crate's files.
+fn spread_types(files: &[&SourceFile]) -> Vec<String> {
+    let codes: Vec<_> = files.iter().map(|file| (file.module(), file.product_code())).collect();
+    let mut definitions: BTreeMap<&str, Vec<&[String]>> = BTreeMap::new();
+    for (module, code) in &codes {
+        for name in code.lines().filter_map(defined) {
+            definitions.entry(name).or_default().push(module);
+        }
+    }
+    let mut places: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (module, code) in &codes {
+        for name in code.lines().filter_map(implemented) {
+            // Of several types with one name, the nearest is meant.
+            let nearness =
+                |home: &&&[String]| (**home == *module, home.iter().zip(module).take_while(|(a, b)| a == b).count());
+            if let Some(home) = definitions.get(name).and_then(|homes| homes.iter().max_by_key(nearness)) {
+                places.entry((*home, name)).or_default().insert(module);
+            }
+        }
+    }
+    let spread = places.into_iter().filter(|(_, modules)| modules.len() > MOST_FILES);
+    let text = |((home, name), modules): ((&[String], &str), BTreeSet<_>)| {
+        let (home, count) = (home.join("::"), modules.len());
+        format!("{home}::{name} is implemented in {count} files, divide the type (at most {MOST_FILES})")
+    };
+    spread.map(text).collect()
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !(c.is_alphanumeric() || c == '_')).filter(|word| !word.is_empty())
+}
+
+/// The struct or enum that a line defines.
+fn defined(line: &str) -> Option<&str> {
+    let mut words = words(line).skip_while(|word| ["pub", "crate", "super"].contains(word));
+    words.next().filter(|word| ["struct", "enum"].contains(word)).and_then(|_| words.next())
+}
+
+/// The type whose own methods a line begins; `None` for the `impl` of a trait.
+fn implemented(line: &str) -> Option<&str> {
+    let mut rest = line.strip_prefix("impl").filter(|rest| rest.starts_with([' ', '<']) && !rest.contains(" for "))?;
+    if rest.starts_with('<') {
+        let mut depth = 0;
+        let closes = |c: char| {
+            depth += i32::from(c == '<') - i32::from(c == '>');
+            depth == 0
+        };
+        rest = rest.split_once(closes)?.1;
+    }
+    words(rest.split(['<', '{']).next()?).last()
+}
+
+fn impurity(file: &SourceFile) -> Option<String> {
+    PURE.iter().find(|directory| file.path.starts_with(directory))?;
+    let code = file.product_code();
+    // Every second part between quotes is a text for people.
+    let word =
+        code.replace("\\\"", "").split('"').step_by(2).flat_map(words).find(|word| IMPURE.contains(word))?.to_owned();
+    Some(format!("{}: a state machine must not use `{word}`: make it a wish for the shell", file.path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(directory: &str, files: &[(&str, &str)]) -> Report {
+        let files: Vec<_> =
+            files.iter().map(|(path, text)| SourceFile::of(&format!("{directory}/src/{path}"), text)).collect();
+        check(&files)
+    }
+
+    #[test]
+    fn a_type_in_three_files_is_a_finding_in_a_strict_crate_and_a_note_elsewhere() {
+        let files = [
+            ("a.rs", "pub struct Room<T>(T);\nimpl<T: Into<u8>> Room<T> {}"),
+            ("b.rs", "impl Room<u8> {}"),
+            ("c.rs", "impl super::Room<u16> {}"),
+        ];
+        let strict = checked(STRICT[0], &files);
+        assert!(
+            matches!(&strict.findings[..], [text] if text.contains("a::Room is implemented in 3 files")),
+            "{strict:?}"
+        );
+        let other = checked("other", &files);
+        assert_eq!((other.findings.len(), other.notes.len()), (0, 1));
+    }
+
+    #[test]
+    fn traits_and_types_of_the_same_name_do_not_count() {
+        let own = "struct Room;\nimpl Room {}";
+        let files =
+            [("a.rs", own), ("b.rs", own), ("c.rs", own), ("d.rs", "impl Drop for Room {}"), ("e.rs", "impl Room {}")];
+        assert!(checked(STRICT[0], &files).findings.is_empty());
+    }
+
+    #[test]
+    fn a_circle_is_a_finding_in_a_strict_crate() {
+        assert_eq!(checked(STRICT[0], &[("a.rs", "use crate::b::B;"), ("b.rs", "use crate::a::A;")]).findings.len(), 1);
+    }
+
+    #[test]
+    fn a_state_machine_reads_no_clock() {
+        let findings = |text| checked(STRICT[0], &[("reading/machine/a.rs", text)]).findings.len();
+        assert_eq!(findings("fn f() { Instant::now(); }"), 1);
+        assert_eq!(findings("// no Instant\nconst A: &str = \"no \\\" thread\";"), 0);
+    }
+}
