@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the cross-process suites, the demo and the benches need, and nothing that is already there.
-#   scripts/setup-test-tools.sh build    what `cargo build` needs (a C compiler, the Rust toolchain)
+#   scripts/setup-test-tools.sh build    what `cargo build` needs (C and C++ compilers, make, perl, the Rust toolchain)
 #   scripts/setup-test-tools.sh demo     ... and curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     ... and foreign Kafka clients: kcat, Java, Go, Python; Chromium for the web page
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
@@ -42,6 +42,9 @@ apt_install() {
 want_build() {
   want cc gcc libc6-dev
   want make make
+  # For librdkafka and its OpenSSL. Debian's perl-base lacks modules that OpenSSL's build uses.
+  want c++ g++
+  perl -MFindBin -MIPC::Cmd -e 1 2>/dev/null || WANT+=(perl)
   want git git
   have cargo || [ -x "$HOME/.cargo/bin/cargo" ] || want rustup rustup
 }
