@@ -68,3 +68,28 @@ def test_a_node_that_holds_a_log_keeps_its_broker(daemons, broker):
     node.restart()
     assert connect.Connect(node.rest_url).get("/v1/topics/kept").status == 200
     assert "worker.bootstrap.servers has no effect" in node.log_tail()
+
+
+@pytest.mark.long
+def test_tasks_outlive_a_dead_broker_and_a_topic_that_is_made_again(daemons, workers, scratch):
+    node = daemons()
+    worker = workers(node.bootstrap).start()
+
+    def copy(start, end):
+        lines.write_lines(scratch / "in", start, end)
+        levada.wait_for(lambda: len(set(lines_of(scratch / "out"))) == end, 120, worker.log_tail)
+
+    lines.write_lines(scratch / "in", 0, 100)
+    start_copy(worker, scratch, "t")
+    copy(100, 200)
+    node.kill9()
+    levada.wait_for(lambda: "librdkafka" in worker.log_path.read_text(), 60, worker.log_tail)
+    # The restart raises the topic's leader epoch, so the new topic has a lower one.
+    node.start()
+    copy(200, 300)
+    client = admin.client(node.bootstrap)
+    client.delete_topics(["t"])["t"].result(60)
+    levada.wait_for(lambda: "t" not in client.list_topics(timeout=30).topics, 60, "the topic is deleted")
+    admin.create_topic(node.bootstrap, "t", 1)
+    copy(300, 400)
+    assert worker.log_path.read_text().count("librdkafka") < 100

@@ -49,6 +49,7 @@ enum Step {
 /// See the module's documentation.
 pub(super) struct KafkaConsumer {
     access: Arc<Access>,
+    properties: Properties,
     client: Arc<ConsumerClient>,
     /// `None` once it has left.
     member: Option<Member>,
@@ -75,10 +76,12 @@ impl KafkaConsumer {
         options: ConsumerOptions,
         owner: OwnerToken,
     ) -> Result<Self> {
-        let client: Arc<ConsumerClient> = access.client(properties::consumer(&options, tuning))?;
+        let properties = properties::consumer(&options, tuning);
+        let client: Arc<ConsumerClient> = access.client(properties.clone())?;
         Ok(Self {
             member: Some(Member::new(&access, client.clone(), &options, owner.clone())),
             access,
+            properties,
             client,
             options,
             owner,
@@ -105,6 +108,7 @@ impl KafkaConsumer {
             if self.owner.is_revoked() {
                 return Err(BusError::Revoked);
             }
+            self.failure.clone().map_or(Ok(()), Err)?;
             if self.subscription.due <= Instant::now() {
                 self.look_up().await?;
             }
@@ -131,6 +135,8 @@ impl KafkaConsumer {
         match self.subscription.look(&self.access.cluster, &self.options).await {
             Ok(has_changed) => {
                 self.trouble = None;
+                // After a revocation the client is closing, and would not answer.
+                let _held = self.owner.hold()?;
                 match &self.subscription.names()[..] {
                     _ if !has_changed => {}
                     [] => self.client.unsubscribe(),
@@ -151,6 +157,15 @@ impl KafkaConsumer {
     /// Takes the next step of a rebalance, and gives what the task must know of it.
     async fn rebalance(&mut self) -> Result<Option<ConsumerEvent>> {
         let lost = match &self.step {
+            Step::Released if self.subscription.has_replaced => {
+                self.start_anew().await?;
+                return Ok(None);
+            }
+            Step::Joining | Step::Offered(_) | Step::Owning if self.subscription.has_replaced => {
+                tracing::warn!(group = self.options.group, "a topic was deleted and made again");
+                self.step = Step::Released;
+                false
+            }
             Step::Offered(partitions) => {
                 let added = self.committed(partitions).await?;
                 return Ok(Some(self.own(added)));
@@ -161,21 +176,27 @@ impl KafkaConsumer {
                 lost
             }
             Step::Released => {
-                self.client.unassign().map_err(|error| Fault::from(error).of(self.action()))?;
+                self.client.release().map_err(|error| Fault::from(error).of(self.action()))?;
                 self.positions.clear();
                 self.step = Step::Joining;
                 return Ok(None);
             }
-            // Where to read a topic that was made again is what its committed offsets tell.
-            Step::Owning if self.positions.iter().any(|position| self.is_replaced(position)) => {
-                tracing::warn!(group = self.options.group, "a topic was deleted and made again");
-                let exists = |known: &TopicPartition| known.partition < self.subscription.partitions(&known.topic);
-                self.step = Step::Offered(self.owned().into_iter().filter(exists).collect());
-                false
-            }
             Step::Owning | Step::Joining => return Ok(None),
         };
         Ok((!self.positions.is_empty()).then(|| ConsumerEvent::Revoked { partitions: self.owned(), lost }))
+    }
+
+    /// Joins with a new client. The former one remembers the leader epochs of a deleted topic, and may never fetch from the new
+    /// topic of that name.
+    async fn start_anew(&mut self) -> Result<()> {
+        if let Some(member) = self.member.take() {
+            member.leave().await;
+        }
+        self.client = self.access.client(self.properties.clone())?;
+        self.member = Some(Member::new(&self.access, self.client.clone(), &self.options, self.owner.clone()));
+        self.positions.clear();
+        (self.subscription, self.step) = (Subscription::new(), Step::Joining);
+        Ok(())
     }
 
     fn owned(&self) -> Vec<TopicPartition> {
@@ -284,7 +305,7 @@ impl KafkaConsumer {
             Some((at.partition.topic.to_string(), at.partition.partition, Offset::Offset(at.next?.max(0))))
         };
         let fetched: TopicPartitionList = self.positions.iter().filter(|_| !self.paused).filter_map(start).collect();
-        self.client.assign(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
+        self.client.fetch_only(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
         self.is_stale = false;
         Ok(())
     }

@@ -5,7 +5,6 @@ use crate::connect::bus::{ConsumerOptions, OwnerToken};
 use levada_client::call;
 use levada_env::{Instant, time};
 use levada_wire::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
-use rdkafka::consumer::Consumer;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -59,7 +58,7 @@ async fn close(client: &ConsumerClient) {
     loop {
         while client.next().is_some() {}
         // Answers a rebalance that waits, also one whose event the task has taken.
-        let _ = client.unassign();
+        let _ = client.release();
         if !is_closing || client.closed() || Instant::now() >= deadline {
             return;
         }

@@ -8,6 +8,8 @@ use crate::connect::bus::{ConsumedRecord, ProducerHeader};
 use bytes::Bytes;
 use levada_client::Token;
 use levada_connector_api::{TimestampType, TopicPartition};
+use levada_env::{Instant, time::Duration};
+use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig, ClientContext, TopicPartitionList,
     admin::AdminClient,
@@ -23,9 +25,15 @@ use std::{
     mem::ManuallyDrop,
     ops::Deref,
     ptr::{self, NonNull},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 use tokio::{sync::Notify, task::AbortHandle};
+
+/// How long a client does not log the same error again.
+const REPEAT: Duration = Duration::from_secs(10);
 
 /// The three kinds of client.
 pub(super) type ProducerClient = Client<BaseProducer<Context>>;
@@ -35,6 +43,8 @@ pub(super) type AdminHandle = AdminClient<Context>;
 /// Logs what a client says.
 pub(super) struct Context {
     client_id: String,
+    /// The error that was logged last, and when.
+    last: Mutex<Option<(Option<Code>, Instant)>>,
 }
 
 impl ClientContext for Context {
@@ -46,7 +56,10 @@ impl ClientContext for Context {
     }
 
     fn error(&self, error: KafkaError, text: &str) {
-        if error.rdkafka_error_code() != Some(Code::AllBrokersDown) {
+        let (code, mut last) = (error.rdkafka_error_code(), self.last.lock());
+        let is_repeated = last.is_some_and(|(before, at)| before == code && at.elapsed() < REPEAT);
+        if !matches!(code, Some(Code::AllBrokersDown | Code::PartitionEOF)) && !is_repeated {
+            *last = Some((code, Instant::now()));
             tracing::warn!(client = self.client_id, "librdkafka: {text}");
         }
     }
@@ -179,9 +192,9 @@ pub(super) enum Event<'a> {
     Record(Fetched<'a>),
     /// Records that were acknowledged or failed: the number that they were sent with, how many, and the error.
     Delivered(Vec<(u64, usize, Code)>),
-    /// The group gives these partitions. The member waits for a call of `assign`.
+    /// The group gives these partitions. The member waits for [`Client::fetch_only`].
     Assign(Vec<TopicPartition>),
-    /// The group takes all partitions. The member waits for a call of `unassign`.
+    /// The group takes all partitions. The member waits for [`Client::release`].
     Revoke,
     /// All records of a partition before this offset have come.
     End(TopicPartition, i64),
@@ -249,6 +262,8 @@ pub(super) struct Client<H: Handle> {
     parts: ManuallyDrop<(Queue, H)>,
     runtime: tokio::runtime::Handle,
     companion: OnceLock<AbortHandle>,
+    /// Whether the event of a rebalance has left the queue and has no answer yet.
+    awaits_answer: AtomicBool,
 }
 
 impl<H: Handle> Deref for Client<H> {
@@ -271,7 +286,8 @@ impl<H: Handle> Drop for Client<H> {
 
 impl<H: Handle> Client<H> {
     pub(super) fn new(properties: Properties, runtime: tokio::runtime::Handle) -> KafkaResult<Self> {
-        let context = Context { client_id: properties.get("client.id").cloned().unwrap_or_default() };
+        let context =
+            Context { client_id: properties.get("client.id").cloned().unwrap_or_default(), last: Mutex::default() };
         let mut config: ClientConfig = properties.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let handle: H = config.set_log_level(RDKafkaLogLevel::Warning).create_with_context(context)?;
         let raw = handle.base().native_ptr();
@@ -282,7 +298,12 @@ impl<H: Handle> Client<H> {
             consumers.or_else(|| NonNull::new(rd::rd_kafka_queue_get_main(raw))).map(|queue| Queue::new(queue))
         };
         let queue = queue.ok_or_else(|| KafkaError::ClientCreation("the client has no queue".to_owned()))?;
-        Ok(Self { parts: ManuallyDrop::new((queue, handle)), runtime, companion: OnceLock::new() })
+        Ok(Self {
+            parts: ManuallyDrop::new((queue, handle)),
+            runtime,
+            companion: OnceLock::new(),
+            awaits_answer: AtomicBool::new(false),
+        })
     }
 
     fn raw(&self) -> *mut rd::rd_kafka_t {
@@ -313,12 +334,15 @@ impl<H: Handle> Client<H> {
                     }
                 }
                 rd::RD_KAFKA_EVENT_DR => return Some(Event::Delivered(deliveries(&event))),
-                rd::RD_KAFKA_EVENT_REBALANCE if event.code() == Code::AssignPartitions => {
+                rd::RD_KAFKA_EVENT_REBALANCE => {
+                    self.awaits_answer.store(true, Ordering::Release);
+                    if event.code() != Code::AssignPartitions {
+                        return Some(Event::Revoke);
+                    }
                     return Some(Event::Assign(
                         event.partitions().into_iter().map(|(partition, _)| partition).collect(),
                     ));
                 }
-                rd::RD_KAFKA_EVENT_REBALANCE => return Some(Event::Revoke),
                 rd::RD_KAFKA_EVENT_ERROR => return Some(self.error(&event)),
                 rd::RD_KAFKA_EVENT_LOG => event.log(self.base().context()),
                 _ => {}
@@ -363,6 +387,18 @@ impl<H: Handle> Client<H> {
 }
 
 impl ConsumerClient {
+    /// Fetches these partitions from their offsets, which also answers [`Event::Assign`].
+    pub(super) fn fetch_only(&self, partitions: &TopicPartitionList) -> KafkaResult<()> {
+        self.awaits_answer.store(false, Ordering::Release);
+        self.assign(partitions)
+    }
+
+    /// Answers a rebalance by giving up all partitions. Does nothing if none waits: a client that is closing may then end at any
+    /// moment, and it drops the calls in its queue, whose callers would wait for ever.
+    pub(super) fn release(&self) -> KafkaResult<()> {
+        if self.awaits_answer.swap(false, Ordering::AcqRel) { self.unassign() } else { Ok(()) }
+    }
+
     /// Submits a commit without waiting; the future gives its answer.
     pub(super) fn submit_commit<'a>(
         &'a self,

@@ -105,6 +105,8 @@ pub(super) fn common(servers: &[String], stores: Option<&ClientStores>, login: O
         ("security.protocol", &protocol),
         ("enable.metrics.push", &false),
         ("log.connection.close", &false),
+        // With `rebootstrap`, each client connects and reports thirty times a second while the cluster is down.
+        ("metadata.recovery.strategy", &"none"),
         ("socket.keepalive.enable", &true),
         ("reconnect.backoff.ms", &50),
         ("reconnect.backoff.max.ms", &1000),
@@ -151,7 +153,8 @@ pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Propert
         ("message.timeout.ms", &0),
         ("queue.buffering.max.messages", &0),
         ("queue.buffering.max.kbytes", &MOST),
-        ("topic.metadata.propagation.max.ms", &HOUR),
+        // librdkafka counts this in microseconds of 32 bits: a longer time would overflow, and mean no wait at all.
+        ("topic.metadata.propagation.max.ms", &(HOUR / 2)),
     ]);
     properties.extend(tuning);
     if let Some(id) = &options.transactional_id {

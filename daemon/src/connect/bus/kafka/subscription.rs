@@ -16,15 +16,19 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// See the module's documentation.
 pub(super) struct Subscription {
-    /// Id and partition count of the topics that exist.
-    known: BTreeMap<Arc<str>, (Uuid, i32)>,
+    /// The ids of the topics that exist.
+    known: BTreeMap<Arc<str>, Uuid>,
+    /// The first id that each name had.
+    first: BTreeMap<Arc<str>, Uuid>,
+    /// Whether a topic was deleted and made again.
+    pub(super) has_replaced: bool,
     /// When to look again.
     pub(super) due: Instant,
 }
 
 impl Subscription {
     pub(super) fn new() -> Self {
-        Self { known: BTreeMap::new(), due: Instant::now() }
+        Self { known: BTreeMap::new(), first: BTreeMap::new(), has_replaced: false, due: Instant::now() }
     }
 
     pub(super) fn names(&self) -> Vec<&str> {
@@ -33,11 +37,7 @@ impl Subscription {
 
     /// `None` for a topic that is missing, and on brokers without topic ids.
     pub(super) fn id(&self, topic: &str) -> Option<Uuid> {
-        self.known.get(topic).map(|(id, _)| *id).filter(|id| !id.is_nil())
-    }
-
-    pub(super) fn partitions(&self, topic: &str) -> i32 {
-        self.known.get(topic).map_or(0, |(_, partitions)| *partitions)
+        self.known.get(topic).copied().filter(|id| !id.is_nil())
     }
 
     pub(super) fn look_soon(&mut self) {
@@ -57,10 +57,12 @@ impl Subscription {
                 .as_ref()
                 .is_none_or(|regex| !topic.internal && regex.matches(&topic.name).unwrap_or(false))
         };
-        let known: BTreeMap<_, _> =
-            found?.into_iter().filter(is_read).map(|topic| (topic.name, (topic.id, topic.partitions))).collect();
+        let known: BTreeMap<_, _> = found?.into_iter().filter(is_read).map(|topic| (topic.name, topic.id)).collect();
         if !known.is_empty() && wanted.iter().all(|name| known.contains_key(*name)) {
             self.due = Instant::now() + PERIOD;
+        }
+        for (name, id) in known.iter().filter(|(_, id)| !id.is_nil()) {
+            self.has_replaced |= *self.first.entry(Arc::clone(name)).or_insert(*id) != *id;
         }
         let before = std::mem::replace(&mut self.known, known);
         Ok(!before.keys().eq(self.known.keys()))
