@@ -44,7 +44,7 @@ pub struct StreamingConfig {
     /// once the slot has stopped following.
     #[config(key = "slot.retained.policy", default = "alert", group = "Streaming")]
     pub retained_policy: RetainedPolicy,
-    /// Directory of the files that keep large transactions until they commit; without it, where the system has such files.
+    /// Directory of the files that keep large transactions until they commit; without it, the node's data directory.
     #[config(key = "transaction.spill.directory", importance = "low", group = "Streaming")]
     pub spill_directory: Option<String>,
     /// Publication.

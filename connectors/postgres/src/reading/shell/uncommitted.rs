@@ -46,10 +46,10 @@ pub(super) struct Uncommitted {
 }
 
 impl Uncommitted {
-    /// With files in `directory`, or where the system has such files.
+    /// With files in `directory`, or else in the data directory.
     pub fn new(directory: Option<&str>) -> Self {
         let directory = directory.filter(|path| !path.trim().is_empty());
-        let directory = directory.map_or_else(std::env::temp_dir, PathBuf::from);
+        let directory = directory.map_or_else(levada_formats::spill_directory, PathBuf::from);
         Self { directory, spills: HashMap::new(), open: None, wanted: HashMap::new() }
     }
 
@@ -137,6 +137,16 @@ mod tests {
         let kept: Vec<_> = kept.map(|kept| (kept.message[0], kept.message[4])).collect();
         // Of one that was not announced nobody knows.
         assert_eq!(kept, [(b'R', 1), (b'R', 2), (b'I', 1), (b'I', 3)]);
+    }
+
+    #[test]
+    fn files_go_to_the_data_directory_unless_the_key_names_another() {
+        let data = Path::new(env!("CARGO_MANIFEST_DIR"));
+        levada_formats::use_data_directory(data.to_owned());
+        for unset in [None, Some(" ")] {
+            assert_eq!(Uncommitted::new(unset).directory(), data);
+        }
+        assert_eq!(Uncommitted::new(Some("spills")).directory(), Path::new("spills"));
     }
 
     #[test]
