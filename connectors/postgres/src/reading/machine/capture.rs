@@ -98,6 +98,15 @@ impl Capture {
         if matches!(course, Course::Snapshot { keep_progress: false, .. }) {
             tables.start_over();
         }
+        // Changes are left out only for a snapshot that delivers their rows. One that is given up does not, and one that is
+        // replaced may have been read from another server.
+        let is_covered = match course {
+            Course::Snapshot { keep_progress, .. } => *keep_progress,
+            _ => !self.ledger.is_in_snapshot(),
+        };
+        if !is_covered {
+            self.ledger.covered = None;
+        }
     }
 
     /// The numbers of the tables of a first snapshot that does not keep the stream waiting (`snapshot.while.streaming`). `None`,

@@ -87,6 +87,11 @@ impl Ledger {
         }
     }
 
+    /// Whether the first snapshot has begun and is not complete.
+    pub fn is_in_snapshot(&self) -> bool {
+        self.snapshot == Some(false)
+    }
+
     /// Ends the first snapshot.
     pub fn end_snapshot(&mut self, time: WallTime) {
         self.tables.end_whole();

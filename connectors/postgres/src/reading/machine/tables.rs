@@ -356,9 +356,15 @@ impl Tables {
         }
     }
 
+    /// The tables that the whole read has finished.
+    pub fn whole_finished(&self) -> impl Iterator<Item = &str> {
+        let whole = self.entries.iter().filter(|entry| entry.method == Method::Whole);
+        whole.filter(|entry| entry.state == TableState::Streamed).map(|entry| entry.asked.table.as_str())
+    }
+
     /// How many tables the whole read has finished.
     pub fn whole_done(&self) -> usize {
-        self.entries.iter().filter(|entry| entry.method == Method::Whole && entry.state == TableState::Streamed).count()
+        self.whole_finished().count()
     }
 
     /// Ends the whole read.

@@ -18,7 +18,10 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::{Bytes, SourceRecord};
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// Pages of a range: 64 MiB.
 const RANGE_PAGES: u64 = 8192;
@@ -118,8 +121,25 @@ pub struct WholeRead {
 
 impl WholeRead {
     /// The numbers of the tables that still have to be read, with their filters.
+    ///
+    /// The configuration may have changed since an interrupted first snapshot began. A table of which it no longer reads all rows
+    /// is not covered any more, so that the table's changes come.
     pub fn choose(capture: &mut Capture, captured: &[(u32, TableId)]) -> Vec<(u32, Option<String>)> {
-        capture.ledger.tables.choose_whole(captured, capture.config.snapshot.includes())
+        let Capture { config, ledger, planner, .. } = capture;
+        let chosen = ledger.tables.choose_whole(captured, config.snapshot.includes());
+        if ledger.is_in_snapshot()
+            && let Some(covered) = &mut ledger.covered
+        {
+            let finished: HashSet<_> = ledger.tables.whole_finished().collect();
+            let to_read: HashSet<_> = chosen.iter().map(|(oid, _)| *oid).collect();
+            let all_rows = captured.iter().filter(|(oid, id)| {
+                finished.contains(id.to_string().as_str())
+                    || (to_read.contains(oid) && planner.override_of(id).is_none())
+            });
+            covered.tables =
+                Arc::new(all_rows.map(|(oid, _)| *oid).filter(|oid| covered.tables.contains(oid)).collect());
+        }
+        chosen
     }
 
     /// Pairs the catalog's view of the chosen tables with their filters, in the order in which they are read.

@@ -1,8 +1,8 @@
 //! The first snapshot, and the other entrances at a start.
 
 use super::{
-    server::{A, B, KEYLESS, PAGES, Write, put},
-    world::{ONE_BY_ONE, Step, World},
+    server::{A, B, KEYLESS, PAGES, Server, Write, put},
+    world::{NO_DATA, ONE_BY_ONE, Step, World},
 };
 use crate::reading::machine::tables::{PageCursor, TableState};
 use serde_json::json;
@@ -87,6 +87,54 @@ fn changes_that_the_snapshot_has_do_not_come_again_and_a_late_commit_does() {
     assert_eq!(world.settle(), ["u a 1=1"]);
     world.commit();
     assert_eq!(world.stored().covered, None);
+}
+
+/// A snapshot that has the changes of an older slot, and whose first range of table `a` is read.
+fn half_read_behind_an_older_slot() -> World {
+    let mut world = World::new(&[]);
+    world.server.make_slot();
+    world.server.fill(A, 5);
+    world.server.fill(B, 1);
+    assert_eq!(world.take(4).len(), 4);
+    world
+}
+
+#[test]
+fn a_snapshot_that_is_given_up_hides_no_change() {
+    let mut world = half_read_behind_an_older_slot();
+    world.restart_with(&[NO_DATA]);
+    world.settle();
+    world.assert_copied(A);
+    world.assert_copied(B);
+}
+
+#[test]
+fn a_table_that_a_resumed_snapshot_no_longer_reads_whole_has_its_changes_sent() {
+    let changes_after = |keys: &[(&str, &str)]| {
+        let mut world = half_read_behind_an_older_slot();
+        world.restart_with(keys);
+        let mut events = world.settle();
+        events.retain(|text| !text.starts_with('r'));
+        events
+    };
+    assert_eq!(changes_after(&[]), [""; 0]);
+    assert_eq!(changes_after(&[("snapshot.include.collection.list", "public.a")]), ["c b 1=0"]);
+    let query = [
+        ("snapshot.select.statement.overrides", "public.b"),
+        ("snapshot.select.statement.overrides.public.b", "SELECT * FROM b WHERE false"),
+    ];
+    assert_eq!(changes_after(&query), ["c b 1=0"]);
+}
+
+#[test]
+fn a_snapshot_of_another_server_hides_no_change() {
+    let mut world = half_read_behind_an_older_slot();
+    world.restart_with(&[("snapshot.mode", "when_needed"), ("snapshot.while.streaming", "true")]);
+    world.server = Server::new();
+    "2".clone_into(&mut world.server.system);
+    assert!(world.settle().is_empty());
+    world.server.run(A, [put(1, 1)]);
+    assert_eq!(world.settle(), ["c a 1=1"]);
 }
 
 #[test]
