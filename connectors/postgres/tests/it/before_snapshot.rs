@@ -9,7 +9,6 @@ use levada_connector_api::testkit::Offsets;
 use serde_json::json;
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)");

@@ -63,7 +63,6 @@ fn only_what_commits_is_delivered_in_order_of_the_commits() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_large_transaction_half_stored_goes_on_at_its_next_event() {
     for streaming in ["on", "off"] {
         let server = Server::with(&["logical_decoding_work_mem=64kB"]);
