@@ -69,6 +69,9 @@ want_test() {
   want_postgres
   want kcat kcat
   want zstd zstd
+  want xz xz-utils
+  want bzip2 bzip2
+  have logrotate || [ -x /usr/sbin/logrotate ] || WANT+=(logrotate)
   want strace strace
   want ip iproute2
   want openssl openssl

@@ -120,6 +120,15 @@ impl Input {
         Ok(self.kind.is_none())
     }
 
+    /// Whether no content can be read yet: the file is empty, or only the start of a packed one is written.
+    pub fn is_blank(&mut self) -> io::Result<bool> {
+        match self.first() {
+            Ok(first) => Ok(first.is_empty() || self.may_be_packed()?),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Whether the content is as long.
     pub fn reaches(&mut self, position: u64) -> io::Result<bool> {
         match self.kind()? {
@@ -287,7 +296,8 @@ impl Input {
         }
     }
 
-    fn behind_plain_hole(&self) -> io::Result<Option<u64>> {
+    /// [`Input::behind_hole`] for a file that is not packed.
+    pub fn behind_plain_hole(&self) -> io::Result<Option<u64>> {
         let mut at = match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(0)) {
             Ok(at) => at,
             Err(Errno::NXIO) => return Ok(None),

@@ -1,7 +1,7 @@
 //! One file, whatever its path is at the moment: how far it is read, and reading on.
 
 use super::{
-    copies::{Original, Trail, all_of},
+    copies::{Likeness, Original, Trail, all_of},
     discovery::Facts,
     identity::{FileId, Fingerprint, HEAD, Progress, TAIL},
     input::{Behind, HOLE, Input, Kind, id_of, open},
@@ -191,6 +191,19 @@ impl Life {
         }
         let position = if self.kind == Kind::Plain { self.progress.position } else { 0 };
         Ok(Held { id: self.id, position, seen: self.seen, now })
+    }
+
+    /// Whether this file has unread lines and now begins as `copy` does. [`Life::original`] can't tell that while nothing is
+    /// read, or while the last read was before the file was emptied.
+    pub fn is_about_to_give(&self, copy: &mut Input) -> io::Result<bool> {
+        let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain && !self.is_at_end()) else {
+            return Ok(false);
+        };
+        let len = usize::try_from(own.metadata()?.len()).unwrap_or(HEAD).min(HEAD);
+        let Some(first) = own.plain_bytes(0, len)? else { return Ok(false) };
+        let hole = if first.starts_with(HOLE) { own.behind_plain_hole()?.unwrap_or(0) } else { 0 };
+        let progress = Progress { head: Fingerprint::of(&first), ..Progress::default() };
+        Ok(Original { progress, first, hole, trail: Trail::default() }.begins_as(copy)? != Likeness::Different)
     }
 
     /// Whether all that `copy` has was read here: it ends before the position, with the same bytes.

@@ -157,6 +157,10 @@ fn replaced(
 /// A copy of a deleted file does not wait. The next file of the rotation may have the deleted one's path, and its offset,
 /// already: after a stop nothing else would tell that the copy was read.
 fn copied(tracker: &Tracker, path: &Path, input: &mut Input, quiet: bool) -> io::Result<Copied> {
+    // A compressor may write nothing for a long time, and until it does there is nothing to read.
+    if kin(tracker, path).next().is_some() && input.is_blank()? {
+        return Ok(Copied::Wait);
+    }
     for life in kin(tracker, path).flat_map(|slot| &slot.lives) {
         match life.is_survived_by(input) {
             Ok(Some(whole)) => return Ok(Copied::OfDeleted { id: life.id, read: life.progress().clone(), whole }),
@@ -170,7 +174,7 @@ fn copied(tracker: &Tracker, path: &Path, input: &mut Input, quiet: bool) -> io:
     let mut best: Option<Progress> = None;
     for life in kin(tracker, path).flat_map(|slot| &slot.lives) {
         match life.original().begins_as(input)? {
-            Likeness::Different => {}
+            Likeness::Different => living |= life.is_about_to_give(input)?,
             _ if !quiet => living = true,
             _ if life.holds(input)? => best = farthest(best, all_of(input)?),
             _ => match life.original().compare(input)? {

@@ -172,6 +172,32 @@ fn a_copy_that_ends_inside_the_only_batch_is_not_sent_again() {
 }
 
 #[test]
+fn a_copy_that_appears_before_its_original_is_read_is_not_sent_too() {
+    // The source looks between the copy and the truncation.
+    let world = World::new();
+    world.write("a.log", lines("old", 400));
+    world.write("a.log.1", lines("old", 400));
+    let mut run = world.files("a.log*", &[("rotate.wait.ms", "0")]);
+    assert_eq!(run.take_texts(400), texts("old", 400));
+    run.expect_nothing();
+}
+
+#[test]
+fn a_copy_whose_compressor_writes_nothing_at_first_is_not_sent_again() {
+    let world = World::new();
+    world.write("a.log.1", lines("old", 400));
+    let mut run = world.files("a.log*", &[("rotate.wait.ms", "0")]);
+    assert_eq!(run.take_texts(400), texts("old", 400));
+    world.write("a.log.1.gz", "");
+    for number in 0..3 {
+        world.append("a.log.1", format!("late {number}\n"));
+        assert_eq!(run.take_texts(1), [format!("late {number}")]);
+    }
+    world.append("a.log.1.gz", gzip(lines("old", 400).as_bytes()));
+    run.expect_nothing();
+}
+
+#[test]
 fn a_compressed_file_in_the_making_is_waited_for() {
     let world = World::new();
     let packed = gzip(lines("x", 1000).as_bytes());

@@ -94,16 +94,18 @@ impl Drop for End<'_> {
     }
 }
 
-fn rotate(state: &Path, config: &Path) {
-    let output = Command::new("logrotate").arg("-f").arg("-s").arg(state).arg(config).output().unwrap();
+/// Debian puts the program into a directory that only root has in its `PATH`.
+fn logrotate() -> Option<&'static str> {
+    ["logrotate", "/usr/sbin/logrotate"].into_iter().find(|name| Command::new(name).arg("--version").output().is_ok())
+}
+
+fn rotate(logrotate: &str, state: &Path, config: &Path) {
+    let output = Command::new(logrotate).arg("-f").arg("-s").arg(state).arg(config).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
-    if Command::new("logrotate").arg("--version").output().is_err() {
-        // Nothing to see here without the program.
-        return;
-    }
+    let logrotate = logrotate().expect("logrotate is missing: run scripts/setup-test-tools.sh test");
     let world = World::new();
     world.write("logs/old/readme", "");
     world.write("logs/a.log", "");
@@ -116,26 +118,41 @@ fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
     let (written, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     thread::scope(|scope| {
-        scope.spawn(|| write_lines(&log, writer, &written, &stop));
+        let writing = scope.spawn(|| write_lines(&log, writer, &written, &stop));
         scope.spawn(|| {
             let _end = End(&stop);
             for _ in 0..ROTATIONS {
                 // Names with a date have seconds.
                 thread::sleep(Duration::from_millis(if directives.contains("dateext") { 1010 } else { 250 }));
-                rotate(&state, &config);
+                rotate(logrotate, &state, &config);
             }
             thread::sleep(Duration::from_millis(100));
         });
         let keys = [("rotate.wait.ms", "200"), ("delete.wait.ms", "100")];
         let mut run = world.files(pattern, &keys);
-        let mut quiet_since = Instant::now();
-        while !stop.load(Ordering::SeqCst) || quiet_since.elapsed() < Duration::from_millis(1500) {
+        let mut poll = |seen: &mut BTreeMap<String, usize>| {
             for record in run.poll().unwrap() {
                 let Value::String(text) = record.value else { panic!("no text") };
                 *seen.entry(text.to_string()).or_default() += 1;
-                quiet_since = Instant::now();
             }
             run.commit().unwrap();
+        };
+        while !writing.is_finished() {
+            poll(&mut seen);
+        }
+        let mut there = Vec::new();
+        lines_in(&world.path("logs"), &mut there);
+        assert!(there.len() > 300, "the writer wrote {} lines", there.len());
+        // A pause does not mean the end: on a busy machine the source looks at its files less often.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while let Some(missing) = there.iter().find(|(line, _)| !seen.contains_key(line)) {
+            assert!(Instant::now() < deadline, "a line never came: {missing:?}");
+            poll(&mut seen);
+        }
+        // Lines that come twice would come now.
+        let end = Instant::now() + Duration::from_millis(1500);
+        while Instant::now() < end {
+            poll(&mut seen);
         }
         // What is committed knows all files again.
         run.stop();
@@ -147,12 +164,9 @@ fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
     });
     let twice: Vec<_> = seen.iter().filter(|(_, times)| **times > 1).collect();
     assert!(twice.is_empty(), "{} lines came more than once: {:?}", twice.len(), &twice[..twice.len().min(5)]);
-    let mut there = Vec::new();
-    lines_in(&world.path("logs"), &mut there);
-    assert!(there.len() > 300, "the writer wrote {} lines", there.len());
-    let missing: Vec<_> = there.iter().filter(|(line, _)| !seen.contains_key(line)).collect();
-    assert!(missing.is_empty(), "{} lines never came: {:?}", missing.len(), &missing[..missing.len().min(5)]);
-    if matches!(writer, Writer::Reopens | Writer::Creates) {
+    // Packing at once deletes what the writer adds before it opens the new file.
+    let packs_at_once = directives.ends_with("\ncompress");
+    if matches!(writer, Writer::Reopens | Writer::Creates) && !packs_at_once {
         assert_eq!(seen.len(), written.load(Ordering::SeqCst), "no line is lost where no file is emptied");
     }
 }
@@ -160,6 +174,7 @@ fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
 macro_rules! ways {
     ($($name:ident: $pattern:literal, $writer:ident, $directives:literal;)+) => {$(
         #[test]
+        #[ignore = "races a real logrotate for seconds"]
         fn $name() {
             each_line_once($pattern, $directives, Writer::$writer);
         }
