@@ -187,7 +187,11 @@ impl Reader {
     }
 
     async fn look(&self, sql: &Sql, target: &Target) -> Result<(Vec<Column>, Keys)> {
-        let columns = columns::columns(sql, target).await?;
+        let mut columns = columns::columns(sql, target).await?;
+        if columns::keys(&self.settings, target, &columns).is_err() {
+            // A table that is dropped during the look seems to have no keys. The second look reports that it is gone.
+            columns = columns::columns(sql, target).await?;
+        }
         let keys = columns::keys(&self.settings, target, &columns).map_err(|findings| columns::failure(&findings))?;
         Ok((columns, keys))
     }
