@@ -5,7 +5,7 @@ use crate::{
     json::{change, changes, json},
     server::Server,
 };
-use levada_connector_api::testkit::Offsets;
+use levada_connector_api::{Problem, testkit::Offsets};
 use serde_json::json;
 
 #[test]
@@ -42,6 +42,33 @@ fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() 
     run.commit().unwrap();
     let offset = offsets.get(json!({"server": "p"}).as_object().unwrap()).unwrap();
     assert!(offset.get("levada_covered").is_none(), "{offset:?}");
+    run.stop();
+}
+
+#[test]
+fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_back() {
+    let server = Server::with(&["autovacuum=off"]);
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)");
+    let (keys, offsets) = ([("snapshot.mode", "always")], Offsets::default());
+    let mut run = server.source(&keys, &offsets);
+    run.take(1).unwrap();
+    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
+    server.sql("SELECT pg_reload_conf()");
+    run.poll_until(|_| server.sql("SHOW synchronous_standby_names") == "nobody");
+    // Commits wait only once the checkpointer has read the setting.
+    server.sql("CHECKPOINT");
+    let mut held = server.begin("UPDATE t SET v = 1");
+    assert_eq!(changes(&run.take(1).unwrap()), [json!(["u", {"id": 1, "v": 1}])]);
+    run.poll_until(|_| server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") != "0");
+    run.commit().unwrap();
+    run.stop();
+    let mut run = server.source(&keys, &offsets);
+    let is_waiting = |problem: &Problem| problem.text.contains("synchronous standby");
+    assert!(run.poll_until(|run| run.context.problems().iter().any(is_waiting)).is_empty());
+    server.sql("ALTER SYSTEM RESET synchronous_standby_names");
+    server.sql("SELECT pg_reload_conf()");
+    assert_eq!(changes(&run.take(1).unwrap()), [json!(["r", {"id": 1, "v": 1}])]);
+    assert!(held.wait().unwrap().success());
     run.stop();
 }
 

@@ -155,6 +155,15 @@ impl<'a> Database<'a> {
         Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|count| count.parse().ok()).unwrap_or(0))
     }
 
+    /// The transactions whose commit is in the log and waits for a synchronous standby. The server shows those of other roles only
+    /// to members of `pg_read_all_stats`.
+    pub async fn held_commits(&self) -> Result<Vec<u32>> {
+        let query =
+            "SELECT backend_xid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'";
+        let rows = self.sql.rows("the waiting commits can't be read", query).await?;
+        Ok(rows.iter().filter_map(|row| row.get(0)?.parse().ok()).collect())
+    }
+
     /// Where the log ends. The server is made to write the log out up to there, so that the stream gets there soon.
     pub async fn end_of_log(&self) -> Result<Lsn> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \

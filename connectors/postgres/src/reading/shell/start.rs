@@ -23,6 +23,10 @@ use crate::{
     shape::Origin,
 };
 use levada_connector_api::Problem;
+use std::time::Duration;
+
+/// Time between two looks at commits that wait for a standby.
+const HELD_COMMIT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Reads until a stop or a failure.
 pub async fn run(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
@@ -146,6 +150,22 @@ impl Start<'_> {
         Ok(())
     }
 
+    /// Waits for commits that a synchronous standby holds back. An earlier stream may have sent them and moved the slot past them,
+    /// so a snapshot that does not see them would leave their rows stale.
+    async fn wait_for_held_commits(&self) -> Result<()> {
+        let problems = &self.around.settings.problems;
+        let mut held = self.database.held_commits().await?;
+        while !held.is_empty() {
+            self.around.shared.sleep(HELD_COMMIT_PAUSE).await?;
+            let still_held = self.database.held_commits().await?;
+            held.retain(|xid| still_held.contains(xid));
+            let text = "the snapshot waits for commits that no synchronous standby has confirmed: start the standby, or \
+                        change synchronous_standby_names";
+            problems.set("standby", held.first().map(|_| Problem::stalled(text)).into_iter().collect());
+        }
+        Ok(())
+    }
+
     async fn ensure_publication(&mut self) -> Result<()> {
         let Database { config, sql, version, publication, .. } = &mut self.database;
         let mut ids: Vec<_> = self.captured.iter().map(|(_, id)| id.clone()).collect();
@@ -178,6 +198,9 @@ impl Start<'_> {
             Course::Snapshot { remake, keep_progress, stream: true } => {
                 shared.sleep(config.snapshot.delay).await?;
                 let confirmed = confirmed.filter(|_| !remake);
+                if confirmed.is_some() {
+                    self.wait_for_held_commits().await?;
+                }
                 if config.snapshot.while_streaming && !keep_progress {
                     self.snapshot_while_streaming(confirmed).await?;
                 } else {
