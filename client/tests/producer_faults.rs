@@ -173,6 +173,33 @@ async fn every_record_is_written_once_and_in_order() {
     }
 }
 
+/// Fails the first produce request without a wait, as a broker in the same process can.
+struct FailsAtOnce(Arc<FaultyBroker>, AtomicBool);
+
+impl Transport for FailsAtOnce {
+    fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
+        if matches!(request, RequestKind::Produce(_)) && !self.1.swap(true, Ordering::Relaxed) {
+            let lost = TransportError::Connection { address: "test".into(), cause: "gone".into() };
+            return Box::pin(std::future::ready(Err(lost)));
+        }
+        self.0.call(request)
+    }
+}
+
+#[test]
+fn a_batch_that_fails_at_once_outside_of_the_runtime_is_tried_again() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let broker = FaultyBroker::new(1, 0);
+    let transport = Arc::new(FailsAtOnce(broker.clone(), AtomicBool::new(false)));
+    let (options, deadline) = (ProducerOptions::default(), Duration::from_secs(60));
+    let connect = BatchProducer::connect(transport, Arc::new(OpenGate), runtime.handle().clone(), options, deadline);
+    let mut producer = runtime.block_on(connect).unwrap();
+    let slot = producer.open(&topic(), 0);
+    producer.send(slot, batch(&["a".to_owned()]), 0).unwrap();
+    runtime.block_on(finish(&mut producer));
+    assert_eq!(broker.log.lock().values[&0], ["a"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_small_batch_gives_its_large_buffer_back() {
     let broker = FaultyBroker::new(1, 0);

@@ -406,6 +406,8 @@ impl BatchProducer {
         if let Some(first) = first
             && self.retry.as_ref().is_none_or(|(armed, _)| first < *armed)
         {
+            // `send` may be called from a thread outside of the runtime.
+            let _entered = self.runtime.enter();
             self.retry = Some((first, Box::pin(levada_env::time::sleep_until(first))));
         }
     }
