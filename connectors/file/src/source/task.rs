@@ -48,8 +48,8 @@ enum Input {
 struct Pace {
     interval: Duration,
     last: Option<Duration>,
-    /// How long the last look took; looks that hints ask for keep a distance of many times that.
-    cost: Duration,
+    /// How long the last two looks took.
+    costs: [Duration; 2],
 }
 
 impl FileSourceTask {
@@ -70,7 +70,7 @@ impl SourceTask for FileSourceTask {
             Some(files) => Input::Files {
                 tracker: Box::new(Tracker::new(files, Arc::clone(&context), make)),
                 hints: Hints::new(wake),
-                pace: Pace { interval: settings.scan_interval, last: None, cost: Duration::ZERO },
+                pace: Pace::new(settings.scan_interval),
             },
             None => Input::Standard(StandardInput::new(settings.rules, make)),
         };
@@ -112,8 +112,7 @@ impl Running {
         let hinted = pace.may_follow_hint(now) && hints.take();
         if hinted || pace.is_due(now) || tracker.wants_look() {
             let looked = tracker.look(now, hints);
-            let after = self.started.elapsed();
-            (pace.last, pace.cost) = (Some(after), after.saturating_sub(now));
+            pace.looked(now, self.started.elapsed());
             looked?;
         }
         let batch = tracker.read(now, self.limits)?;
@@ -152,8 +151,18 @@ impl Running {
 }
 
 impl Pace {
+    fn new(interval: Duration) -> Self {
+        Self { interval, last: None, costs: [Duration::ZERO; 2] }
+    }
+
+    fn looked(&mut self, began: Duration, ended: Duration) {
+        (self.last, self.costs) = (Some(ended), [self.costs[1], ended.saturating_sub(began)]);
+    }
+
+    /// The least time between two looks, so that costly ones take a tenth of the time. One slow look does not count: it may have
+    /// waited for the committed offsets, or the process was frozen.
     fn gap(&self) -> Duration {
-        LEAST_GAP.max(self.cost * 10)
+        LEAST_GAP.max(self.costs[0].min(self.costs[1]) * 10)
     }
 
     fn may_follow_hint(&self, now: Duration) -> bool {
@@ -202,4 +211,21 @@ fn make_record(topic: Arc<str>, key: RecordKey) -> MakeRecord {
 
 fn header(name: &'static str, schema: &Arc<Schema>, value: Value) -> Headers {
     vec![Header { key: Str::from_static(name), schema: Some(Arc::clone(schema)), value }].into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_slow_look_does_not_put_off_the_next_but_two_do() {
+        let at = Duration::from_secs;
+        let mut pace = Pace::new(at(1));
+        pace.looked(at(0), at(10));
+        assert!(pace.may_follow_hint(at(10) + LEAST_GAP) && pace.is_due(at(11)));
+        pace.looked(at(11), at(13));
+        assert!(!pace.may_follow_hint(at(32)) && !pace.is_due(at(32)) && pace.is_due(at(33)));
+        pace.looked(at(33), at(33));
+        assert!(pace.is_due(at(34)));
+    }
 }
