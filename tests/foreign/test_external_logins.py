@@ -14,7 +14,9 @@ import levada
 import lines
 from certificates import authority, certificate
 from conftest import SETTINGS
+from test_exactly_once_sources import ENABLED
 from test_external_kafka import PLAIN, start_copy, wait_for_copy
+from test_fencing import PATIENT, setting, shrink_past_a_frozen_task
 from tokens import Issuer
 
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
@@ -87,6 +89,19 @@ def test_each_client_logs_in_as_its_role_or_its_connector_says(node, workers, sc
     assert "producer.interceptor.classes" in unused and "exclude.internal.topics" in unused, log
     assert not any(key in unused for key in ("jaas", "client.rack", "retry.backoff.ms")), unused
     assert "-secret" not in log
+
+
+def test_former_tasks_are_fenced_with_the_login_of_their_connector(node, workers, scratch, unique):
+    keys = ["worker.security.protocol=SASL_PLAINTEXT", "worker.sasl.mechanism=PLAIN", f"worker.sasl.jaas.config={plain('worker')}"]
+    group, name = [workers(node.address("SASL_PLAINTEXT"), [*keys, *ENABLED, *PATIENT]).start() for _ in range(2)], unique("own")
+    ids = f"{setting(group[0], 'worker.group.id')}-{name}"
+    acls = [AclBinding("TRANSACTIONAL_ID", ids, "PREFIXED", "User:worker", "*", "ALL", "DENY"),
+            AclBinding("TRANSACTIONAL_ID", ids, "PREFIXED", "User:writer", "*", "ALL", "ALLOW"),
+            AclBinding("TOPIC", setting(group[0], "offset.storage.topic"), "LITERAL", "User:writer", "*", "WRITE", "ALLOW")]
+    client = admin.client(node.bootstrap)
+    for future in client.create_acls(acls).values():
+        future.result(60)
+    shrink_past_a_frozen_task(node.bootstrap, group, scratch, name, **{"producer.override.sasl.jaas.config": plain("writer")})
 
 
 @pytest.mark.parametrize("login", ["SCRAM", "PKCS12", "JKS"])

@@ -84,11 +84,16 @@ def test_a_woken_worker_that_still_reads_its_file_commits_nothing(servers, worke
 
 
 def test_a_frozen_task_of_the_former_generation_is_fenced_when_tasks_max_shrinks(servers, workers, scratch, unique):
-    group, name, files = [workers(servers, [*ENABLED, *PATIENT]).start() for _ in range(2)], unique("t"), 24
+    shrink_past_a_frozen_task(servers, [workers(servers, [*ENABLED, *PATIENT]).start() for _ in range(2)], scratch, unique("t"))
+
+
+def shrink_past_a_frozen_task(servers, group, scratch, name, **more):
+    """An exactly-once source goes from two tasks to one while the second is frozen in a transaction. Each line must come once."""
+    files = 24
     admin.create_topic(servers, name, 1)
     for number in range(files):
         lines.write_lines(scratch / f"in-{number}", number, number + 1)
-    config = connect.levada_source(scratch / "in-*", name, **REQUIRED, **HELD_OPEN, **{"tasks.max": "2"})
+    config = connect.levada_source(scratch / "in-*", name, **REQUIRED, **HELD_OPEN, **more, **{"tasks.max": "2"})
     assert group[0].rest.create(name, config).status == 201
     owners = wait_until_spread(group, 2)
     owner, zombie = sorted(group, key=lambda worker: worker_id(worker) != owners[name, 0])

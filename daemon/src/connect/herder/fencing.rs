@@ -6,14 +6,17 @@
 use super::{
     actor::{Actor, version_of},
     command::{Done, Outcome},
+    health_watch::resolved,
     view::View,
 };
 use crate::connect::{
     bus::{self, Bus, BusError},
+    config_provider::Providers,
     store::{ConnectorEntry, State, StatusKey, WriteRight, fence_producer},
     task::TaskId,
     worker::{Admission, Failure},
 };
+use levada_connector_api::Config;
 use levada_env::time::{self, Duration};
 use std::sync::Arc;
 use tokio::{
@@ -45,12 +48,13 @@ impl Actor {
         let is_retry = self.slots.get(name).is_some_and(|slot| slot.fencing_failed);
         let (bus, done, name, generation) =
             (Arc::clone(&self.bus), self.done.0.clone(), name.to_owned(), entry.generation);
+        let (config, providers) = (entry.config.clone().unwrap_or_default(), self.options.providers.clone());
         tokio::spawn(async move {
             if is_retry {
                 time::sleep(FENCE_RETRY).await;
             }
             let late = BusError::Timeout { action: "the fencing".to_owned(), after: FENCE_TIME };
-            let result = time::timeout(FENCE_TIME, fence_all(bus, ids)).await.unwrap_or(Err(late));
+            let result = time::timeout(FENCE_TIME, fence_all(bus, config, providers, ids)).await.unwrap_or(Err(late));
             let _ = done.send(Done { name, outcome: Outcome::Fenced { generation, result } }).await;
         });
     }
@@ -104,7 +108,17 @@ impl Actor {
     }
 }
 
-async fn fence_all(bus: Arc<dyn Bus>, ids: Vec<String>) -> bus::Result<()> {
+/// Fences with the client and the login of the connector's tasks. They can have transactions where the worker's own client has none:
+/// as another user, or on Apache Kafka before 4.0.
+async fn fence_all(bus: Arc<dyn Bus>, config: Config, providers: Providers, ids: Vec<String>) -> bus::Result<()> {
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let config = resolved(config, &["producer."], &providers).await.ok_or_else(|| BusError::Retriable {
+        action: "the fencing".to_owned(),
+        cause: "a placeholder in producer.override.* can't be resolved".to_owned(),
+    })?;
+    let bus = bus.for_connector(&config).unwrap_or(bus);
     let mut fencings = JoinSet::new();
     for id in ids {
         let bus = Arc::clone(&bus);
@@ -112,7 +126,7 @@ async fn fence_all(bus: Arc<dyn Bus>, ids: Vec<String>) -> bus::Result<()> {
     }
     while let Some(joined) = fencings.join_next().await {
         match joined.map_err(|_| BusError::Closed)? {
-            // The workers have no transactions with this id, so no task has one either.
+            // The tasks are refused in the same way, so none has a transaction with this id.
             (Err(error @ BusError::Refused { .. }), id) => {
                 tracing::warn!(transactional_id = id, %error, "a former task can't be fenced, and the connector goes on");
             }

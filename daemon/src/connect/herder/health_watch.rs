@@ -64,8 +64,13 @@ async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &
 }
 
 /// The keys that say what a sink consumes and as whom, with their placeholders resolved; `None` where that can't be done now.
-pub(super) async fn of_consumer(mut config: Config, providers: &Providers) -> Option<Config> {
-    config.retain(|key, _| ["topics", "consumer.", "admin."].iter().any(|prefix| key.starts_with(prefix)));
+pub(super) async fn of_consumer(config: Config, providers: &Providers) -> Option<Config> {
+    resolved(config, &["topics", "consumer.", "admin."], providers).await
+}
+
+/// The keys that begin with one of `prefixes`, with their placeholders resolved; `None` where that can't be done now.
+pub(super) async fn resolved(mut config: Config, prefixes: &[&str], providers: &Providers) -> Option<Config> {
+    config.retain(|key, _| prefixes.iter().any(|prefix| key.starts_with(prefix)));
     if !config.values().any(|text| providers.has_placeholder(text)) {
         return Some(config);
     }
