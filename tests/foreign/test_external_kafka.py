@@ -61,6 +61,16 @@ def test_a_worker_logs_in_over_tls_and_a_wrong_password_ends_it(daemons, workers
     wait_for_copy(worker, scratch, 100)
 
 
+def test_a_worker_without_a_group_id_keeps_off_the_topics_of_another_group(daemons, workers, scratch):
+    node, topics = daemons(), [f"{store}.storage.topic=theirs-{store}" for store in ("config", "offset", "status")]
+    theirs = workers(node.bootstrap, group=["worker.group.id=theirs", *topics]).start()
+    assert theirs.rest.create("in", connect.file_source(scratch / "in", "t")).status == 201
+    refused = workers(node.bootstrap, group=topics)
+    refused.spawn()
+    assert refused.process.wait(90) != 0
+    assert "set worker.group.id to their group" in refused.log_tail()
+
+
 def test_a_node_that_holds_a_log_keeps_its_broker(daemons, broker):
     node = daemons()
     admin.create_topic(node.bootstrap, "kept", 1)

@@ -14,12 +14,17 @@ use levada_env::{
     Env,
     time::{self, Duration, Instant},
 };
-use levada_wire::messages::metadata::{MetadataRequest, MetadataResponse};
+use levada_wire::messages::{
+    ListGroupsRequest,
+    metadata::{MetadataRequest, MetadataResponse},
+};
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
 /// How long a starting worker waits for the cluster, which may be starting too.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(2);
+/// How long a starting worker waits for the list of groups.
+const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The `HOST:PORT` addresses of the external cluster; `None` where this node runs a broker.
 pub(super) fn servers(env: &Env, settings: &Settings) -> Option<Vec<String>> {
@@ -56,6 +61,7 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
     let bus = bus(env, servers, keys, security, &transports).map_err(wrong)?;
     let addresses = servers.join(",");
     let metadata = first_answer(&cluster, &addresses).await?;
+    refuse_topics_of_another_group(&cluster, &*bus, settings).await?;
     Ok(Log {
         broker: None,
         bus,
@@ -65,6 +71,38 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
         replication_factor: metadata.brokers.len().clamp(1, 3) as i16,
         addresses: format!("{addresses} (external)"),
     })
+}
+
+/// The default topics are those of Apache's sample file, but the default group is not. A second group on the topics of
+/// other workers would run all their connectors once more. A cluster that does not list its groups stops nothing.
+async fn refuse_topics_of_another_group(
+    cluster: &Cluster,
+    bus: &dyn Bus,
+    settings: &Settings,
+) -> Result<(), NodeError> {
+    if settings.given(Table::Worker).contains_key("group.id") {
+        return Ok(());
+    }
+    let Ok(listed) = call(cluster, ListGroupsRequest::default(), LIST_PATIENCE).await else { return Ok(()) };
+    let groups: Vec<&str> = listed
+        .groups
+        .iter()
+        .filter(|group| group.protocol_type == "connect")
+        .map(|group| group.group_id.as_str())
+        .collect();
+    let own = settings.text(Table::Worker, "group.id");
+    let topic = settings.text(Table::Worker, "config.storage.topic");
+    if groups.is_empty() || groups.contains(&own) {
+        return Ok(());
+    }
+    let Ok(Some(_)) = bus.describe_topic(topic, &["cleanup.policy"]).await else { return Ok(()) };
+    Err(NodeError::Config(format!(
+        "the topic {topic} may belong to the workers of another group ({}), and this worker would run their connectors \
+         a second time. To take over from them, set worker.group.id to their group. To run beside them, give \
+         worker.config.storage.topic, worker.offset.storage.topic and worker.status.storage.topic names of their own. \
+         If the topic is this worker's own, set worker.group.id={own}",
+        groups.join(", ")
+    )))
 }
 
 /// The bus over librdkafka. The error begins with a key of the worker.

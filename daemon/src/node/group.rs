@@ -20,7 +20,8 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
 
 const CLIENT_ID: &str = "connect-worker-group";
-/// Time between two looks of a single node for other workers. A new group waits longer for its first members: 3 s by default.
+/// Time between two looks of a single node for other workers. Unless `group.initial.rebalance.delay.ms` is longer, the first other
+/// worker runs all tasks beside the node until then.
 const LOOK: Duration = Duration::from_secs(1);
 /// A file in the data directory. Without it a restarted node would start all tasks while other workers run them.
 const MARKER: &str = "has-other-workers";
