@@ -138,16 +138,19 @@ fn counts_go_on_after_a_restart_and_without_the_state_on_disk() {
     let streams = world.run(&state);
     world.write("lines", &["a b", "b c", "b"]);
     world.wait_for("word-counts", &[("a", 1), ("b", 3), ("c", 1)]);
-    assert_eq!(streams.state(), State::Running);
-    assert_eq!(streams.store_value::<String, i64>("counts", &"b".to_owned()).unwrap(), Some(3));
-    assert_eq!(streams.store_rows::<String, i64>("counts").unwrap().len(), 3);
+    // One thread may have counted everything while the other one still joins.
+    wait_until("both threads run and have the counts", || {
+        streams.state() == State::Running
+            && matches!(streams.store_value::<String, i64>("counts", &"b".to_owned()), Ok(Some(3)))
+            && streams.store_rows::<String, i64>("counts").is_ok_and(|rows| rows.len() == 3)
+    });
     assert!(streams.store_value::<String, i64>("count", &"b".to_owned()).unwrap_err().to_string().contains("`count`"));
     streams.close().unwrap();
 
     let streams = world.run(&state);
     world.write("lines", &["a a"]);
     world.wait_for("word-counts", &[("a", 3), ("b", 3), ("c", 1)]);
-    assert!(streams.metrics().contains("levada_streams_tasks{application=\"words\"} 4"), "{}", streams.metrics());
+    wait_until("four tasks run", || streams.metrics().contains("levada_streams_tasks{application=\"words\"} 4"));
     streams.close().unwrap();
 
     let streams = world.run(&world.states.path().join("another-disk"));
