@@ -152,6 +152,13 @@ fn a_condition_finds_its_table_by_a_pattern_or_refuses_the_signal() {
 }
 
 #[test]
+fn a_signal_that_no_offset_has_room_for_is_refused() {
+    let mut world = World::streaming(&[], 1);
+    world.server.signal("execute-snapshot", &with_condition("public.a", &"x".repeat(600 << 10)));
+    assert_eq!((world.settle().len(), world.warned("signal s is not followed: more than")), (0, 1));
+}
+
+#[test]
 fn a_signal_of_the_worker_is_forgotten_only_behind_an_offset_that_has_it() {
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.a"]}}"#;
     for steps in 0..40 {

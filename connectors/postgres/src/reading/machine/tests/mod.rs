@@ -1,6 +1,7 @@
 //! The machine against a made-up server, without sockets or clocks: cases by hand, and a seeded simulation.
 
 mod blocking;
+mod events;
 mod incremental;
 mod restart;
 mod server;

@@ -51,6 +51,8 @@ pub enum Write {
     Truncate,
     AddColumn,
     Signal(&'static str, String),
+    /// A message of `pg_logical_emit_message` with this prefix, which belongs to the transaction and to no table.
+    Message(&'static str),
 }
 
 /// A row whose page follows from its id: 1 to 4 lie in the first range, 5 to 8 in the second.
@@ -65,7 +67,7 @@ impl Write {
             Self::Put { id, .. } | Self::Delete(id) => Some(vec![id]),
             Self::Move { from, id, .. } => Some(vec![from, id]),
             Self::Truncate | Self::AddColumn => None,
-            Self::Signal(..) => Some(Vec::new()),
+            Self::Signal(..) | Self::Message(_) => Some(Vec::new()),
         }
     }
 }
@@ -160,6 +162,8 @@ struct Transaction {
     records: Vec<Record>,
     commit: Option<u64>,
     is_visible: bool,
+    /// Whether it only stands for a message that belongs to no transaction.
+    is_message: bool,
 }
 
 #[derive(Debug)]
@@ -267,7 +271,7 @@ impl Server {
                 Write::Delete(id) => drop(table.rows.remove(&id)),
                 Write::Truncate => (table.rows, table.file) = (BTreeMap::new(), table.file + 1),
                 Write::AddColumn => table.added += 1,
-                Write::Signal(..) => {}
+                Write::Signal(..) | Write::Message(_) => {}
             }
         }
     }
@@ -283,6 +287,16 @@ impl Server {
     /// A whole transaction.
     pub fn run(&mut self, oid: u32, writes: impl IntoIterator<Item = Write>) {
         let xid = self.pending(oid, writes);
+        self.reveal(xid);
+    }
+
+    /// A message of `pg_logical_emit_message` that belongs to no transaction.
+    pub fn message(&mut self, prefix: &'static str) {
+        let xid = self.begin();
+        self.write(xid, A, Write::Message(prefix));
+        let transaction = self.transaction(xid);
+        (transaction.commit, transaction.is_message) = (Some(transaction.records[0].lsn), true);
+        self.commits.push(xid);
         self.reveal(xid);
     }
 
@@ -369,7 +383,11 @@ impl Sender {
             self.commits += 1;
             let transaction = &server.transactions[xid as usize - 1];
             if let Some(commit) = transaction.commit.filter(|commit| *commit >= self.from) {
-                self.encode(xid, commit, &transaction.records);
+                if transaction.is_message {
+                    self.push_change(&transaction.records[0], false);
+                } else {
+                    self.encode(xid, commit, &transaction.records);
+                }
             }
         }
         self.messages.pop_front()
@@ -381,13 +399,24 @@ impl Sender {
         let time = (1_700_000_000_000_000 - PG_EPOCH_MICROS).to_be_bytes();
         self.push(first.lsn, [&b"B"[..], &commit.to_be_bytes(), &time, &xid.to_be_bytes()].concat());
         for record in changes {
-            if self.announced.insert(record.oid, record.added) != Some(record.added) {
-                self.push(0, relation(record.oid, record.added));
-            }
-            self.push(record.lsn, change(record));
+            self.push_change(record, true);
         }
         let end = commit + RECORD;
         self.push(end, [&b"C\0"[..], &commit.to_be_bytes(), &end.to_be_bytes(), &time].concat());
+    }
+
+    fn push_change(&mut self, record: &Record, is_transactional: bool) {
+        if let Write::Message(prefix) = record.write {
+            // As in PostgreSQL, a message has the position of its record's end.
+            let end = record.lsn + RECORD;
+            let head = [b'M', u8::from(is_transactional)];
+            self.push(end, [&head[..], &end.to_be_bytes(), prefix.as_bytes(), b"\0\0\0\0\x02hi"].concat());
+            return;
+        }
+        if self.announced.insert(record.oid, record.added) != Some(record.added) {
+            self.push(0, relation(record.oid, record.added));
+        }
+        self.push(record.lsn, change(record));
     }
 
     fn push(&mut self, lsn: u64, message: Vec<u8>) {
@@ -427,6 +456,7 @@ fn change(record: &Record) -> Vec<u8> {
         Write::Move { from, id, v } => (b'U', [old(*from), new(*id, *v)].concat()),
         Write::Delete(id) => (b'D', old(*id)),
         Write::Signal(kind, data) => (b'I', tuple(b'N', &["s".to_owned(), (*kind).to_owned(), data.clone()])),
+        Write::Message(_) => unreachable!("a message is no change of a table"),
         Write::Truncate | Write::AddColumn => return [&b"T\0\0\0\x01\0"[..], &record.oid.to_be_bytes()].concat(),
     };
     [&[kind][..], &record.oid.to_be_bytes(), &rows].concat()

@@ -65,6 +65,11 @@ fn a_refused_change_stops_the_stream_behind_the_rows_before_it_until_it_is_accep
         let print = text.split("schema.change.accepted=").nth(1).unwrap().split(',').next().unwrap();
         world.restart_with(&[NO_DATA, policy, ("schema.change.accepted", print)]);
         assert_eq!(world.settle(), ["c a 3=0"]);
+        world.server.run(A, [Write::AddColumn]);
+        world.server.run(A, [put(4, 0)]);
+        let next = world.try_settle().unwrap_err().to_string();
+        let listed = next.split("schema.change.accepted=").nth(1).unwrap().split(", or all").next().unwrap();
+        assert!(listed.starts_with(&format!("{print},")), "the next change is another, and the list grows: {next}");
     }
 }
 
