@@ -50,6 +50,8 @@ fn changes_come_between_the_rows_and_a_restart_goes_on_behind_the_last_chunk() {
                      UPDATE t SET id = id + 100000 WHERE id = 3000 - {round};",
                     round % 70
                 ));
+                // The rounds must last as long as the reading does.
+                std::thread::sleep(Duration::from_millis(25));
             }
         });
         let (mut reads, mut changes) = (0, 0);

@@ -16,12 +16,8 @@ fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() 
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     server.sql("INSERT INTO t VALUES (1, 1), (2, 1), (3, 1); INSERT INTO u VALUES (1)");
     server.sql("UPDATE t SET v = 2 WHERE id = 1");
-    // It begins before the snapshot and commits while that is read.
-    let mut beside = server.begin("BEGIN; INSERT INTO t VALUES (4, 1); SELECT pg_sleep(4); COMMIT");
-    let running = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%pg_sleep(4)%' AND backend_xid IS NOT NULL";
-    while server.sql(running) == "0" {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    // It begins before the snapshot and commits behind it.
+    let beside = server.transaction("INSERT INTO t VALUES (4, 1)");
     // The second table is not read: its changes are nowhere but in the slot.
     let keys = [("snapshot.include.collection.list", "public.t")];
     let offsets = Offsets::default();
@@ -32,10 +28,10 @@ fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() 
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 1}])]);
     run.commit().unwrap();
     run.stop();
+    beside.commit();
     // A restart remembers what the snapshot had.
     let mut run = server.source(&keys, &offsets);
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 4, "v": 1}])]);
-    beside.wait().unwrap();
     server.sql("UPDATE t SET v = 3 WHERE id = 2");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["u", {"id": 2, "v": 3}])]);
     run.expect_nothing();
@@ -52,11 +48,10 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
     let (keys, offsets) = ([("snapshot.mode", "always")], Offsets::default());
     let mut run = server.source(&keys, &offsets);
     run.take(1).unwrap();
-    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
-    server.sql("SELECT pg_reload_conf()");
-    run.poll_until(|_| server.sql("SHOW synchronous_standby_names") == "nobody");
-    // Commits wait only once the checkpointer has read the setting.
-    server.sql("CHECKPOINT");
+    // The first change of a table would wait ten seconds for its commit to be seen.
+    server.sql("UPDATE t SET v = 0");
+    run.take(1).unwrap();
+    server.hold_commits(true);
     let mut held = server.begin("UPDATE t SET v = 1");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["u", {"id": 1, "v": 1}])]);
     run.poll_until(|_| server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") != "0");
@@ -65,8 +60,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
     let mut run = server.source(&keys, &offsets);
     let is_waiting = |problem: &Problem| problem.text.contains("synchronous standby");
     assert!(run.poll_until(|run| run.context.problems().iter().any(is_waiting)).is_empty());
-    server.sql("ALTER SYSTEM RESET synchronous_standby_names");
-    server.sql("SELECT pg_reload_conf()");
+    server.hold_commits(false);
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["r", {"id": 1, "v": 1}])]);
     assert!(held.wait().unwrap().success());
     run.stop();
@@ -74,6 +68,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
 
 /// A crash that comes before the first offset is stored leaves rows in the topic, and to the next start all looks new.
 #[test]
+#[ignore = "repeats the machine's snapshot::a_snapshot_that_begins_again on a server; part of make test-long"]
 fn a_snapshot_that_begins_again_hides_no_deletion() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, 1 FROM generate_series(1, 4) g");

@@ -60,7 +60,7 @@ fn the_stream_stands_still_behind_the_signal_and_goes_on_behind_the_rows() {
     );
     // Who says nothing for so long is cut off.
     server.sql("ALTER SYSTEM SET wal_sender_timeout = '2s'");
-    server.sql("SELECT pg_reload_conf()");
+    server.reload();
     let offsets = Offsets::default();
     let mut run = server.source(&KEYS, &offsets);
     wait_for_slot(&server, &mut run);
@@ -203,8 +203,7 @@ fn rows_are_not_older_than_what_was_streamed() {
     let offsets = Offsets::default();
     let mut run = server.source(&KEYS, &offsets);
     wait_for_slot(&server, &mut run);
-    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
-    server.sql("SELECT pg_reload_conf()");
+    server.hold_commits(true);
     let mut held = server.begin("UPDATE t SET v = 1 WHERE id = 1");
     assert_eq!(changes(&run.take(1).unwrap()), [serde_json::json!(["u", {"id": 1, "v": 1}])]);
     server.sql(&format!("SET synchronous_commit = local; {}", signal("\"public.t\"", "")));
@@ -212,8 +211,7 @@ fn rows_are_not_older_than_what_was_streamed() {
     server.sql("SET synchronous_commit = local; INSERT INTO t VALUES (3, 3)");
     assert_eq!(changes(&run.take(1).unwrap()), [serde_json::json!(["c", {"id": 3, "v": 3}])]);
     run.expect_nothing();
-    server.sql("ALTER SYSTEM RESET synchronous_standby_names");
-    server.sql("SELECT pg_reload_conf()");
+    server.hold_commits(false);
     let read: BTreeMap<_, _> = run
         .take(3)
         .unwrap()

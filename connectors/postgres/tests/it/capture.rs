@@ -2,7 +2,7 @@
 
 use crate::{
     json::{changes, event, hex, json},
-    server::Server,
+    server::{Server, until},
 };
 use levada_connector_api::{
     Value,
@@ -72,11 +72,20 @@ fn changes_come_as_debeziums_events() {
     run.stop();
 }
 
-/// Waits until the source has made its slot: what is written then is streamed.
+/// Waits until the source streams from its slot: what is written then is streamed.
 pub fn wait_for_slot(server: &Server, run: &mut SourceRun) {
-    let active = "SELECT count(*) FROM pg_replication_slots WHERE active";
-    let records = run.poll_until(|_| server.sql(active) == "1");
+    let records = run.poll_until(|_| server.streams() == 1);
     assert!(records.is_empty(), "{records:?}");
+}
+
+/// Commits until the stored offset stands behind a transaction's end. A row may be handed out before that end has come.
+pub fn store_commit(run: &mut SourceRun, offsets: &Offsets) {
+    let stream = json!({"server": "p"});
+    until("an offset stands behind a commit", || {
+        assert!(run.poll().unwrap().is_empty());
+        run.commit().unwrap();
+        offsets.get(stream.as_object().unwrap()).is_some_and(|offset| offset["messageType"] == "COMMIT")
+    });
 }
 
 #[test]
@@ -250,6 +259,7 @@ fn elements_of_unknown_types_are_told_one_by_one_and_types_by_their_name() {
 }
 
 #[test]
+#[ignore = "repeats the machine's events::skipped_operations_go_by_what_is_sent on a server; part of make test-long"]
 fn skipped_operations_go_by_what_is_sent() {
     let server = Server::start();
     server.sql(TABLE);

@@ -77,6 +77,7 @@ fn a_query_of_the_configuration_is_one_query() {
 }
 
 #[test]
+#[ignore = "repeats the machine's incremental::a_signal_that_no_offset_has_room_for on a server; part of make test-long"]
 fn more_tables_than_an_offset_has_room_for_are_refused() {
     let server = Server::start();
     server.sql(TABLES);

@@ -44,28 +44,29 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
     let offsets = Offsets::default();
     let mut run = server.source(&[NO_DATA, TOLD], &offsets);
     wait_for_slot(&server, &mut run);
-    server.sql("INSERT INTO t VALUES (1, 1, 'x')");
-    server.sql("ALTER TABLE t ADD COLUMN c numeric(6,2) NOT NULL DEFAULT 1; INSERT INTO t VALUES (2, 1, 'x')");
-    server.sql("ALTER TABLE t RENAME COLUMN a TO z; ALTER TABLE t DROP COLUMN c; INSERT INTO t VALUES (3, 1, 'x')");
-    server.sql("ALTER TABLE t ALTER COLUMN b TYPE varchar(9); INSERT INTO t VALUES (4, 1, 'x')");
-    server.sql(
+    let statements = [
+        "INSERT INTO t VALUES (1, 1, 'x')",
+        "ALTER TABLE t ADD COLUMN c numeric(6,2) NOT NULL DEFAULT 1; INSERT INTO t VALUES (2, 1, 'x')",
+        "ALTER TABLE t RENAME COLUMN a TO z; ALTER TABLE t DROP COLUMN c; INSERT INTO t VALUES (3, 1, 'x')",
+        "ALTER TABLE t ALTER COLUMN b TYPE varchar(9); INSERT INTO t VALUES (4, 1, 'x')",
         "ALTER TABLE t ALTER COLUMN z SET NOT NULL, ALTER COLUMN z SET DEFAULT 5; INSERT INTO t VALUES (5, 1, 'x')",
-    );
-    server.sql("ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (6, 1, 'x')");
-    server.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, z); INSERT INTO t VALUES (7, 1, 'x')");
-    server.sql("ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (8, 1, 'x')");
-    server.sql("INSERT INTO u VALUES (9, 1, 'x')");
-    // How many changes are told depends on when the catalog is asked.
+        "ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (6, 1, 'x')",
+        "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, z); INSERT INTO t VALUES (7, 1, 'x')",
+        "ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (8, 1, 'x')",
+        "INSERT INTO u VALUES (9, 1, 'x')",
+    ];
+    // The catalog shows only a table's newest shape, so each row is waited for before the table changes again.
     let (mut records, since) = (Vec::new(), std::time::Instant::now());
-    let is_last = |record: &SourceRecord| json(&record.key)["id"] == 9;
-    while !records.iter().any(is_last) {
-        assert!(since.elapsed() < std::time::Duration::from_secs(180), "{} records", records.len());
-        records.extend(run.poll().unwrap());
+    for (id, statement) in (1..).zip(statements) {
+        server.sql(statement);
+        while !records.iter().any(|record: &SourceRecord| json(&record.key)["id"] == json!(id)) {
+            assert!(since.elapsed() < std::time::Duration::from_secs(180), "{} records", records.len());
+            records.extend(run.poll().unwrap());
+        }
     }
     let told: Vec<_> = records.iter().filter(|record| *record.topic == *"p").map(short).collect();
     let (t, u) = ("\"d\".\"public\".\"t\"", "\"d\".\"public\".\"u\"");
     assert_eq!(told[0], json!(["CREATE", t, []]));
-    // The catalog is asked when an announcement is read: what it alone says may be told with an earlier change.
     let effects: Vec<_> = told.iter().flat_map(|told| told[2].as_array().unwrap().clone()).collect();
     assert_eq!(
         effects,
@@ -197,6 +198,7 @@ fn accept(text: &str) -> &str {
 }
 
 #[test]
+#[ignore = "repeats the machine's shapes::a_refused_change_stops_the_stream on a server; part of make test-long"]
 fn a_failed_task_goes_on_when_the_change_is_accepted() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");

@@ -15,7 +15,7 @@ fn until(what: &str, mut done: impl FnMut() -> bool) {
     let since = Instant::now();
     while !done() {
         assert!(since.elapsed() < HANG, "never: {what}");
-        std::thread::sleep(Duration::from_millis(300));
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
@@ -51,13 +51,14 @@ fn a_promoted_standby_goes_on_where_the_primary_ended() {
     ];
     let offsets = Offsets::default();
     let mut run = primary.source(&keys, &offsets);
-    let streams = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'debezium' AND active";
-    let mut records = run.poll_until(|_| primary.sql(streams) == "1");
+    let mut records = run.poll_until(|_| primary.streams() == 1);
     let mut written = 0;
     // The slot is on the standby once it is known to be consistent there, for which it must move.
     until("the slot is synchronized", || {
         written += 1;
         primary.sql(&format!("INSERT INTO t VALUES ({written})"));
+        // The slot moves up to a record of the running transactions, which the server writes by itself only every 15 seconds.
+        primary.sql("SELECT pg_log_standby_snapshot()");
         records.extend(run.poll().unwrap());
         run.commit().unwrap();
         standby

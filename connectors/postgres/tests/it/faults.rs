@@ -96,21 +96,23 @@ fn a_stream_that_falls_silent_is_made_anew() {
 fn statement_time_outs_of_a_role_do_not_end_a_snapshot_and_a_cancelled_statement_is_tried_again() {
     let server = Server::start();
     server.sql(
-        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE SEQUENCE seconds START 600;
          CREATE ROLE hasty LOGIN REPLICATION SUPERUSER; ALTER ROLE hasty SET statement_timeout = '300ms'",
     );
     let keys = [
         ("database.user", "hasty"),
         ("snapshot.select.statement.overrides", "public.t"),
-        ("snapshot.select.statement.overrides.public.t", "SELECT * FROM t WHERE pg_sleep(6) IS NOT NULL"),
+        (
+            "snapshot.select.statement.overrides.public.t",
+            "SELECT * FROM t WHERE pg_sleep((SELECT last_value FROM seconds)) IS NOT NULL",
+        ),
     ];
     let mut run = server.source(&keys, &Offsets::default());
     let mut records = run.poll().unwrap();
-    let since = Instant::now();
-    let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE query LIKE 'COPY%pg_sleep%' AND state = 'active'";
-    while server.sql(cancel) == "0" {
-        assert!(since.elapsed() < HANG, "the table is not read");
-    }
+    let reading = "FROM pg_stat_activity WHERE query LIKE 'COPY%' AND wait_event = 'PgSleep'";
+    server.wait_for(&format!("SELECT {reading}"));
+    // The next try ends, but takes longer than the role's time-out.
+    server.sql(&format!("SELECT setval('seconds', 1); SELECT pg_cancel_backend(pid) {reading}"));
     let error = failure(&mut run, &mut records);
     assert_eq!(error.kind, ErrorKind::Retriable, "{error}");
     assert!(error.message.contains("public.t") && error.message.contains("57014"), "{error}");
@@ -124,7 +126,7 @@ fn a_password_that_was_changed_fails_the_task_and_the_new_one_goes_on() {
     server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE ROLE app LOGIN SUPERUSER REPLICATION PASSWORD 'first'");
     let hba = "host all app 127.0.0.1/32 scram-sha-256\nhost replication app 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n";
     std::fs::write(server.data().join("pg_hba.conf"), hba).unwrap();
-    server.sql("SELECT pg_reload_conf()");
+    server.reload();
     let offsets = Offsets::default();
     let with = |password: &'static str| [NO_DATA, ("database.user", "app"), ("database.password", password)];
     let mut run = server.source(&with("first"), &offsets);

@@ -1,7 +1,7 @@
 //! What is missing is told, never passed over.
 
 use crate::{
-    capture::wait_for_slot,
+    capture::{store_commit, wait_for_slot},
     json::{changes, json as text},
     server::Server,
 };
@@ -82,7 +82,8 @@ fn a_lost_slot_is_told_with_its_reason() {
     run.commit().unwrap();
     run.stop();
     for _ in 0..4 {
-        server.sql("INSERT INTO t SELECT (random() * 2000000000)::int, repeat('x', 1000) FROM generate_series(1, 20000) ON CONFLICT DO NOTHING");
+        server.sql("INSERT INTO t SELECT max(id) + 1 FROM t");
+        // Each switch counts as a whole file of 16 MB.
         server.sql("SELECT pg_switch_wal()");
         server.sql("CHECKPOINT");
     }
@@ -133,7 +134,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
         wait_for_slot(&server, &mut run);
         server.sql("INSERT INTO t VALUES (1)");
         run.take(1).unwrap();
-        run.commit().unwrap();
+        store_commit(&mut run, &offsets);
         run.stop();
         server.sql("DROP PUBLICATION dbz_publication");
         server.sql("INSERT INTO t VALUES (2)");
@@ -234,7 +235,7 @@ fn a_table_that_was_taken_out_of_the_publication_meanwhile_is_a_gap_and_a_new_on
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (1)");
     run.take(1).unwrap();
-    run.commit().unwrap();
+    store_commit(&mut run, &offsets);
     run.stop();
     server.sql("DROP TABLE u; CREATE TABLE new (id int PRIMARY KEY)");
     server.sql("ALTER PUBLICATION dbz_publication DROP TABLE t");

@@ -5,9 +5,14 @@ use serde_json::{Map, Value as Json, json};
 
 /// Bytes as hexadecimal digits behind `\x`.
 pub fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from_digit(u32::from(half), 16).unwrap();
-    let digits: String = bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect();
-    format!("\\x{digits}")
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    // A plain loop: some tests have megabytes, and their build is not optimized.
+    let mut text = b"\\x".to_vec();
+    for &byte in bytes {
+        text.push(DIGITS[(byte >> 4) as usize]);
+        text.push(DIGITS[(byte & 15) as usize]);
+    }
+    String::from_utf8(text).unwrap()
 }
 
 /// A value; bytes as hexadecimal digits behind `\x`.

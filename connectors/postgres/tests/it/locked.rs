@@ -10,26 +10,12 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
 };
 use serde_json::json;
-use std::process::Child;
 
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 /// Who says nothing for so long is cut off.
 const HASTY: &str = "wal_sender_timeout=2s";
 /// Longer than that: what the server waits for counts.
 const USUAL: (&str, &str) = ("status.update.interval.ms", "10000");
-
-fn lock(server: &Server) -> Child {
-    let holder = server.begin("BEGIN; LOCK TABLE t; SELECT pg_sleep(600)");
-    let granted =
-        "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock' AND granted";
-    while server.sql(granted) != "1" {}
-    holder
-}
-
-fn unlock(server: &Server, mut holder: Child) {
-    server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'BEGIN; LOCK%'");
-    holder.wait().unwrap();
-}
 
 fn told(run: &SourceRun, words: &str) -> usize {
     run.context.warnings().iter().filter(|text| text.contains(words)).count()
@@ -51,7 +37,7 @@ fn a_row_of_a_locked_table_comes_or_keeps_the_stream_waiting_and_the_server_hear
         run.commit().unwrap();
         run.stop();
         server.sql("INSERT INTO t VALUES (2, 7)");
-        let holder = lock(&server);
+        let holder = server.transaction("LOCK TABLE t");
         let mut run = server.source(&[NO_DATA, USUAL, ("snapshot.lock.timeout.ms", "500")], &offsets);
         let expected = [json!(["c", {"id": 2, "v": 7}])];
         if waits {
@@ -60,11 +46,11 @@ fn a_row_of_a_locked_table_comes_or_keeps_the_stream_waiting_and_the_server_hear
             let records = run.poll_until(|run| told(run, "table public.t is locked by another session") == 1);
             server.sql("SELECT pg_sleep(5)");
             assert_eq!((server.sql(HOLDER), records.len()), (pid, 0), "the server was not kept waiting");
-            unlock(&server, holder);
+            holder.commit();
             assert_eq!(changes(&run.take(1).unwrap()), expected);
         } else {
             assert_eq!(changes(&run.take(1).unwrap()), expected);
-            unlock(&server, holder);
+            holder.commit();
         }
         run.stop();
     }
@@ -79,7 +65,7 @@ fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
     let mut run = server.source(&keys, &Offsets::default());
     wait_for_slot(&server, &mut run);
     let pid = server.sql(HOLDER);
-    let holder = lock(&server);
+    let holder = server.transaction("LOCK TABLE t");
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: None });
     let put_off = "the incremental snapshot of table public.t waits, and the stream goes on";
@@ -88,7 +74,7 @@ fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
     server.sql("INSERT INTO u VALUES (5)");
     assert_eq!((early.len(), changes(&run.take(1).unwrap())), (0, vec![json!(["c", {"id": 5}])]));
     assert_eq!(server.sql(HOLDER), pid, "the server was not kept waiting");
-    unlock(&server, holder);
+    holder.commit();
     let read = run.take(2).unwrap();
     assert!(read.iter().all(|record| json(&record.value)["source"]["snapshot"] == "incremental"));
     assert_eq!(told(&run, put_off), 1, "{:?}", run.context.warnings());
@@ -101,10 +87,10 @@ fn a_snapshot_that_waits_for_a_lock_says_so() {
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
     // Making a slot would wait for the transaction that has the lock.
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
-    let holder = lock(&server);
+    let holder = server.transaction("LOCK TABLE t");
     let mut run = server.source(&[("snapshot.lock.timeout.ms", "500")], &Offsets::default());
     let early = run.poll_until(|run| told(run, "table public.t is locked by another session (process ") == 1);
-    unlock(&server, holder);
+    holder.commit();
     assert_eq!((early.len(), changes(&run.take(1).unwrap())), (0, vec![json!(["r", {"id": 1}])]));
     run.stop();
 }
@@ -123,7 +109,7 @@ fn a_heartbeat_whose_table_is_locked_is_given_up_soon_and_changes_go_on() {
     ];
     let mut run = server.source(&keys, &Offsets::default());
     wait_for_slot(&server, &mut run);
-    let holder = lock(&server);
+    let holder = server.transaction("LOCK TABLE t");
     let pid = server.sql(HOLDER);
     run.poll_until(|run| told(run, "heartbeat.action.query failed") >= 2);
     server.sql("INSERT INTO o VALUES (1)");
@@ -132,7 +118,7 @@ fn a_heartbeat_whose_table_is_locked_is_given_up_soon_and_changes_go_on() {
         changed = run.poll().unwrap().iter().any(|record| &*record.topic == "p.public.o");
     }
     assert_eq!(server.sql(HOLDER), pid, "the stream was kept");
-    unlock(&server, holder);
+    holder.commit();
     while server.sql("SELECT count(*) > 0 FROM t") != "t" {
         run.poll().unwrap();
     }

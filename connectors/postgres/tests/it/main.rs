@@ -29,6 +29,8 @@ mod server;
 mod signals;
 mod sink;
 mod snapshot;
+#[cfg(target_os = "linux")]
+mod threads;
 mod values;
 mod versions;
 mod world;

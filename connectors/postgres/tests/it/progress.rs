@@ -61,6 +61,7 @@ fn a_snapshot_tells_tables_rows_and_time_left_and_the_stream_its_lag() {
 }
 
 #[test]
+#[ignore = "repeats the monitor's an_alert_comes_once_for_each_crossing on a server; part of make test-long"]
 fn a_slot_that_keeps_too_much_is_told_once_and_let_be_by_default() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");

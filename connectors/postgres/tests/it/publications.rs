@@ -97,11 +97,10 @@ fn two_connectors_share_a_publication_and_neither_takes_the_other_s_tables() {
     let keys = |table: &'static str, slot: &'static str| {
         [FILTERED, ("table.include.list", table), ("slot.name", slot), ("snapshot.mode", "no_data")]
     };
-    let active = |count: &str| server.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == count;
     let mut one = server.source(&keys("public.a", "one"), &Offsets::default());
-    one.poll_until(|_| active("1"));
+    one.poll_until(|_| server.streams() == 1);
     let mut two = server.source(&keys("public.b", "two"), &Offsets::default());
-    two.poll_until(|_| active("2"));
+    two.poll_until(|_| server.streams() == 2);
     assert_eq!(listed(&server), "a b");
     server.sql("INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)");
     assert_eq!(changes(&one.take(1).unwrap()), [json!(["c", {"id": 1}])]);
@@ -123,15 +122,14 @@ fn a_slot_that_another_connector_reads_is_told_with_its_name() {
     assert!(found[0].1.contains("slot debezium") && found[0].1.contains("connector test"), "{found:?}");
     assert_eq!(server.validate(&[("name", "test")]), [], "its own configuration may be changed");
     first.stop();
+    server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
     // Another program has it: a task waits and then says so, without having read anything.
     let port = server.port().to_string();
     let mut other = std::process::Command::new(programs().join("pg_recvlogical"));
     other.args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-d", "d", "--slot=debezium", "--start", "-f", "-"]);
     let mut other = other.args(["-o", "proto_version=1", "-o", "publication_names=dbz_publication"]).spawn().unwrap();
-    let active = "SELECT count(*) FROM pg_replication_slots WHERE active";
-    while server.sql(active) != "1" {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
+    server
+        .wait_for("SELECT FROM pg_stat_replication WHERE application_name = 'pg_recvlogical' AND state = 'streaming'");
     let patience = [("slot.max.retries", "1"), ("slot.retry.delay.ms", "300")];
     let mut second = server.source(&patience, &Offsets::default());
     second.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains("pg_recvlogical")));

@@ -147,6 +147,7 @@ fn the_slot_follows_while_captured_tables_are_idle() {
 }
 
 #[test]
+#[ignore = "repeats the machine's restart::heartbeats_come_by_time on a server; part of make test-long"]
 fn heartbeats_come_by_time() {
     let server = Server::start();
     server.sql("CREATE TABLE beats (id serial PRIMARY KEY)");

@@ -2,18 +2,26 @@
 
 #[path = "programs.rs"]
 pub mod programs;
+#[path = "session.rs"]
+pub mod session;
 #[path = "template.rs"]
 mod template;
 
 use programs::{client, newer_programs, programs};
+use rustix::process::{Pid, Signal, kill_process};
+use session::Session;
 use std::{
     net::TcpListener,
     os::unix::{fs::chown, process::CommandExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
+
+/// Time behind which something hangs.
+const HANG: Duration = Duration::from_secs(180);
 
 /// A running server.
 pub struct Server {
@@ -22,6 +30,27 @@ pub struct Server {
     programs: PathBuf,
     settings: Vec<String>,
     child: Option<Child>,
+    /// Sessions of [`Self::sql`] that no thread uses at the moment.
+    idle: Mutex<Vec<Session>>,
+}
+
+/// Waits until `is_done`, and panics with `what` if that never comes.
+pub fn until(what: &str, mut is_done: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !is_done() {
+        assert!(since.elapsed() < HANG, "never: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn children(parent: Pid) -> Vec<Pid> {
+    let listed = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", parent.as_raw_nonzero())).unwrap();
+    listed.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)).collect()
+}
+
+/// Whether a process has ended, even if nobody has collected it.
+fn has_ended(pid: Pid) -> bool {
+    !std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 /// The user that the server runs as when the tests run as root, which it refuses to run as.
@@ -86,8 +115,11 @@ impl Server {
 
     fn in_home(home: TempDir, programs: PathBuf, settings: &[&str]) -> Self {
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut server = Self { home, port: free_port(), programs, settings, child: None };
-        server.launch();
+        let mut server = Self { home, port: free_port(), programs, settings, child: None, idle: Mutex::default() };
+        // Another test may have taken the port meanwhile.
+        while !server.try_launch() {
+            server.port = free_port();
+        }
         server
     }
 
@@ -97,15 +129,20 @@ impl Server {
         let home = home();
         template::copy(&other.data(), &home.path().join("data"));
         let (programs, settings) = (other.programs.clone(), Vec::new());
-        Self { home, port: free_port(), programs, settings, child: None }
+        Self { home, port: free_port(), programs, settings, child: None, idle: Mutex::default() }
     }
 
     pub fn data(&self) -> PathBuf {
         self.home.path().join("data")
     }
 
-    /// Starts the program.
+    /// Starts the program, on the port that it had before.
     pub fn launch(&mut self) {
+        until("the server's port is free", || self.try_launch());
+    }
+
+    /// Starts the program and waits until it takes sessions. Says no if the port is taken.
+    fn try_launch(&mut self) -> bool {
         let log = std::fs::File::create(self.home.path().join("log")).unwrap();
         let mut start = command(&self.programs, "postgres");
         start.args(["-D", self.data().to_str().unwrap(), "-p", &self.port.to_string()]);
@@ -117,16 +154,23 @@ impl Server {
             "max_replication_slots=10",
             "fsync=off",
             "shared_buffers=16MB",
+            "max_connections=30",
+            "wal_init_zero=off",
         ];
         for setting in own.into_iter().chain(self.settings.iter().map(String::as_str)) {
             start.args(["-c", setting]);
         }
-        self.child = Some(start.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        let since = Instant::now();
-        while !self.run("postgres", "SELECT 1").is_ok_and(|answer| answer == "1") {
-            assert!(since.elapsed() < Duration::from_secs(180), "no server: {}", self.log());
-            std::thread::sleep(Duration::from_millis(50));
+        let child = self.child.insert(start.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        let (status, mut has_exited) = (self.home.path().join("data/postmaster.pid"), false);
+        until("the server is ready", || {
+            has_exited = child.try_wait().unwrap().is_some();
+            has_exited || std::fs::read_to_string(&status).is_ok_and(|text| text.trim_end().ends_with("\nready"))
+        });
+        if has_exited {
+            self.child = None;
+            assert!(self.log().contains("could not bind"), "no server: {}", self.log());
         }
+        !has_exited
     }
 
     /// Settings for the next launch.
@@ -138,17 +182,11 @@ impl Server {
         std::fs::read_to_string(self.home.path().join("log")).unwrap_or_default()
     }
 
-    fn run(&self, database: &str, sql: &str) -> Result<String, String> {
-        let done = Command::new(client("psql"))
-            .args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres", "-d", database])
-            .args(["-v", "ON_ERROR_STOP=1", "-qAtX", "-c", sql])
-            .env("PGCONNECT_TIMEOUT", "10")
-            .output()
-            .unwrap();
-        if done.status.success() {
-            return Ok(String::from_utf8(done.stdout).unwrap().trim_end().to_owned());
-        }
-        Err(String::from_utf8_lossy(&done.stderr).into_owned())
+    /// Runs SQL of database `d` in a transaction, which stays open as long as the session is kept.
+    pub fn transaction(&self, sql: &str) -> Session {
+        let mut session = Session::open(self.port, "d").unwrap();
+        session.run(&format!("BEGIN; {sql}")).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        session
     }
 
     /// Runs SQL of database `d` and does not wait for its end.
@@ -168,41 +206,63 @@ impl Server {
         psql.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
-    /// Runs SQL; several statements are one transaction.
+    /// Runs SQL in a new session; several statements are one transaction.
     pub fn psql(&self, database: &str, sql: &str) -> String {
-        self.run(database, sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
-    }
-
-    /// Runs SQL in database `d`, which may fail.
-    pub fn try_sql(&self, sql: &str) -> Result<String, String> {
-        self.run("d", sql)
+        let answer = Session::open(self.port, database).and_then(|mut session| session.run(sql));
+        answer.unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
     /// Has all of its processes stand still, or go on.
     pub fn freeze(&self, still: bool) {
-        use rustix::process::{Pid, Signal, kill_process};
         let Some(child) = &self.child else { return };
         let main = Pid::from_child(child);
-        let children = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", main.as_raw_nonzero())).unwrap();
-        let children = children.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
-        for pid in [main].into_iter().chain(children) {
+        for pid in [main].into_iter().chain(children(main)) {
             // One may have ended meanwhile.
             let _ = kill_process(pid, if still { Signal::STOP } else { Signal::CONT });
         }
     }
 
-    /// Runs SQL in database `d`.
+    /// Runs SQL in database `d`; several statements are one transaction. The session is reset and kept for the next call.
     pub fn sql(&self, sql: &str) -> String {
-        self.psql("d", sql)
+        let kept = self.idle.lock().unwrap().pop();
+        let mut session = kept.unwrap_or_else(|| Session::open(self.port, "d").unwrap());
+        let answer = session.run(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        session.run("DISCARD ALL").unwrap_or_else(|error| panic!("behind {sql}: {error}"));
+        self.idle.lock().unwrap().push(session);
+        answer
+    }
+
+    /// Waits until a query has a row.
+    pub fn wait_for(&self, query: &str) {
+        until(query, || self.sql(&format!("SELECT EXISTS ({query})")) == "t");
+    }
+
+    /// Has the server read its settings and `pg_hba.conf` again, and waits until it has.
+    pub fn reload(&self) {
+        let before = self.sql("SELECT pg_conf_load_time()");
+        self.sql("SELECT pg_reload_conf()");
+        until("the settings are read", || self.sql("SELECT pg_conf_load_time()") != before);
+    }
+
+    /// Has commits wait for a standby that does not exist, or go on. The stream shows a commit that waits, and queries do not.
+    pub fn hold_commits(&self, holds: bool) {
+        self.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", if holds { "nobody" } else { "" }));
+        self.reload();
+        // The checkpointer must have read the setting too. A new session begins only when every process has got its signal.
+        self.psql("d", "CHECKPOINT");
+    }
+
+    /// The number of slots that stream. A slot is active before that, while it is made, and misses what is written then.
+    pub fn streams(&self) -> usize {
+        let streaming = "SELECT count(*) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
+                         WHERE slot_type = 'logical' AND state IN ('catchup', 'streaming')";
+        self.sql(streaming).parse().unwrap()
     }
 
     /// Drops the source's slot, once the server has noticed that its session is over.
     pub fn drop_slot(&self) {
-        let since = Instant::now();
-        while let Err(error) = self.run("d", "SELECT pg_drop_replication_slot('debezium')") {
-            assert!(error.contains("is active") && since.elapsed() < Duration::from_secs(60), "{error}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        self.wait_for("SELECT FROM pg_replication_slots WHERE slot_name = 'debezium' AND NOT active");
+        self.sql("SELECT pg_drop_replication_slot('debezium')");
     }
 
     pub fn port(&self) -> u16 {
@@ -212,27 +272,33 @@ impl Server {
     /// Ends it at once, as a power loss would.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // The children of a killed postmaster end by themselves.
+            self.idle.get_mut().unwrap().clear();
+            let main = Pid::from_child(&child);
+            // So that it starts no further child.
+            let _ = kill_process(main, Signal::STOP);
+            let children = children(main);
             let _ = child.kill();
             let _ = child.wait();
+            // The children of a killed postmaster end by themselves.
+            until("the server's processes end", || children.iter().all(|pid| has_ended(*pid)));
             let _ = std::fs::remove_file(self.data().join("postmaster.pid"));
-            std::thread::sleep(Duration::from_millis(300));
         }
     }
 
     /// Ends it in order, within a bounded time.
     pub fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
-        let pid = rustix::process::Pid::from_child(&child);
-        let _ = rustix::process::kill_process(pid, rustix::process::Signal::INT);
+        self.idle.get_mut().unwrap().clear();
+        let pid = Pid::from_child(&child);
+        let _ = kill_process(pid, Signal::INT);
         let since = Instant::now();
         while child.try_wait().unwrap().is_none() {
             if since.elapsed() > Duration::from_secs(20) {
-                let _ = rustix::process::kill_process(pid, rustix::process::Signal::QUIT);
+                let _ = kill_process(pid, Signal::QUIT);
                 let _ = child.wait();
                 return;
             }
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 }
@@ -240,8 +306,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            let _ =
-                rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::QUIT);
+            let _ = kill_process(Pid::from_child(&child), Signal::QUIT);
             let _ = child.wait();
         }
     }

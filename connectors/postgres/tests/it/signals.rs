@@ -1,6 +1,10 @@
 //! Signals, and incremental snapshots.
 
-use crate::{capture::wait_for_slot, json::json, server::Server};
+use crate::{
+    capture::{store_commit, wait_for_slot},
+    json::json,
+    server::Server,
+};
 use levada_connector_api::{
     SignalTopic, SourceRecord, TaskSignal,
     testkit::{Offsets, SourceRun},
@@ -57,6 +61,8 @@ fn a_table_is_read_anew_while_it_changes_and_over_a_restart() {
                      UPDATE t SET id = id + 100000 WHERE id = 3000 - {round};",
                     round % 70
                 ));
+                // The rounds must last as long as the reading does.
+                std::thread::sleep(std::time::Duration::from_millis(25));
             }
         });
         server.sql(r#"INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.t"]}')"#);
@@ -206,8 +212,7 @@ fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
         wait_for_slot(&server, &mut run);
         server.sql("UPDATE t SET v = 0 WHERE id = 2");
         run.take(1).unwrap();
-        server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
-        server.sql("SELECT pg_reload_conf()");
+        server.hold_commits(true);
         let mut held = server.begin("UPDATE t SET v = v + 1 WHERE id = 1");
         let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
         let mut records = run.poll_until(|_| server.sql(waiting) == "1");
@@ -229,14 +234,13 @@ fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
         let early = run.poll_until(|_| server.sql(tried) == "1");
         let early: Vec<_> = early.iter().map(|record| json(&record.value)).collect();
         assert!(early.is_empty(), "with a restart: {restart}: {early:?}");
-        server.sql("ALTER SYSTEM RESET synchronous_standby_names");
-        server.sql("SELECT pg_reload_conf()");
+        server.hold_commits(false);
         let records = run.take(5).unwrap();
         let read = records.iter().find(|record| json(&record.key)["id"] == 1).unwrap();
         assert_eq!(json(&read.value)["after"]["v"], new, "the chunk is not older than what was streamed");
         assert!(held.wait().unwrap().success());
         run.stop();
-        server.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots");
+        server.drop_slot();
     }
 }
 
@@ -250,16 +254,10 @@ fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
     wait_for_slot(&server, &mut run);
     server.sql("UPDATE t SET v = 1");
     run.take(1).unwrap();
-    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
-    server.sql("SELECT pg_reload_conf()");
-    run.poll_until(|_| server.sql("SHOW synchronous_standby_names") == "nobody");
+    server.hold_commits(true);
     let mut held = server.begin("UPDATE t SET v = 2");
     run.take(1).unwrap();
-    let behind_commit = |offset: levada_connector_api::SourceOffset| offset["messageType"] == "COMMIT";
-    while !offsets.get(serde_json::json!({"server": "p"}).as_object().unwrap()).is_some_and(behind_commit) {
-        run.expect_nothing();
-        run.commit().unwrap();
-    }
+    store_commit(&mut run, &offsets);
     run.stop();
     let mut run = server.source(&keys, &offsets);
     // By the worker: a row of the signal table would be a newer transaction.
@@ -269,8 +267,7 @@ fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
     let tried =
         "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'ROLLBACK --%' OR query LIKE 'SELECT CASE WHEN%'";
     let mut records = run.poll_until(|_| server.sql(tried) != "0");
-    server.sql("ALTER SYSTEM RESET synchronous_standby_names");
-    server.sql("SELECT pg_reload_conf()");
+    server.hold_commits(false);
     while records.is_empty() {
         records = run.poll().unwrap();
     }
@@ -352,6 +349,7 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
 }
 
 #[test]
+#[ignore = "repeats the machine's incremental::what_cannot_be_read_is_left_out on a server; part of make test-long"]
 fn what_can_t_be_read_is_told_and_the_stream_goes_on() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE pair (a int PRIMARY KEY)"));

@@ -5,22 +5,26 @@
 
 use super::{command, other_user};
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Mutex,
 };
 
 const OPTIONS: [&str; 8] = ["-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust"];
 
 /// What is run in each: databases that no test uses are files that every test would copy. A test that makes another
 /// database names `TEMPLATE postgres`.
-const STATEMENTS: [&str; 5] = [
+const STATEMENTS: [&str; 6] = [
     "CREATE DATABASE d STRATEGY = file_copy",
     "UPDATE pg_database SET datistemplate = false",
     "DROP DATABASE template0",
     "DROP DATABASE template1",
     "VACUUM",
+    // The log goes on in a file that is almost all zeros, which `copy` leaves out.
+    "SELECT pg_switch_wal()",
 ];
 
 /// Makes a directory by initdb, with the server's user as its owner.
@@ -28,7 +32,13 @@ pub fn make(programs: &Path, data: &Path) {
     let made = command(programs, "initdb").arg("-D").arg(data).args(OPTIONS).stdout(Stdio::null()).output().unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     let mut alone = command(programs, "postgres");
-    alone.args(["--single", "-j", "-F", "-D"]).arg(data).args(["-c", "exit_on_error=on", "postgres"]);
+    alone.args(["--single", "-j", "-F", "-D"]).arg(data).args([
+        "-c",
+        "exit_on_error=on",
+        "-c",
+        "wal_recycle=off",
+        "postgres",
+    ]);
     alone.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut alone = alone.spawn().unwrap();
     alone.stdin.take().unwrap().write_all((STATEMENTS.join(";\n\n") + ";\n\n").as_bytes()).unwrap();
@@ -38,10 +48,10 @@ pub fn make(programs: &Path, data: &Path) {
 
 /// Copies the version's template, which is made first where there is none.
 pub fn copy_to(programs: &Path, data: &Path) {
-    let wanted = key(programs);
+    let wanted = cached_key(programs);
     let place = directory();
     fs::create_dir_all(&place).unwrap();
-    let place = place.join(format!("pgdata-{}", version(&wanted)));
+    let place = place.join(format!("postgres-template-{}", version(&wanted)));
     // Other tests and other runs of them share it.
     let lock = File::create(place.with_extension("lock")).unwrap();
     loop {
@@ -57,6 +67,12 @@ pub fn copy_to(programs: &Path, data: &Path) {
         }
         lock.unlock().unwrap();
     }
+}
+
+/// Asks each program for its version only once.
+fn cached_key(programs: &Path) -> String {
+    static KEYS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+    KEYS.lock().unwrap().entry(programs.to_owned()).or_insert_with(|| key(programs)).clone()
 }
 
 /// Whatever else makes a template another one, as text.
@@ -95,8 +111,8 @@ fn remake(programs: &Path, place: &Path, key: &str) {
     fs::rename(part.keep(), place).unwrap();
 }
 
-/// Owners and modes too, which the server looks at.
+/// Owners and modes too, which the server looks at. Zeros become holes.
 pub fn copy(from: &Path, to: &Path) {
-    let done = Command::new("cp").args(["-a", "--reflink=auto"]).arg(from).arg(to).output().unwrap();
+    let done = Command::new("cp").args(["-a", "--sparse=always"]).arg(from).arg(to).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }

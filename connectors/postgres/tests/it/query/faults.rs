@@ -6,39 +6,6 @@ use levada_connector_api::{
     ErrorKind,
     testkit::{Offsets, SourceRun},
 };
-use std::{
-    io::Write,
-    process::{Child, Command, Stdio},
-};
-
-/// A psql with an open transaction.
-pub struct Open(Child);
-
-impl Open {
-    pub fn begin(server: &Server, sql: &str) -> Self {
-        let mut child = Command::new("psql")
-            .args(["-h", "127.0.0.1", "-p", &server.port().to_string(), "-U", "postgres", "-d", "d", "-qX"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        let stdin = child.stdin.as_mut().unwrap();
-        writeln!(stdin, "BEGIN; {sql}; SELECT pg_advisory_lock(7);").unwrap();
-        stdin.flush().unwrap();
-        let held = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted";
-        let since = std::time::Instant::now();
-        while server.sql(held) != "1" {
-            assert!(since.elapsed() < std::time::Duration::from_secs(30), "the transaction was not opened");
-        }
-        Self(child)
-    }
-
-    pub fn commit(mut self) {
-        writeln!(self.0.stdin.as_mut().unwrap(), "COMMIT;").unwrap();
-        drop(self.0.stdin.take());
-        assert!(self.0.wait().unwrap().success());
-    }
-}
 
 #[test]
 fn rows_of_transactions_that_end_late_are_not_missed() {
@@ -53,7 +20,7 @@ fn rows_of_transactions_that_end_late_are_not_missed() {
         server.sql("TRUNCATE t RESTART IDENTITY; INSERT INTO t DEFAULT VALUES");
         let mut run = server.query(keys, &Offsets::default());
         assert_eq!(ids(&run.take(1).unwrap()), [1]);
-        let open = Open::begin(&server, "INSERT INTO t DEFAULT VALUES");
+        let open = server.transaction("INSERT INTO t DEFAULT VALUES");
         server.sql("INSERT INTO t DEFAULT VALUES");
         // Its rows would be read now, and the open transaction's, which are before them, never.
         run.expect_nothing();
@@ -64,7 +31,7 @@ fn rows_of_transactions_that_end_late_are_not_missed() {
     let keys = [("mode", "incrementing"), ("table.whitelist", "t"), ("wait.for.transactions", "false")];
     let mut run = server.query(&keys, &Offsets::default());
     run.take(3).unwrap();
-    let open = Open::begin(&server, "INSERT INTO t DEFAULT VALUES");
+    let open = server.transaction("INSERT INTO t DEFAULT VALUES");
     server.sql("INSERT INTO t DEFAULT VALUES");
     assert_eq!(ids(&run.take(1).unwrap()), [5], "as the Java connectors have it");
     open.commit();
@@ -161,7 +128,7 @@ fn a_table_that_is_locked_holds_up_neither_polls_nor_the_stop() {
     server.sql("CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t DEFAULT VALUES");
     for mode in ["bulk", "incrementing"] {
         let mut run = server.query(&[("mode", mode), ("table.whitelist", "t")], &Offsets::default());
-        let open = Open::begin(&server, "LOCK TABLE t IN ACCESS EXCLUSIVE MODE");
+        let open = server.transaction("LOCK TABLE t IN ACCESS EXCLUSIVE MODE");
         run.expect_nothing();
         // It waits for the reader's thread, and that for nothing.
         run.stop();

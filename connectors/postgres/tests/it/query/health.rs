@@ -1,10 +1,7 @@
 //! What holds rows up is in the task's problems within ten seconds, and goes from there when it passes.
 
-use super::{
-    faults::Open,
-    world::{ids, row},
-};
-use crate::server::Server;
+use super::world::{ids, row};
+use crate::server::{Server, session::Session, until};
 use levada_connector_api::{
     Severity,
     testkit::{Offsets, SourceRun},
@@ -42,13 +39,13 @@ fn transactions_locks_and_tables_that_count_anew_are_reported() {
     let mut run = server.query(&KEYS, &Offsets::default());
     assert_eq!(ids(&run.take(9).unwrap()).len(), 9);
     assert!(run.context.problems().is_empty());
-    let open = Open::begin(&server, "INSERT INTO t DEFAULT VALUES");
+    let open = server.transaction("INSERT INTO t DEFAULT VALUES");
     server.sql("INSERT INTO t DEFAULT VALUES");
     reported(&mut run, Severity::Degraded, "for a transaction that may still add rows before them: that of process");
     open.commit();
     assert_eq!(ids(&run.take(2).unwrap()), [10, 11]);
     well(&mut run);
-    let open = Open::begin(&server, "LOCK TABLE t");
+    let open = server.transaction("LOCK TABLE t");
     reported(&mut run, Severity::Stalled, "table t is locked by another session (process");
     open.commit();
     well(&mut run);
@@ -76,24 +73,18 @@ fn a_server_that_is_frozen_down_or_full_is_reported() {
     reported(&mut run, Severity::Stalled, "does not answer");
     server.launch();
     well(&mut run);
-    let mut holders: Vec<_> = (0..5).map(|_| server.begin("SELECT pg_sleep(60)")).collect();
-    let full =
-        "SELECT count(*) > 4 FROM pg_stat_activity WHERE query LIKE '%pg_sleep%' AND backend_type = 'client backend'";
     run.stop();
-    while server.try_sql(full).is_ok_and(|answer| answer != "t") {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    holders.push(server.begin("SELECT pg_sleep(60)"));
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    // A refused session takes no place, and one that has just ended may still have its place.
+    let mut holders = Vec::new();
+    until("the server is full", || {
+        holders.extend(Session::open(server.port(), "d"));
+        holders.len() == 6
+    });
     let task = levada_connector_api::SourceConnector::task(&*super::world::connector(super::world::CONFLUENT));
     let mut config = server.query_config(&KEYS);
     config.insert("tables".to_owned(), r#"[["public", "t"]]"#.to_owned());
     let mut run = SourceRun::start_task(task, config, &Offsets::default()).unwrap();
     reported(&mut run, Severity::Stalled, "too many clients");
-    for mut holder in holders {
-        holder.kill().unwrap();
-        holder.wait().unwrap();
-    }
     server.kill();
     run.stop();
 }

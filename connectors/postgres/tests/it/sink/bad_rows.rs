@@ -292,18 +292,11 @@ fn a_row_that_is_locked_is_waited_for_or_tried_again() {
     let mut keys = UPSERT.to_vec();
     keys.push(("connection.url", url.as_str()));
     let mut sink = server.sink(Class::Confluent, &keys);
-    std::thread::scope(|scope| {
-        let server = &server;
-        let holder = scope.spawn(|| server.sql("BEGIN; UPDATE t SET name = 'held'; SELECT pg_sleep(2); COMMIT"));
-        while server
-            .sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%pg_sleep(2)%' AND pid <> pg_backend_pid()")
-            == "0"
-        {}
-        let error = sink.put(&[row(0, 1, "new")]).unwrap_err();
-        assert_eq!(error.kind, ErrorKind::Retriable);
-        assert!(error.message.contains("55P03"), "{error}");
-        holder.join().unwrap();
-    });
+    let holder = server.transaction("UPDATE t SET name = 'held'");
+    let error = sink.put(&[row(0, 1, "new")]).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Retriable);
+    assert!(error.message.contains("55P03"), "{error}");
+    holder.commit();
     sink.put(&[row(0, 1, "new")]).unwrap();
     assert_eq!(server.sql("SELECT name FROM t"), "new");
     sink.stop();
@@ -340,8 +333,7 @@ fn a_deadlock_is_tried_again() {
                  UPDATE t SET name = 'other' WHERE id = 1; COMMIT",
             )
         });
-        let held = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-        while server.sql(held) == "0" {}
+        server.wait_for("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
         // It may take row 1 again before the other wakes up, and then leaves the third try to the runtime.
         while let Err(error) = sink.put(&[row(0, 1, "new"), row(1, 2, "new")]) {
             assert!(error.kind == ErrorKind::Retriable && error.message.contains("40P01"), "{error}");
@@ -356,7 +348,8 @@ fn a_deadlock_is_tried_again() {
 #[test]
 fn a_full_disk_of_the_server_is_waited_for() {
     let server = Server::start();
-    server.sql("CREATE TABLE t (id int, name text)");
+    // A session that is kept would keep the table's first file open.
+    server.psql("d", "CREATE TABLE t (id int, name text)");
     let file = server.data().join(server.sql("SELECT pg_relation_filepath('t')"));
     // Where every write finds the disk full.
     std::fs::remove_file(&file).unwrap();

@@ -25,7 +25,7 @@ fn a_server_is_asked_for_what_the_sink_needs() {
     let hba = server.data().join("pg_hba.conf");
     let before = std::fs::read_to_string(&hba).unwrap();
     std::fs::write(&hba, format!("host all locked 127.0.0.1/32 scram-sha-256\n{before}")).unwrap();
-    server.sql("SELECT pg_reload_conf()");
+    server.reload();
     let at = |port: u16, database: &str| format!("jdbc:postgresql://127.0.0.1:{port}/{database}");
     let right = at(server.port(), "d");
     let ask = |class, user_key: &str, url: &str, user: &str, more: &[(&str, &str)]| {

@@ -139,14 +139,10 @@ fn a_commit_that_is_still_under_way_is_waited_for() {
     keys.extend([("connection.url", url.as_str()), ("max.retries", "1000")]);
     let mut sink = server.sink_of(Class::Confluent, &keys, &GroupOffsets::new()).unwrap();
     let waiting = |of: &str| {
-        let sql = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'levada' AND ";
-        while server.sql(&format!("{sql}{of}")) == "0" {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+        server.wait_for(&format!("SELECT FROM pg_stat_activity WHERE application_name = 'levada' AND {of}"));
     };
     // A standby that does not exist: a commit waits for it, and others don't see it yet.
-    server.psql("d", "ALTER SYSTEM SET synchronous_standby_names = 'none'");
-    server.sql("SELECT pg_reload_conf()");
+    server.hold_commits(true);
     let batch = [row(0, 0, "a"), row(1, 1, "b")];
     std::thread::scope(|scope| {
         let written = scope.spawn(|| {
@@ -157,8 +153,7 @@ fn a_commit_that_is_still_under_way_is_waited_for() {
         waiting("wait_event = 'SyncRep'");
         let first = server.sql("SELECT min(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
         waiting(&format!("pid <> {first} AND (wait_event_type = 'Lock' OR wait_event = 'SyncRep')"));
-        server.psql("d", "ALTER SYSTEM RESET synchronous_standby_names");
-        server.sql("SELECT pg_reload_conf()");
+        server.hold_commits(false);
         written.join().unwrap();
     });
     assert_eq!(rows(&server), "0 1");

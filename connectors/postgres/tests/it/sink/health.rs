@@ -31,16 +31,11 @@ fn reported(sink: &mut SinkRun, id: i32, words: &str, mend: impl FnOnce()) {
 fn a_locked_table_and_a_server_that_is_frozen_or_down_are_reported() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text)");
-    let mut sink = server.sink(Class::Confluent, &[("max.retries", "10000"), ("retry.backoff.ms", "50")]);
+    let keys = [("max.retries", "10000"), ("retry.backoff.ms", "50"), ("connection.backoff.ms", "50")];
+    let mut sink = server.sink(Class::Confluent, &keys);
     sink.put(&[row(0, 0, "a")]).unwrap();
-    let mut lock = server.begin("BEGIN; LOCK TABLE t; SELECT pg_sleep(100)");
-    while server.sql("SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock'")
-        == "0"
-    {}
-    reported(&mut sink, 1, "table t is locked by another session (process", || {
-        server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE '%pg_sleep(100)'");
-        lock.wait().unwrap();
-    });
+    let lock = server.transaction("LOCK TABLE t");
+    reported(&mut sink, 1, "table t is locked by another session (process", || lock.commit());
     server.freeze(true);
     reported(&mut sink, 2, "it is frozen or overloaded", || server.freeze(false));
     server.kill();
