@@ -121,6 +121,9 @@ impl TopicCreator {
             new.has_chosen_replication = config.given(replication_key).is_some();
             if new.has_chosen_replication {
                 new.replication_factor = replication.min(brokers);
+            } else if !self.quorum.image().is_cluster() {
+                // A `default.replication.factor` from a cluster's file must not leave a single node without groups and transactions.
+                new.replication_factor = 1;
             }
             let segment_bytes = segment_bytes.to_string();
             let configs =
