@@ -3,7 +3,7 @@
 use super::{
     decode::Decoder,
     form::{self, Template},
-    position::{Position, partitions, positions},
+    position::{Position, partitions, record_positions},
 };
 use crate::cli::{
     CliError,
@@ -97,11 +97,11 @@ async fn consume(kafka: &Kafka, decoder: Option<&Decoder>, arguments: &ConsumeAr
     read.sort();
     read.dedup();
     let from = arguments.from.unwrap_or(if arguments.follow { Position::Latest } else { Position::Earliest });
-    let starts = positions(kafka, &read, from).await?;
+    let starts = record_positions(kafka, &read, from).await?;
     let mut ends: HashMap<(Arc<str>, i32), i64> = HashMap::new();
     if !arguments.follow {
         let found = match arguments.until {
-            Some(until) => positions(kafka, &read, until).await?,
+            Some(until) => record_positions(kafka, &read, until).await?,
             None => kafka.admin.list_offsets(&read, LATEST, true).await?,
         };
         ends = read.iter().cloned().zip(found).collect();

@@ -2,9 +2,12 @@
 
 use crate::cli::{CliError, remote::Kafka};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
-use levada_client::admin::{EARLIEST, LATEST};
-use levada_env::Env;
-use std::{str::FromStr, sync::Arc};
+use levada_client::{
+    ReaderOptions,
+    admin::{EARLIEST, LATEST},
+};
+use levada_env::{Env, time::Duration};
+use std::{collections::VecDeque, ops::Range, str::FromStr, sync::Arc};
 
 /// A place in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +92,56 @@ pub(in crate::cli) async fn positions(
     };
     let bounds = starts.into_iter().zip(ends).enumerate();
     Ok(bounds.map(|(place, (start, end))| within(position, start, end, times.get(place).copied())).collect())
+}
+
+/// As [`positions`], but `-N` counts committed records and not offsets: markers and aborted records take offsets too.
+pub(super) async fn record_positions(
+    kafka: &Kafka,
+    partitions: &[(Arc<str>, i32)],
+    position: Position,
+) -> Result<Vec<i64>, CliError> {
+    let Position::Last(count) = position else { return positions(kafka, partitions, position).await };
+    let starts = kafka.admin.list_offsets(partitions, EARLIEST, false).await?;
+    let ends = kafka.admin.list_offsets(partitions, LATEST, true).await?;
+    let mut found = Vec::with_capacity(partitions.len());
+    for (partition, (start, end)) in partitions.iter().zip(starts.into_iter().zip(ends)) {
+        found.push(start_of_last(kafka, partition, start..end.max(start), count).await?);
+    }
+    Ok(found)
+}
+
+/// The offset from which `offsets` holds `count` committed records, or its start. Reads backwards in growing steps.
+async fn start_of_last(
+    kafka: &Kafka,
+    (topic, partition): &(Arc<str>, i32),
+    offsets: Range<i64>,
+    count: i64,
+) -> Result<i64, CliError> {
+    let mut reader =
+        kafka.cluster.reader("levada-cli", ReaderOptions { read_committed: true, ..ReaderOptions::default() });
+    let (mut to, mut missing, mut step) = (offsets.end, count, count);
+    while missing > 0 {
+        if to - offsets.start <= missing {
+            return Ok(offsets.start);
+        }
+        let from = to.saturating_sub(step).max(offsets.start);
+        let mut last = VecDeque::new();
+        reader.assign(&[(Arc::clone(topic), *partition, Some(from))]).await?;
+        while reader.positions().iter().any(|(_, _, at)| at.is_none_or(|at| at < to)) {
+            let next = reader.next(Duration::from_secs(1), |_, _, _, record| {
+                if record.offset < to {
+                    last.push_back(record.offset);
+                }
+                if last.len() as i64 > missing {
+                    last.pop_front();
+                }
+            });
+            next.await?;
+        }
+        missing -= last.len() as i64;
+        (to, step) = (last.front().copied().unwrap_or(from), step.saturating_mul(4));
+    }
+    Ok(to)
 }
 
 /// `found` is what the broker says of the time that is asked for; -1 where all records are older.
