@@ -502,7 +502,7 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [id, ms_since_progress, call, ms_in_call, lag, in_flight_bytes]
+                      required: [id, ms_since_progress, call, ms_in_call, lag, in_flight_bytes, guarantee]
                       properties:
                         id: {type: integer, minimum: 0}
                         ms_since_progress: {type: integer, minimum: 0}
@@ -510,6 +510,7 @@ paths:
                         ms_in_call: {type: [integer, "null"]}
                         lag: {type: [integer, "null"]}
                         in_flight_bytes: {type: [integer, "null"]}
+                        guarantee: {enum: [exactly_once, at_least_once, null], description: "What holds for a source task now; null for a sink, and before the task has started"}
                       additionalProperties: false
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}

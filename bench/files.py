@@ -5,11 +5,11 @@ classes run with an exactly-once source too."""
 import os
 import time
 
-from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, memory_mb
+from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, memory_mb
 
 LINES = 1_000_000
 LIMIT = 300.0
-SOURCES = {"at-least-once": [], "exactly-once": ["exactly.once.source.support=enabled"]}
+SOURCES = {"at-least-once": [AT_LEAST_ONCE], "exactly-once": ["exactly.once.source.support=enabled"]}
 CONVERTERS = {"StringConverter": {"key.converter": connect.STRING, "value.converter": connect.STRING},
               "JsonConverter": {"key.converter": connect.JSON, "value.converter": connect.JSON,
                                 "value.converter.schemas.enable": "false"}}

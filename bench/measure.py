@@ -16,6 +16,8 @@ import levada  # noqa: E402
 WORK = ROOT / "target/bench"
 PEER = ROOT / "target/peers/kafka"
 TICKS = os.sysconf("SC_CLK_TCK")
+# For sections that compare with at-least-once peers, or count records by end offsets.
+AT_LEAST_ONCE = "exactly.once.source.support=disabled"
 
 
 def cpu_seconds(*pids):

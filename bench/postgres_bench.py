@@ -10,7 +10,7 @@ import time
 
 import confluent_kafka
 import pg8000.native
-from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, levada, median, memory_mb
+from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, levada, median, memory_mb
 
 import admin
 import postgres
@@ -24,6 +24,8 @@ CHURN = ("DO $$ BEGIN FOR i IN 1..{} LOOP IF i % 2 = 0 THEN INSERT INTO items (n
          "qty = qty + 1, name = 'upd ' || i WHERE id = i; END IF; IF i % 100 = 0 THEN COMMIT; END IF; END LOOP; END $$")
 LATENCY_RATE = 100
 LIMIT = 400.0
+# Without this variable Levada runs at least once, as Debezium does here.
+MODE = "LEVADA_WORKER_EXACTLY_ONCE_SOURCE_SUPPORT"
 
 
 def source(server, **more):
@@ -174,7 +176,7 @@ def main(options):
     server = postgres.Server(home / "pg", shared_buffers="512MB", max_wal_size="8GB", max_replication_slots="10", autovacuum="off",
                              checkpoint_timeout="1h")
     try:
-        node = daemon("postgres-levada")
+        node = daemon("postgres-levada", *([] if MODE in os.environ else [AT_LEAST_ONCE]))
         try:
             measure_source("Levada", node.rest_url, node.bootstrap, [node.pid], server, options)
         finally:

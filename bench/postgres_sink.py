@@ -6,7 +6,7 @@ import os
 import time
 
 import confluent_kafka
-from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
 
 import admin
 import postgres
@@ -99,7 +99,7 @@ def main(options):
     server = postgres.Server(home / "pg", shared_buffers="512MB", max_wal_size="4GB", max_replication_slots="10")
     node = peer = None
     try:
-        node = daemon("postgres-sink-levada")
+        node = daemon("postgres-sink-levada", AT_LEAST_ONCE)
         produce(server, node, options)
         worker = connect.Connect(node.rest_url)
         fill("Levada", "defaults", worker, [node.pid], server, "levada", options)

@@ -40,7 +40,7 @@ make_input() {
 
 start() { # start DATA-DIR
   "$LEVADA" serve --data-dir "$1" --kafka-listen "$KAFKA" --rest-listen "$REST" --set offset.flush.interval.ms=100 \
-    --set exactly.once.source.support=enabled >>levada.log 2>&1 </dev/null &
+    >>levada.log 2>&1 </dev/null &
   PID=$!
   for _ in $(seq 600); do
     curl -sf -o /dev/null "http://$REST/connectors" && return
@@ -118,7 +118,7 @@ settled
 COPY=$(sha256sum <packages.copy.txt | cut -d' ' -f1)
 printf 'sha256 %s (copy)\n' "$COPY"
 [ "$COPY" = "$SUM" ] || fail "the copy differs from the original: $(cmp packages.txt packages.copy.txt 2>&1)"
-printf 'byte-identical across kill -9: no line lost, none doubled (exactly.once.source.support=enabled)\n'
+printf 'byte-identical across kill -9: no line lost, none doubled, with the default settings\n'
 printf '%s records in %s s with the crash, peak memory after it %s MB\n' "$RECORDS" \
   "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" "$(peak_memory)"
 stop

@@ -66,7 +66,7 @@ def show(home, program):
         for name, config in (("customers", source(database.port)), ("totals", sink(database.port))):
             answer = worker.create(name, config)
             assert answer.status == 201, answer
-        levada.wait_for(lambda: sum(admin.end_offsets(daemon.bootstrap, "shop.public.customers").values()) >= CUSTOMERS, 60,
+        levada.wait_for(lambda: len(admin.read_committed(daemon.bootstrap, "shop.public.customers")) >= CUSTOMERS, 60,
                         lambda: f"the customers are captured: {worker.get('/v1/connectors')}")
         print(f"{CUSTOMERS} customers captured after {time.monotonic() - begin:.1f} s", flush=True)
         with open(home / "application.log", "wb") as log:

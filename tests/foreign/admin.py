@@ -44,7 +44,7 @@ def members(bootstrap, group):
 
 
 def read_all(bootstrap, topic):
-    """Every record of the topic as confluent-kafka messages, partition by partition, in offset order."""
+    """Every committed record of the topic as confluent-kafka messages, partition by partition, in offset order."""
     admin = client(bootstrap)
     partitions = [TopicPartition(topic, p) for p in admin.list_topics(topic, timeout=TIMEOUT).topics[topic].partitions]
     first = {tp.partition: f.result(TIMEOUT).offset for tp, f in admin.list_offsets({p: OffsetSpec.earliest() for p in partitions}).items()}
@@ -52,7 +52,8 @@ def read_all(bootstrap, topic):
     wanted = {p: end[p] for p in end if end[p] > first[p]}
     if not wanted:
         return []
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "none", "enable.auto.commit": False, "log_level": 0})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "none", "enable.auto.commit": False, "log_level": 0,
+                         "enable.partition.eof": True, "fetch.wait.max.ms": 10})
     consumer.assign([TopicPartition(topic, p, first[p]) for p in wanted])
     found, last = [], time.monotonic()
     while wanted:
@@ -61,29 +62,32 @@ def read_all(bootstrap, topic):
             last = time.monotonic()
         assert time.monotonic() - last < TIMEOUT, f"{topic}: no more records in {TIMEOUT} s, short of {wanted}"
         for message in batch:
-            assert message.error() is None, message.error()
-            found.append(message)
-            if message.offset() + 1 >= wanted.get(message.partition(), -1):
+            if message.error() is None:
+                found.append(message)
+            else:
+                # A partition that ends with a transaction's marker has no record at its last offset.
+                assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+            if message.offset() + (message.error() is None) >= wanted.get(message.partition(), -1):
                 wanted.pop(message.partition(), None)
     consumer.close()
     return sorted((m for m in found if m.offset() < end[m.partition()]), key=lambda m: (m.partition(), m.offset()))
 
 
-def read_committed(bootstrap, topic):
-    """The committed records of a topic that transactions write, up to the first open transaction; in offset order per partition."""
-    left = set(client(bootstrap).list_topics(topic, timeout=TIMEOUT).topics[topic].partitions)
+def read_committed(bootstrap, *topics):
+    """The committed records of topics that transactions write, up to the first open transaction; in offset order per partition."""
+    left = {(topic, p) for topic in topics for p in client(bootstrap).list_topics(topic, timeout=TIMEOUT).topics[topic].partitions}
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "none", "enable.auto.commit": False, "log_level": 0,
                          "isolation.level": "read_committed", "enable.partition.eof": True, "fetch.wait.max.ms": 10})
-    consumer.assign([TopicPartition(topic, p, 0) for p in left])
+    consumer.assign([TopicPartition(topic, p, 0) for topic, p in left])
     found, end = [], time.monotonic() + 4 * TIMEOUT
     while left:
-        assert time.monotonic() < end, f"{topic}: partitions {left} have no end"
+        assert time.monotonic() < end, f"partitions {left} have no end"
         for message in consumer.consume(1000, timeout=0.1):
             if message.error() is None:
                 found.append(message)
             else:
                 assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-                left.discard(message.partition())
+                left.discard((message.topic(), message.partition()))
     consumer.close()
     return found
 

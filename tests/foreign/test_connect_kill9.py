@@ -1,6 +1,6 @@
 """file -> topic -> file while the daemon is killed with SIGKILL at random moments.
 
-The source is at-least-once: no line missing, order kept. Levada's sink is exactly-once: its file is the topic."""
+Where the daemon is killed, the source is set to at-least-once: no line missing, order kept. Levada's sink is exactly-once: its file is the topic."""
 import random
 import time
 
@@ -13,6 +13,7 @@ import lines
 
 LINES = 300_000
 KILLS = 5
+AT_LEAST_ONCE = ["exactly.once.source.support=disabled"]
 
 
 def count_lines(path):
@@ -53,7 +54,7 @@ def wait_until_sunk(daemon, topic, out, last):
 
 @pytest.mark.timeout(600)
 def test_file_to_topic_to_file_across_kill9(daemons, scratch, rounds):
-    source, daemon = seeded(), daemons()
+    source, daemon = seeded(), daemons(AT_LEAST_ONCE)
     for number in range(rounds):
         topic, path, out = f"lines-{number}", scratch / f"in-{number}", scratch / f"out-{number}"
         lines.write_lines(path, 0, LINES)
@@ -100,7 +101,7 @@ def test_exactly_once_sink_of_six_partitions_across_kill9(daemons, scratch, roun
 
 @pytest.mark.timeout(600)
 def test_apaches_classes_lose_nothing_across_kill9(daemons, scratch):
-    source, daemon = seeded(), daemons()
+    source, daemon = seeded(), daemons(AT_LEAST_ONCE)
     topic, path, out = "apache", scratch / "in", scratch / "out"
     lines.write_lines(path, 0, LINES)
     admin.create_topic(daemon.bootstrap, topic, 1)

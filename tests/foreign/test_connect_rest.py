@@ -223,8 +223,10 @@ def test_sink_offsets_are_the_consumer_groups(worker, broker, source, unique, sc
     topic, name, out = source[3], unique("sink"), scratch / "out.txt"
     assert worker.create(name, connect.file_sink(out, topic)).body["type"] == "sink"
     levada.wait_for(lambda: out.exists() and out.read_text() == "one\ntwo\nthree\n", 60, "the sink has written the lines")
-    levada.wait_for(lambda: admin.committed(broker.bootstrap, f"connect-{name}", topic) == {0: 3}, 90, "the group's offset is committed")
-    wanted = {"offsets": [{"partition": {"kafka_topic": topic, "kafka_partition": 0}, "offset": {"kafka_offset": 3}}]}
+    # An exactly-once source leaves a marker behind its records.
+    end = admin.end_offsets(broker.bootstrap, topic)
+    levada.wait_for(lambda: admin.committed(broker.bootstrap, f"connect-{name}", topic) == end, 90, "the group's offset is committed")
+    wanted = {"offsets": [{"partition": {"kafka_topic": topic, "kafka_partition": 0}, "offset": {"kafka_offset": end[0]}}]}
     levada.wait_for(lambda: worker.get(f"/connectors/{name}/offsets").body == wanted, 30, "the offsets endpoint shows it")
     worker.put(f"/connectors/{name}/stop")
     worker.wait_for_states(name, "STOPPED")

@@ -1,4 +1,6 @@
-"""Source connectors with exactly.once.source.support=enabled: readers of committed records get each record once, whatever is killed."""
+"""Exactly-once sources: readers of committed records get each record once, whatever is killed.
+
+test_exactly_once_default.py has the cases in which the default yields to at least once."""
 import json
 import time
 
@@ -10,7 +12,7 @@ import connect
 import levada
 import lines
 from cluster import Cluster
-from test_connect_kill9 import count_lines, seeded
+from test_connect_kill9 import AT_LEAST_ONCE, count_lines, seeded
 from test_postgres import server, source as postgres_source  # noqa: F401 (`server` is a fixture)
 
 ENABLED = ["exactly.once.source.support=enabled"]
@@ -44,13 +46,14 @@ def kill_while_it_writes(daemon, topic, chance, give_work):
 
 @pytest.mark.timeout(1200)
 def test_files_are_copied_byte_for_byte_across_kill9_with_each_boundary(daemons, scratch, rounds):
-    chance, daemon, path = seeded(), daemons(ENABLED), scratch / "in"
+    chance, daemon, path = seeded(), daemons(), scratch / "in"
     boundaries, step, kills = ("poll", "interval", "connector"), 20_000, 4 * rounds
     worker = connect.Connect(daemon.rest_url)
     path.touch()
     for name in boundaries:
         admin.create_topic(daemon.bootstrap, name, 1)
-        keys = {**REQUIRED, "transaction.boundary": name, "batch.size": "500"}
+        # The first source shows the default: neither it nor the daemon has a key about transactions.
+        keys = {"batch.size": "500", **({} if name == "poll" else {"transaction.boundary": name})}
         assert worker.create(f"{name}-in", connect.levada_source(path, name, **keys)).status == 201
         assert worker.create(f"{name}-out", connect.levada_sink(scratch / name, name)).status == 201
     for number in range(kills):
@@ -68,7 +71,7 @@ def test_files_are_copied_byte_for_byte_across_kill9_with_each_boundary(daemons,
 
 @pytest.mark.timeout(1200)
 def test_postgresql_rows_and_changes_come_once_across_kill9(daemons, server, rounds):  # noqa: F811
-    chance, daemon, topic, step = seeded(), daemons(ENABLED), "shop.public.items", 10_000
+    chance, daemon, topic, step = seeded(), daemons(), "shop.public.items", 10_000
 
     def insert(rows):
         server.sql(f"INSERT INTO items (name) SELECT 'item ' || n FROM generate_series(1, {rows}) n", "shop")
@@ -79,7 +82,7 @@ def test_postgresql_rows_and_changes_come_once_across_kill9(daemons, server, rou
     server.sql("CREATE TABLE items (id serial PRIMARY KEY, name text)", "shop")
     insert(step)
     admin.create_topic(daemon.bootstrap, topic, 3)
-    config = {**postgres_source(server), **REQUIRED, "value.converter.schemas.enable": "false", "slot.retry.delay.ms": "100",
+    config = {**postgres_source(server), "value.converter.schemas.enable": "false", "slot.retry.delay.ms": "100",
               "slot.max.retries": "600", "include.schema.changes": "true"}
     kill_while_it_writes(daemon, topic, chance, lambda: connect.Connect(daemon.rest_url).create("shop", config))
     wait_for(daemon, lambda: step in ids(), "the snapshot is committed")
@@ -163,10 +166,10 @@ def test_an_open_transaction_is_lost_to_a_crash_a_timeout_or_a_newer_producer_an
 
 
 def test_a_connector_that_demands_transactions_is_refused_where_it_cannot_have_them(daemons, scratch):
-    worker = connect.Connect(daemons().rest_url)
+    worker = connect.Connect(daemons(AT_LEAST_ONCE).rest_url)
     for keys in (REQUIRED, HELD_OPEN):
         answer = worker.create("in", connect.levada_source(scratch / "in", "t", **keys))
         assert answer.status == 400 and "exactly.once.source.support=enabled" in answer.text
     standard_input = {"connector.class": "FileStreamSource", "topic": "t", **REQUIRED}
-    answer = connect.Connect(daemons(ENABLED).rest_url).create("in", standard_input)
+    answer = connect.Connect(daemons().rest_url).create("in", standard_input)
     assert answer.status == 400 and "does not support exactly-once" in answer.text

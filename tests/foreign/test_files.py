@@ -1,5 +1,4 @@
 """CSV files that are moved into a directory -> topic -> Parquet files below another, while the daemon is killed with SIGKILL: the examples as they are."""
-import collections
 import contextlib
 import json
 import pathlib
@@ -54,13 +53,8 @@ def test_csv_files_become_parquet_files_across_kill9(daemons):
     levada.wait_for(finished, 120, lambda: f"all files are read: {worker.get('/v1/connectors')}")
     assert not list((daemon.directory / "in").glob("*.csv")) and not list((daemon.directory / "bad").iterdir())
     ids = [json.loads(message.key())["payload"]["id"] for message in admin.read_all(daemon.bootstrap, "sales")]
-    times = collections.Counter(ids)
-    assert sorted(times) == list(range(FILES * ROWS)), "each row of each file is there"
-    # Of the file that was being read, what was not committed comes again.
-    again = {number // ROWS for number, count in times.items() if count > 1}
-    assert len(again) <= 2 * KILLS, f"rows of {len(again)} files came again after {KILLS} kills"
-    print(f"{len(ids) - len(times)} rows of {len(again)} files came again")
-    end = {0: len(ids)}
+    assert sorted(ids) == list(range(FILES * ROWS)), "each row of each file is there once"
+    end = admin.end_offsets(daemon.bootstrap, "sales")
     levada.wait_for(lambda: admin.committed(daemon.bootstrap, "connect-sales-as-parquet", "sales") == end, 60,
                     lambda: f"all files are written: {worker.get('/v1/connectors')}")
     with duckdb.connect() as sql:

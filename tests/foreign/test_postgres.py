@@ -15,6 +15,7 @@ import confluent_kafka
 import confluent_kafka.admin
 import pytest
 
+import admin
 import connect
 import levada
 import postgres
@@ -375,8 +376,7 @@ def test_many_new_topics_and_heartbeats_hold_nothing_up(daemons, server):
 
     def records(of):
         topics = [topic for topic in consumer.list_topics(timeout=10).topics if topic.startswith(of)]
-        ends = [consumer.get_watermark_offsets(confluent_kafka.TopicPartition(topic, 0), timeout=10)[1] for topic in topics]
-        return len(ends), sum(ends)
+        return len(topics), len(admin.read_committed(daemon.bootstrap, *topics))
 
     wanted = tables, tables * 500
     levada.wait_for(lambda: records("shop.public.m") == wanted, 60, lambda: f"{records('shop.public.m')} of {wanted}")

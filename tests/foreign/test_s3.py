@@ -359,7 +359,7 @@ def test_parquet_and_avro_of_others_are_read(broker, rest, store, bucket, unique
                   "format.class": f"{FORMATS}.{kind}", "s3.poll.interval.ms": "200", "key.converter": connect.STRING, "value.converter": connect.JSON,
                   "value.converter.schemas.enable": "false", "value.converter.decimal.format": "NUMERIC"}
         assert worker.create(name, config).status == 201
-        levada.wait_for(lambda: admin.end_offsets(broker.bootstrap, topic)[0] >= len(rows), 60, lambda: f"{worker.get(f'/connectors/{name}/status')}")
+        levada.wait_for(lambda: len(admin.read_committed(broker.bootstrap, topic)) >= len(rows), 60, lambda: f"{worker.get(f'/connectors/{name}/status')}")
         found = [json.loads(message.value(), parse_float=decimal.Decimal) for message in admin.read_all(broker.bootstrap, topic)]
         times = [None if row["at"] is None else round((row["at"] - EPOCH).total_seconds() * 1000) * unit for row in rows]
         expected = [dict(row, day=(row["day"] - EPOCH.date()).days, at=time, ratio=None if row["ratio"] is None else decimal.Decimal(repr(row["ratio"])))

@@ -215,7 +215,7 @@ def sourced(broker, rest, topic, scratch, schema, rows, converter, **more):
               "error.path": str(scratch / "bad"), "input.file.pattern": ".*", "key.converter": connect.STRING, "value.converter": converter, **more}
     worker = connect.Connect(rest)
     assert worker.create(topic, config).status == 201
-    levada.wait_for(lambda: admin.end_offsets(broker.bootstrap, topic) == {0: len(rows)}, 60, lambda: f"all is sent: {worker.get(f'/connectors/{topic}/status')}")
+    levada.wait_for(lambda: len(admin.read_committed(broker.bootstrap, topic)) == len(rows), 60, lambda: f"all is sent: {worker.get(f'/connectors/{topic}/status')}")
     assert worker.delete(topic).status == 204
 
 

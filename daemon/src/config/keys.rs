@@ -276,8 +276,8 @@ const WORKER: &[Row] = &[
     (
         "exactly.once.source.support",
         Kind::OneOf(&["disabled", "preparing", "enabled"]),
-        "disabled",
-        "With enabled, sources write records and offsets in one transaction.",
+        "",
+        "Whether sources write records and offsets in one transaction. Unset: with the broker of this process, where a source can.",
     ),
     (
         "scheduled.rebalance.max.delay.ms",

@@ -1,6 +1,6 @@
 //! Checks connector configurations without running a node: for `levada doctor`.
 
-use super::{NodeError, plugins, worker};
+use super::{NodeError, external, plugins, worker};
 use crate::{
     config::Settings,
     connect::{
@@ -24,7 +24,8 @@ impl Doctor {
     pub async fn open(env: &Env, settings: &Settings) -> Result<Self, NodeError> {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
-        let policy = worker::options(settings, String::new(), providers.clone(), None)?.policy;
+        let has_broker = external::servers(env, settings).is_none();
+        let policy = worker::options(settings, String::new(), providers.clone(), None, has_broker)?.policy;
         Ok(Self { registry, providers, policy })
     }
 

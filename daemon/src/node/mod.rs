@@ -100,7 +100,7 @@ impl Node {
         };
         let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
-        let mut options = worker::options(&settings, advertised.clone(), providers, Some(&*log.bus))?;
+        let mut options = worker::options(&settings, advertised.clone(), providers, Some(&*log.bus), broker.is_some())?;
         worker::default_replication_factor(&mut options, &settings, log.replication_factor);
         let runtime = tokio::runtime::Handle::current();
         let (bus, ways, dial) = (log.bus.clone(), log.transports.clone(), log.dial.clone());

@@ -9,7 +9,7 @@ use crate::{
         converter,
         store::TopicSpec,
         task::TaskTimes,
-        validate::{Converters, Policy},
+        validate::{Converters, ExactlyOnceSources, Policy},
         worker::{ClientDefaults, ConverterDefaults, RestartPolicy, WorkerOptions},
     },
 };
@@ -20,7 +20,7 @@ use levada_connector_api::{
 use std::collections::BTreeSet;
 
 use levada_env::Env;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 const WORKER: Table = Table::Worker;
 
@@ -30,7 +30,11 @@ pub(super) fn options(
     worker_id: String,
     providers: Providers,
     bus: Option<&dyn Bus>,
+    has_broker: bool,
 ) -> Result<WorkerOptions, NodeError> {
+    let expiration =
+        settings.get(Table::Broker, "transactional.id.expiration.ms").and_then(|ms| ms.trim().parse().ok());
+    let times = TaskTimes::default();
     Ok(WorkerOptions {
         worker_id,
         providers,
@@ -42,7 +46,8 @@ pub(super) fn options(
             offset_flush_interval: settings.millis(WORKER, "offset.flush.interval.ms"),
             offset_flush_timeout: settings.millis(WORKER, "offset.flush.timeout.ms"),
             call_timeout: settings.millis(WORKER, "task.call.timeout.ms"),
-            ..TaskTimes::default()
+            transactional_id_expiration: expiration.map_or(times.transactional_id_expiration, Duration::from_millis),
+            ..times
         },
         call_timeout: settings.millis(WORKER, "plugin.call.timeout.ms"),
         graceful_timeout: settings.millis(WORKER, "task.shutdown.graceful.timeout.ms"),
@@ -52,12 +57,21 @@ pub(super) fn options(
         policy: Policy {
             client_override: settings.text(WORKER, "connector.client.config.override.policy").to_owned(),
             topic_creation: settings.boolean(WORKER, "topic.creation.enable"),
-            exactly_once_sources: settings.text(WORKER, "exactly.once.source.support") == "enabled",
+            exactly_once_sources: exactly_once_sources(settings, has_broker),
             worker_group: settings.text(WORKER, "group.id").to_owned(),
         },
         restart: restart_policy(settings),
         topic_tracking: settings.boolean(WORKER, "topic.tracking.enable"),
     })
+}
+
+/// On an external Kafka the default is Kafka Connect's: the cluster may have no transactions, or no permissions for them.
+fn exactly_once_sources(settings: &Settings, has_broker: bool) -> ExactlyOnceSources {
+    match settings.get(WORKER, "exactly.once.source.support") {
+        Some("enabled") => ExactlyOnceSources::Enabled,
+        None if has_broker => ExactlyOnceSources::ByDefault,
+        _ => ExactlyOnceSources::Disabled,
+    }
 }
 
 /// Defaults of the connectors' clients.

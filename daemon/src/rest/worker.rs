@@ -8,7 +8,7 @@ use super::{
     extract::{Json, Params, Query},
     paths,
 };
-use crate::{telemetry::Logger, ui};
+use crate::{connect::task::Guarantee, telemetry::Logger, ui};
 use axum::{
     Json as Answer,
     extract::State,
@@ -102,6 +102,7 @@ pub async fn connector_health(State(rest): State<RestState>, params: Params) -> 
                 "ms_in_call": health.call.map(|(_, age)| age.as_millis() as u64),
                 "lag": positions.as_ref().and_then(|positions| positions.lag_of_task(*number, &all)),
                 "in_flight_bytes": health.in_flight_bytes,
+                "guarantee": health.guarantee.map(Guarantee::name),
             })
         })
         .collect();

@@ -52,7 +52,8 @@ async fn records_are_transformed_and_what_fails_goes_into_the_dead_letter_queue(
     eventually("the bad line is in the queue as it came", || async { text(&path("dead.txt")) == "not json\n" }).await;
     let committed = || async {
         let (_, offsets) = request(&rest, "GET", "/connectors/sink/offsets", None).await;
-        offsets.contains("\"kafka_topic\":\"lines\"") && offsets.contains("\"kafka_offset\":3")
+        // Three lines, and the marker of their transaction.
+        offsets.contains("\"kafka_topic\":\"lines\"") && offsets.contains("\"kafka_offset\":4")
     };
     eventually("offsets are those of the topic that was read", committed).await;
     let (_, metrics) = request(&rest, "GET", "/metrics", None).await;

@@ -25,7 +25,9 @@ impl World {
     async fn new(lines: usize) -> Self {
         let home = tempfile::tempdir().unwrap();
         let (rest, broker) = (format!("127.0.0.1:{}", free_port()), format!("127.0.0.1:{}", free_port()));
-        let node = start_with(&home.path().join("data"), &rest, &[("broker.listeners", &broker)]).await.unwrap();
+        // The tests name exact lags and offsets, so no marker may stand between the lines.
+        let keys = [("broker.listeners", broker.as_str()), ("exactly.once.source.support", "disabled")];
+        let node = start_with(&home.path().join("data"), &rest, &keys).await.unwrap();
         let world = Self { home, rest, broker, node };
         let text: Vec<String> = (0..lines).map(|line| format!("line {line}\n")).collect();
         fs::write(world.path("in.txt"), text.concat()).unwrap();

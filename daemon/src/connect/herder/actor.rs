@@ -19,6 +19,7 @@ use crate::connect::{
     bus::{self, Bus},
     store::{ConfigChange, ConfigStore, ConnectorEntry, OffsetStore, StatusKey, TargetState, WriteRight},
     task::TaskId,
+    validate::ExactlyOnceSources,
     worker::{Worker, WorkerOptions},
 };
 use levada_connector_api::Config;
@@ -354,6 +355,7 @@ impl Actor {
             let has_generations = entry.as_ref().is_some_and(|entry| self.has_generations(entry));
             let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.busy) else { return };
             slot.has_generations = has_generations;
+            slot.stands_in = self.options.policy.exactly_once_sources == ExactlyOnceSources::ByDefault;
             match next_step(entry.as_ref(), slot) {
                 Step::Nothing => return self.settled(name),
                 Step::Forget => return self.forget(name),

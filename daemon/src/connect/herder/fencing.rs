@@ -2,6 +2,9 @@
 //!
 //! Each commit of task configurations begins a generation. The connector's owner fences the transactional ids of as many tasks as the last
 //! `tasks-fencing-NAME` record counts, and then writes the new count. The tasks on all workers wait for that record.
+//!
+//! With the defaults, a group can mix nodes that have transactions and workers without a broker that have none. Such a worker never fences
+//! as an owner, so a node whose tasks have waited for [`OWNER_TIME`] fences in its place.
 
 use super::{
     actor::{Actor, version_of},
@@ -14,6 +17,7 @@ use crate::connect::{
     config_provider::Providers,
     store::{ConnectorEntry, State, StatusKey, WriteRight, fence_producer},
     task::TaskId,
+    validate::ExactlyOnceSources,
     worker::{Admission, Failure},
 };
 use levada_connector_api::Config;
@@ -27,6 +31,8 @@ use tokio::{
 /// Longest time of one try, during which nothing else happens to the connector, and the pause before the next.
 const FENCE_TIME: Duration = Duration::from_secs(10);
 const FENCE_RETRY: Duration = Duration::from_secs(1);
+/// How long another worker leaves the fencing to the connector's owner.
+const OWNER_TIME: Duration = Duration::from_secs(5);
 
 /// How many tasks must be fenced. A single task that follows a single task fences it when it starts.
 fn zombies(former: usize, wanted: usize) -> usize {
@@ -37,7 +43,8 @@ impl Actor {
     /// Whether the connector's tasks run in generations.
     pub(super) fn has_generations(&self, entry: &ConnectorEntry) -> bool {
         let is_source = |config| self.view.kind(config) == "source";
-        self.options.policy.exactly_once_sources && entry.config.as_ref().is_some_and(is_source)
+        self.options.policy.exactly_once_sources != ExactlyOnceSources::Disabled
+            && entry.config.as_ref().is_some_and(is_source)
     }
 
     /// Fences the former tasks apart from the herder.
@@ -49,7 +56,13 @@ impl Actor {
         let (bus, done, name, generation) =
             (Arc::clone(&self.bus), self.done.0.clone(), name.to_owned(), entry.generation);
         let (config, providers) = (entry.config.clone().unwrap_or_default(), self.options.providers.clone());
+        let is_owner = self.slots.get(&name).is_some_and(|slot| slot.share.has_instance());
+        let view = Arc::clone(&self.view);
         tokio::spawn(async move {
+            if !is_owner && time::timeout(OWNER_TIME, fenced_or_replaced(&view, &name, generation)).await.is_ok() {
+                let _ = done.send(Done { name, outcome: Outcome::Released }).await;
+                return;
+            }
             if is_retry {
                 time::sleep(FENCE_RETRY).await;
             }
@@ -62,7 +75,8 @@ impl Actor {
     /// Lets the tasks of `generation` start, unless there is a newer one by now.
     pub(super) async fn fenced(&mut self, name: &str, generation: u64, result: bus::Result<()>) {
         let Some(entry) = self.entry(name).filter(|entry| entry.generation == generation) else { return };
-        let Some(slot) = self.slots.get_mut(name).filter(|slot| slot.share.has_instance()) else { return };
+        let Some(slot) = self.slots.get_mut(name).filter(|slot| slot.fences(entry.tasks.len())) else { return };
+        let is_owner = slot.share.has_instance();
         let written = match result {
             Ok(()) => self.store.put_task_count(name, entry.tasks.len(), &self.view.duty().right()).await,
             Err(error) => Err(error),
@@ -77,7 +91,7 @@ impl Actor {
                 tracing::warn!(connector = name, "{text}");
                 self.view.events.add(name, "warning", None, text.clone());
                 // Invariant 11.
-                if !entry.tasks.is_empty() {
+                if is_owner && !entry.tasks.is_empty() {
                     let (trace, version) = (Failure::connect(text).trace, version_of(&self.view, &entry));
                     self.view.statuses.put_safe(
                         StatusKey::Task(name.to_owned(), 0),
@@ -106,6 +120,13 @@ impl Actor {
         });
         Some(Admission(Arc::new(move || Box::pin(Arc::clone(&applicant).ask()))))
     }
+}
+
+/// Waits until the tasks of `generation` wait for no fencing any more.
+async fn fenced_or_replaced(view: &View, name: &str, generation: u64) {
+    let is_due = |entry: &ConnectorEntry| entry.generation == generation && entry.is_fencing_due;
+    let _ =
+        view.config_changed.subscribe().wait_for(|()| !view.config.read().connector(name).is_some_and(is_due)).await;
 }
 
 /// Fences with the client and the login of the connector's tasks. They can have transactions where the worker's own client has none:

@@ -50,6 +50,8 @@ pub(super) struct Slot {
     pub divide: bool,
     /// Whether all tasks end with each commit of task configurations, and new ones wait for the fencing: see [`super::fencing`].
     pub has_generations: bool,
+    /// Whether this worker fences for an owner that does not.
+    pub stands_in: bool,
     /// Whether the last try to fence failed.
     pub fencing_failed: bool,
     pub tasks: BTreeMap<usize, TaskSlot>,
@@ -58,6 +60,11 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    /// Whether this worker fences the former tasks when `tasks` new ones wait for that.
+    pub(super) fn fences(&self, tasks: usize) -> bool {
+        self.share.has_instance() || (self.stands_in && (0..tasks).any(|number| self.share.has_task(number)))
+    }
+
     /// An instance that leaves this worker and comes back gets a new try.
     pub(super) fn set_share(&mut self, share: Share) {
         if !share.has_instance() {
@@ -145,7 +152,7 @@ pub(super) fn next_step(wanted: Option<&ConnectorEntry>, slot: &Slot) -> Step {
         return Step::StopTasks(stop);
     }
     let is_fencing_due = slot.has_generations && wanted.is_some_and(|entry| entry.is_fencing_due);
-    if is_fencing_due && slot.share.has_instance() {
+    if is_fencing_due && slot.fences(tasks.len()) {
         return Step::Fence;
     }
     let start: Vec<usize> =
@@ -272,6 +279,13 @@ mod tests {
         owner.tasks.clear();
         let other = Slot { share: Share::Only([1].into()), has_generations: true, ..Slot::default() };
         assert_eq!((next_step(Some(&entry), &owner), next_step(Some(&entry), &other)), (Step::Fence, Step::Nothing));
+        let stand_in = |task| Slot {
+            share: Share::Only([task].into()),
+            has_generations: true,
+            stands_in: true,
+            ..Slot::default()
+        };
+        assert_eq!([1, 2].map(|task| next_step(Some(&entry), &stand_in(task))), [Step::Fence, Step::Nothing]);
         entry.is_fencing_due = false;
         assert_eq!(next_step(Some(&entry), &other), Step::StartTasks(vec![1]));
     }

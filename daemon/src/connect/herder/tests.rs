@@ -146,7 +146,7 @@ async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
 #[tokio::test]
 async fn no_exactly_once_task_starts_while_the_former_ones_are_not_fenced() {
     let (bus, mut options) = (MemoryBus::new(), options());
-    options.policy.exactly_once_sources = true;
+    options.policy.exactly_once_sources = crate::connect::validate::ExactlyOnceSources::Enabled;
     let (handle, worker) = herder_with(&bus, options).await;
     handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&handle, "c", 2).await;

@@ -1,14 +1,18 @@
 //! When an exactly-once source task ends its transaction. Pure.
 //!
 //! A transaction ends only directly behind a checkpoint. Otherwise it would hold records that its offsets don't cover, and the task would
-//! send those records again after a restart.
+//! send those records again after a restart. The exception is a task whose transactions are on only by default: see [`Transaction::is_overdue`].
 
+use super::SourceTaskOptions;
 use levada_connector_api::Config;
 use levada_env::Instant;
 use std::time::Duration;
 
 /// With `poll`, polls that follow each other without a pause share a transaction for this long. A commit waits for the disk several times.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a pause waits for a checkpoint, where the task may commit without one.
+const PAUSE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// `transaction.boundary`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,11 +64,50 @@ pub(super) struct Transaction {
     pub(super) since: Instant,
     /// Whether the offsets that wait for the commit cover every record of the transaction.
     pub(super) is_covered: bool,
+    /// When the transaction got its first record.
+    pub(super) opened: Option<Instant>,
+    /// How long records wait for a checkpoint; `None` for as long as it takes.
+    patience: Option<Duration>,
+    /// Whether records were committed that no committed offset covers. A restart would send them again.
+    pub(super) is_ahead_of_offsets: bool,
 }
 
 impl Transaction {
-    pub(super) fn new(boundary: TransactionBoundary, now: Instant) -> Self {
-        Self { boundary, since: now, is_covered: true }
+    pub(super) fn new(options: &SourceTaskOptions, now: Instant) -> Self {
+        // The rest of the timeout is for a slow poll and the commit.
+        let patience = options.may_leave_transactions.then(|| options.producer.transaction_timeout / 4);
+        Self {
+            boundary: options.boundary,
+            since: now,
+            is_covered: true,
+            opened: None,
+            patience,
+            is_ahead_of_offsets: false,
+        }
+    }
+
+    /// A record has joined the transaction.
+    pub(super) fn appended(&mut self) {
+        self.is_covered = false;
+        self.opened.get_or_insert_with(Instant::now);
+    }
+
+    /// The commit has succeeded, and the next transaction is empty.
+    pub(super) fn committed(&mut self, now: Instant) {
+        self.is_ahead_of_offsets = !self.is_covered;
+        (self.since, self.is_covered, self.opened) = (now, true, None);
+    }
+
+    /// Whether the task commits records that no checkpoint covers. Otherwise the transaction would time out at each try, and readers
+    /// would wait for it. Once the task is ahead of its offsets, further waiting protects nothing.
+    pub(super) fn is_overdue(&self, is_pausing: bool, now: Instant) -> bool {
+        let (Some(opened), Some(patience), false) = (self.opened, self.patience, self.is_covered) else { return false };
+        let patience = match (self.is_ahead_of_offsets, is_pausing) {
+            (true, _) => BUSY_INTERVAL,
+            (false, true) => PAUSE_PATIENCE,
+            (false, false) => patience,
+        };
+        now.saturating_duration_since(opened) >= patience
     }
 
     /// Whether the task commits at this place.
@@ -86,9 +129,36 @@ mod tests {
 
     fn due(boundary: TransactionBoundary, is_covered: bool, age_ms: u64) -> [bool; 3] {
         let since = Instant::now();
-        let transaction = Transaction { boundary, since, is_covered };
+        let transaction =
+            Transaction { boundary, is_covered, ..Transaction::new(&SourceTaskOptions::default(), since) };
         let now = since + Duration::from_millis(age_ms);
         [Place::InsidePoll, Place::EndOfPoll, Place::Idle].map(|place| transaction.is_due(place, now))
+    }
+
+    #[test]
+    fn only_transactions_by_default_stop_waiting_for_a_checkpoint() {
+        let start = Instant::now();
+        let overdue = |transaction: &Transaction, is_pausing, ages_ms: [u64; 2]| {
+            let opened = transaction.opened.unwrap_or(start);
+            ages_ms.map(|age| transaction.is_overdue(is_pausing, opened + Duration::from_millis(age)))
+        };
+        let mut strict = Transaction::new(&SourceTaskOptions::default(), start);
+        strict.appended();
+        assert_eq!(overdue(&strict, true, [0, 1_000_000]), [false; 2]);
+
+        let options = SourceTaskOptions { may_leave_transactions: true, ..SourceTaskOptions::default() };
+        let mut transaction = Transaction::new(&options, start);
+        assert_eq!(overdue(&transaction, false, [0, 1_000_000]), [false; 2], "it is empty");
+        transaction.appended();
+        assert_eq!(overdue(&transaction, false, [14_999, 15_000]), [false, true]);
+        assert_eq!(overdue(&transaction, true, [999, 1000]), [false, true]);
+        transaction.committed(start);
+        transaction.appended();
+        assert_eq!(overdue(&transaction, false, [99, 100]), [false, true]);
+        transaction.is_covered = true;
+        transaction.committed(start);
+        transaction.appended();
+        assert_eq!(overdue(&transaction, false, [14_999, 15_000]), [false, true], "a checkpoint restores the patience");
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod boundary;
 mod commit;
 mod context;
 mod options;
+mod producer;
 mod record;
 mod runner;
 mod signals;

@@ -20,6 +20,8 @@ pub struct SourceTaskOptions {
     pub producer: ProducerOptions,
     /// Where transactions end, if the producer has a transactional id.
     pub boundary: TransactionBoundary,
+    /// Whether transactions are on only by default. The task then goes on at least once where it would fail or hold its readers back.
+    pub may_leave_transactions: bool,
     /// How missing topics are made; `None` without `topic.creation.*`, or with `topic.creation.enable=false`: then the log's own
     /// automatic creation decides, and without it the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,

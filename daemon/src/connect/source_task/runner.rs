@@ -7,14 +7,15 @@ use super::{
     boundary::{Place, Transaction},
     commit::commit,
     context::Context,
+    producer,
     record::{RecordSender, Sent},
 };
 use crate::connect::{
     bus::{AckReport, BusProducer, ProduceFailure},
     submitted_records::SubmittedRecords,
     task::{
-        CommitTimer, FailedRecord, Shared, Stage, StartError, TargetState, TaskFailure, TaskHandle, TaskMetrics,
-        TaskRuntime, TaskStatus, ThreadKind, start_thread,
+        CommitTimer, FailedRecord, Guarantee, Shared, Stage, StartError, TargetState, TaskFailure, TaskHandle,
+        TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
     },
 };
 use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceBatch, SourceTask};
@@ -50,13 +51,10 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     if !shared.wait_to_begin() {
         return Ok(());
     }
-    let open = || shared.runtime.bus.producer(spec.options.producer.clone(), shared.owner.clone());
-    let Some(producer) = shared.open_bus("producer", open)? else { return Ok(()) };
+    let Some(producer) = producer::first(shared, &mut spec)? else { return Ok(()) };
     let offsets = spec.offsets.clone();
     let exactly_once = spec.options.producer.transactional_id.is_some();
-    if exactly_once && shared.open_bus("check of the task's generation", || spec.offsets.admit())?.is_none() {
-        return Ok(());
-    }
+    shared.set_guarantee(if exactly_once { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
     let context = Arc::new(Context {
         shared: shared.clone(),
         offsets,
@@ -73,7 +71,7 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     let mut runner = Runner {
         shared,
         timer: CommitTimer::new(spec.options.times, now),
-        transaction: exactly_once.then(|| Transaction::new(spec.options.boundary, now)),
+        transaction: exactly_once.then(|| Transaction::new(&spec.options, now)),
         spec,
         task,
         producer,
@@ -84,6 +82,7 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
         poll_failures: 0,
         context,
         idle_polls: 0,
+        has_warned: false,
     };
     let result = match started {
         Ok(()) => {
@@ -116,6 +115,8 @@ struct Runner<'a> {
     context: Arc<Context>,
     /// Polls without records in a row, with nothing left to do.
     idle_polls: u32,
+    /// Whether the log has the warning of a commit without a checkpoint.
+    has_warned: bool,
 }
 
 impl Runner<'_> {
@@ -134,12 +135,15 @@ impl Runner<'_> {
                 }
             }
             let Some(batch) = self.poll()? else {
-                self.commit_at(Place::Idle)?;
+                self.commit_after_poll(Place::Idle)?;
                 continue;
             };
             let (records, checkpoints) = (batch.records.len(), batch.checkpoints.len());
             if records > 0 || checkpoints > 0 {
                 self.timer.touch(Instant::now());
+                if !self.renew_transactional_id()? {
+                    break;
+                }
             }
             self.send(batch)?;
             // A source without more records for now: what is open waits for nothing.
@@ -148,7 +152,7 @@ impl Runner<'_> {
             self.take_acks()?;
             self.tell_acknowledged();
             if self.transaction.is_some() {
-                self.commit_at(if records == 0 { Place::Idle } else { Place::EndOfPoll })?;
+                self.commit_after_poll(if records == 0 { Place::Idle } else { Place::EndOfPoll })?;
             } else if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
                 self.commit()?;
             }
@@ -173,7 +177,7 @@ impl Runner<'_> {
 
     /// Whether all is acknowledged and committed.
     fn is_settled(&self) -> bool {
-        self.is_idle() && !self.submitted.has_committable()
+        self.is_idle() && !self.submitted.has_committable() && self.is_covered()
     }
 
     fn is_idle(&self) -> bool {
@@ -263,7 +267,7 @@ impl Runner<'_> {
                     self.appended += 1;
                     match &mut self.transaction {
                         // Offsets need not wait for single records: the commit waits for all of them.
-                        Some(transaction) => transaction.is_covered = false,
+                        Some(transaction) => transaction.appended(),
                         None => self.submitted.appended(batch),
                     }
                 }
@@ -297,7 +301,7 @@ impl Runner<'_> {
             }
             let Some(first) = failures.first() else { break };
             if self.transaction.is_some() {
-                return Err(self.transaction_failed(&first.error));
+                return Err(self.batch_failed(first));
             }
             // What is accepted as lost here is told as done by the next report.
             failures.into_iter().map(|failure| self.refused(failure)).fold(Ok(()), Result::and)?;

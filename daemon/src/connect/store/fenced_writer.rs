@@ -21,7 +21,7 @@ const ROUND: usize = 256;
 /// Bytes of a batch. The records are small and spread over many partitions.
 const BATCH_BYTES: usize = 16 * 1024;
 /// Readers of the worker's topics wait this long for a transaction whose worker has died, unless another worker fences it.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the first try of a transaction. A partition's leader waits longer for a coordinator that is frozen; a new producer finds its successor.
 const FIRST_TRY: Duration = Duration::from_secs(3);
 /// How long writes wait for the first producer, before they go on without it.

@@ -3,7 +3,7 @@
 //! A member of the group has this right for one [`Tenure`]: from its join until the coordinator drops it. The group's member
 //! begins and ends a tenure, and the herder hands it to the stores as a [`WriteRight`].
 
-use super::fenced_writer::{FencedWriter, Request};
+use super::fenced_writer::{FencedWriter, Request, TRANSACTION_TIMEOUT};
 use crate::connect::bus::{self, BoxFuture, Bus, BusError, OwnerToken, ProducerOptions, WriteRecord};
 use std::{fmt, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
@@ -109,6 +109,12 @@ impl fmt::Debug for Tenure {
 /// Fences the producer that has `transactional_id`: the log aborts its open transaction and refuses its further ones.
 pub async fn fence_producer(bus: &dyn Bus, transactional_id: String) -> bus::Result<()> {
     let (client_id, transactional_id) = ("connect-worker-fencing".to_owned(), Some(transactional_id));
-    let options = ProducerOptions { client_id, transactional_id, ..ProducerOptions::default() };
+    // A broker with a low `transaction.max.timeout.ms` would refuse the default.
+    let options = ProducerOptions {
+        client_id,
+        transactional_id,
+        transaction_timeout: TRANSACTION_TIMEOUT,
+        ..ProducerOptions::default()
+    };
     bus.producer(options, OwnerToken::new()).await.map(drop)
 }

@@ -7,6 +7,9 @@ use std::time::Duration;
 /// Wait between tries when the log can't be reached.
 pub(in crate::connect) const BUS_RETRY: Duration = Duration::from_millis(500);
 
+/// The name of that wait in the task's health.
+const OPENING: &str = "connection to the log";
+
 impl Shared {
     /// As Connect, a paused task is not even started. False when the task was asked to stop first.
     pub(in crate::connect) fn wait_to_begin(&self) -> bool {
@@ -22,19 +25,31 @@ impl Shared {
     pub(in crate::connect) fn open_bus<'a, T>(
         &'a self,
         what: &str,
-        mut open: impl FnMut() -> BoxFuture<'a, BusResult<T>>,
+        open: impl FnMut() -> BoxFuture<'a, BusResult<T>>,
     ) -> Result<Option<T>, TaskFailure> {
+        self.wait_for_bus(what, open).map_err(|error| TaskFailure::bus(&format!("could not start the {what}"), &error))
+    }
+
+    /// [`Shared::open_bus`] for a caller that looks at the log's refusal.
+    pub(in crate::connect) fn wait_for_bus<'a, T>(
+        &'a self,
+        what: &str,
+        mut open: impl FnMut() -> BoxFuture<'a, BusResult<T>>,
+    ) -> BusResult<Option<T>> {
         loop {
             match self.wait_or_stop(open()) {
                 None => return Ok(None),
-                Some(Ok(opened)) => return Ok(Some(opened)),
                 Some(Err(error)) if error.is_retriable() => {
                     tracing::warn!(connector = %self.id.connector, task = self.id.task, %error, "no {what} yet");
+                    self.call_failed(OPENING, &format!("no {what} yet: {error}"));
                     if self.wait_stop(BUS_RETRY) {
                         return Ok(None);
                     }
                 }
-                Some(Err(error)) => return Err(TaskFailure::bus(&format!("could not start the {what}"), &error)),
+                Some(answer) => {
+                    self.call_succeeded(OPENING);
+                    return answer.map(Some);
+                }
             }
         }
     }

@@ -45,6 +45,25 @@ pub enum StopOutcome {
     Abandoned,
 }
 
+/// What a crash does to the records of a source task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guarantee {
+    /// The last records can come again.
+    AtLeastOnce,
+    /// Readers of committed records get each one once.
+    ExactlyOnce,
+}
+
+impl Guarantee {
+    /// Name for people and machines.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AtLeastOnce => "at_least_once",
+            Self::ExactlyOnce => "exactly_once",
+        }
+    }
+}
+
 /// Derived health, for `/v1` and metrics. Never a reason to change Connect's own states (invariant 11).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskHealth {
@@ -54,6 +73,8 @@ pub struct TaskHealth {
     pub call: Option<(&'static str, Duration)>,
     /// Source: bytes not yet acknowledged.
     pub in_flight_bytes: u64,
+    /// Source: what holds now; `None` until the task has its producer.
+    pub guarantee: Option<Guarantee>,
     /// Sink: records between the position and the end of its partitions. What is read may be uncommitted for long.
     pub unread: Option<u64>,
     /// Sink: the partitions that it has, or had when it failed.

@@ -32,7 +32,7 @@ pub use errors::{ErrorPolicy, Stage, Tolerance};
 pub(in crate::connect) use errors::{FailedRecord, MIN_RETRY_DELAY};
 pub use failing::FailingCall;
 pub(in crate::connect) use failure::{TaskFailure, exception_class, push_causes};
-pub use handle::{StartError, StopOutcome, TargetState, TaskHandle, TaskHealth};
+pub use handle::{Guarantee, StartError, StopOutcome, TargetState, TaskHandle, TaskHealth};
 pub use metrics::TaskMetrics;
 pub use recent::FailedRecords;
 pub(in crate::connect) use retry::{Tried, converted, with_retries};
@@ -70,6 +70,8 @@ pub struct TaskTimes {
     pub call_timeout: Duration,
     /// How long a task without new records waits before it commits what it has.
     pub idle_commit_delay: Duration,
+    /// The broker's `transactional.id.expiration.ms`.
+    pub transactional_id_expiration: Duration,
 }
 
 impl Default for TaskTimes {
@@ -79,6 +81,7 @@ impl Default for TaskTimes {
             offset_flush_timeout: Duration::from_secs(5),
             call_timeout: Duration::from_secs(300),
             idle_commit_delay: Duration::from_millis(100),
+            transactional_id_expiration: Duration::from_secs(7 * 24 * 3600),
         }
     }
 }

@@ -4,8 +4,8 @@
 //! abandoned and counted. Invariant 8: nothing is reported for an incarnation after its end.
 
 use super::{
-    StartError, StopOutcome, TargetState, TaskFailure, TaskHandle, TaskHealth, TaskId, TaskMetrics, TaskRuntime,
-    TaskStatus,
+    Guarantee, StartError, StopOutcome, TargetState, TaskFailure, TaskHandle, TaskHealth, TaskId, TaskMetrics,
+    TaskRuntime, TaskStatus,
     call::{CallGuard, CallWatch},
     failing::FailingCalls,
     huge_pages::CountedThread,
@@ -49,6 +49,7 @@ pub(in crate::connect) struct Shared {
     pub(in crate::connect) owner: OwnerToken,
     pub(in crate::connect) runtime: TaskRuntime,
     in_flight_bytes: AtomicU64,
+    guarantee: Mutex<Option<Guarantee>>,
     has_lag: bool,
     started: Instant,
     progress_micros: AtomicU64,
@@ -81,6 +82,7 @@ impl Shared {
             owner: OwnerToken::new(),
             runtime,
             in_flight_bytes: AtomicU64::new(0),
+            guarantee: Mutex::new(None),
             has_lag,
             started: Instant::now(),
             progress_micros: AtomicU64::new(0),
@@ -212,6 +214,11 @@ impl Shared {
     /// Notes how much is open or in flight.
     pub(in crate::connect) fn set_in_flight_bytes(&self, bytes: usize) {
         self.set_work(&self.in_flight_bytes, bytes as u64);
+    }
+
+    /// Notes what a crash would do to a source's records now.
+    pub(in crate::connect) fn set_guarantee(&self, guarantee: Guarantee) {
+        *self.guarantee.lock() = Some(guarantee);
     }
 
     /// Notes how many records are behind the position.
@@ -386,6 +393,7 @@ impl Shared {
             since_progress: self.started.elapsed().saturating_sub(progress),
             call: self.call.current(),
             in_flight_bytes: self.in_flight_bytes.load(Ordering::Relaxed),
+            guarantee: *self.guarantee.lock(),
             unread: self.has_lag.then(|| self.unread.load(Ordering::Relaxed)),
             partitions: self.partitions.lock().clone(),
             ended: self.is_ended(),

@@ -6,27 +6,82 @@ use levada_connector_api::{Config, ExactlyOnceSupport, SourceConnector};
 
 const SUPPORT: &str = "exactly.once.support";
 const BOUNDARY: &str = "transaction.boundary";
+const TOLERANCE: &str = "errors.tolerance";
+const TIMEOUT: &str = "producer.override.transaction.timeout.ms";
+
+/// With a shorter timeout, one slow poll or a change of leader ends a transaction.
+const LEAST_TIMEOUT_MS: u64 = 10_000;
+
+/// `exactly.once.source.support`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExactlyOnceSources {
+    /// `disabled` or `preparing`, or unset on an external Kafka.
+    #[default]
+    Disabled,
+    /// Unset on the broker of this process. Transactions must not break a connector that works without them (ADR 10).
+    ByDefault,
+    /// `enabled`.
+    Enabled,
+}
+
+/// Whether the tasks of a source connector write in transactions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Transactions {
+    /// The worker or the connector has none.
+    Unavailable,
+    /// The connector would work worse with them, for this reason.
+    Declined(String),
+    /// Nobody asked for them. A task gives the guarantee up where it would otherwise fail or hold its readers back.
+    Preferred,
+    /// The worker's or the connector's configuration asks for them.
+    Required,
+}
 
 impl Policy {
     /// Whether the connector's tasks write in transactions. Fails with the reason when the configuration asks for transactions
     /// that it can't have. Runs plugin code.
-    pub fn uses_transactions(&self, connector: &dyn SourceConnector, config: &Config) -> Result<bool, String> {
-        let reason = if !self.exactly_once_sources {
-            "This worker does not have exactly-once source support enabled. Set exactly.once.source.support=enabled for the worker"
-        } else if connector.exactly_once_support(config) != ExactlyOnceSupport::Supported {
-            "The connector does not support exactly-once semantics with the provided configuration. Change the configuration"
-        } else {
-            return Ok(true);
-        };
-        demanding_key(config).map_or(Ok(false), |key| Err(format!("{reason}, or remove {key}.")))
+    pub fn transactions(&self, connector: &dyn SourceConnector, config: &Config) -> Result<Transactions, String> {
+        decide(self.exactly_once_sources, config, || connector.exactly_once_support(config))
     }
+}
+
+fn decide(
+    worker: ExactlyOnceSources,
+    config: &Config,
+    support: impl FnOnce() -> ExactlyOnceSupport,
+) -> Result<Transactions, String> {
+    let demand = demanding_key(config);
+    let reason = if worker == ExactlyOnceSources::Disabled {
+        "This worker does not have exactly-once source support enabled. Set exactly.once.source.support=enabled for the worker"
+    } else if support() != ExactlyOnceSupport::Supported {
+        "The connector does not support exactly-once semantics with the provided configuration. Change the configuration"
+    } else if worker == ExactlyOnceSources::Enabled || demand.is_some() {
+        return Ok(Transactions::Required);
+    } else {
+        return Ok(obstacle(config).map_or(Transactions::Preferred, Transactions::Declined));
+    };
+    demand.map_or(Ok(Transactions::Unavailable), |key| Err(format!("{reason}, or remove {key}.")))
+}
+
+fn is_set(config: &Config, key: &str, value: &str) -> bool {
+    config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
 }
 
 /// The key whose value can't be honoured without transactions.
 fn demanding_key(config: &Config) -> Option<&'static str> {
     let demands = [(SUPPORT, "required"), (BOUNDARY, "interval"), (BOUNDARY, "connector")];
-    let is_set = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
-    demands.into_iter().find_map(|(key, value)| is_set(key, value).then_some(key))
+    demands.into_iter().find_map(|(key, value)| is_set(config, key, value).then_some(key))
+}
+
+/// Why the connector would work worse in transactions.
+fn obstacle(config: &Config) -> Option<String> {
+    if is_set(config, TOLERANCE, "all") {
+        return Some(format!(
+            "{TOLERANCE}=all skips a batch that the broker refuses, and a transaction can't skip one"
+        ));
+    }
+    let timeout: u64 = config.get(TIMEOUT)?.trim().parse().ok()?;
+    (timeout < LEAST_TIMEOUT_MS).then(|| format!("{TIMEOUT}={timeout} is below {LEAST_TIMEOUT_MS}"))
 }
 
 /// Refuses a configuration that asks for transactions that it can't have.
@@ -35,11 +90,50 @@ pub(super) fn check(items: &mut Items, plugin: &Plugin, config: &Config, policy:
     let refusal = match &plugin.factory {
         Factory::Sink(_) => Some(format!("Only source connectors have {key}; remove the key.")),
         Factory::Source(make) => match make() {
-            Ok(connector) => policy.uses_transactions(&*connector, config).err(),
+            Ok(connector) => policy.transactions(&*connector, config).err(),
             Err(error) => Some(format!("The connector could not be asked about {key}: {error}")),
         },
     };
     if let Some(refusal) = refusal {
         items.error(key, config.get(key).map(String::as_str), refusal);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        ExactlyOnceSources::{ByDefault, Disabled, Enabled},
+        *,
+    };
+
+    fn config(entries: &[(&str, &str)]) -> Config {
+        entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn of_capable(worker: ExactlyOnceSources, entries: &[(&str, &str)]) -> Transactions {
+        decide(worker, &config(entries), || ExactlyOnceSupport::Supported).unwrap()
+    }
+
+    #[test]
+    fn only_the_default_yields_to_a_key_that_transactions_would_break() {
+        for entry in [(TOLERANCE, " ALL"), (TIMEOUT, "9999")] {
+            let declined = of_capable(ByDefault, &[entry]);
+            assert!(matches!(&declined, Transactions::Declined(why) if why.starts_with(entry.0)), "{declined:?}");
+            assert_eq!(of_capable(Enabled, &[entry]), Transactions::Required);
+            assert_eq!(of_capable(ByDefault, &[entry, (SUPPORT, "required")]), Transactions::Required);
+            assert_eq!(of_capable(ByDefault, &[entry, (BOUNDARY, "interval")]), Transactions::Required);
+            assert_eq!(of_capable(Disabled, &[entry]), Transactions::Unavailable);
+        }
+        let harmless = [(TOLERANCE, "none"), (TIMEOUT, "10000"), (BOUNDARY, "poll"), ("producer.override.acks", "1")];
+        assert_eq!(of_capable(ByDefault, &harmless), Transactions::Preferred);
+    }
+
+    #[test]
+    fn a_connector_without_support_is_refused_only_if_it_demands_transactions() {
+        for worker in [Disabled, ByDefault, Enabled] {
+            let of = |entries: &[(&str, &str)]| decide(worker, &config(entries), || ExactlyOnceSupport::Unsupported);
+            assert_eq!(of(&[]), Ok(Transactions::Unavailable));
+            assert!(of(&[(SUPPORT, "required")]).unwrap_err().ends_with("remove exactly.once.support."));
+        }
     }
 }

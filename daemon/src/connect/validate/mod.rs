@@ -10,6 +10,7 @@ mod items;
 mod rules;
 mod transforms;
 
+pub use exactly_once::{ExactlyOnceSources, Transactions};
 pub use items::{Item, Items};
 
 use crate::connect::{
@@ -43,8 +44,8 @@ pub struct Policy {
     pub client_override: String,
     /// `topic.creation.enable`.
     pub topic_creation: bool,
-    /// `exactly.once.source.support=enabled`.
-    pub exactly_once_sources: bool,
+    /// `exactly.once.source.support`.
+    pub exactly_once_sources: ExactlyOnceSources,
     /// `group.id` of the worker, which no sink may use.
     pub worker_group: String,
 }

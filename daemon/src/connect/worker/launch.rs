@@ -16,6 +16,7 @@ use crate::connect::{
     store::OffsetStore,
     task::{SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
     transform,
+    validate::Transactions,
 };
 use crate::telemetry::secrets;
 use levada_connector_api::{
@@ -36,7 +37,7 @@ pub struct ConnectWorker {
 
 /// A new task of either kind.
 enum NewTask {
-    Source { task: Box<dyn SourceTask>, exactly_once: bool },
+    Source { task: Box<dyn SourceTask>, transactions: Transactions },
     Sink(Box<dyn SinkTask>),
 }
 
@@ -72,15 +73,14 @@ impl ConnectWorker {
         let make = move || {
             Ok(match Instance::make(&factory)? {
                 Instance::Source(connector) => {
-                    let exactly_once =
-                        policy.uses_transactions(&*connector, &config).map_err(ConnectorError::config)?;
-                    NewTask::Source { task: connector.task(), exactly_once }
+                    let transactions = policy.transactions(&*connector, &config).map_err(ConnectorError::config)?;
+                    NewTask::Source { task: connector.task(), transactions }
                 }
                 Instance::Sink(connector) => NewTask::Sink(connector.task()),
             })
         };
         let handle = match self.calls.call("task", make).await? {
-            NewTask::Source { task, exactly_once } => self.source(task, exactly_once, &launch)?,
+            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch)?,
             NewTask::Sink(task) => self.sink(task, &launch)?,
         };
         Ok(Arc::new(handle))
@@ -89,7 +89,7 @@ impl ConnectWorker {
     fn source(
         &self,
         task: Box<dyn SourceTask>,
-        exactly_once: bool,
+        transactions: &Transactions,
         launch: &TaskLaunch,
     ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
@@ -97,7 +97,17 @@ impl ConnectWorker {
         let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
         let runtime = self.runtime_of(launch, &options.ignored);
-        options.producer.transactional_id = exactly_once.then(|| self.options.transactional_id(&launch.id));
+        match transactions {
+            Transactions::Preferred | Transactions::Required => {
+                options.producer.transactional_id = Some(self.options.transactional_id(&launch.id));
+                options.may_leave_transactions = *transactions == Transactions::Preferred;
+            }
+            Transactions::Declined(reason) if launch.id.task == 0 => tracing::info!(
+                connector = %launch.id.connector,
+                "the connector is at least once: {reason}; exactly.once.support=required makes it exactly once"
+            ),
+            Transactions::Declined(_) | Transactions::Unavailable => {}
+        }
         let spec = SourceTaskSpec {
             id: launch.id.clone(),
             config: launch.config.clone(),

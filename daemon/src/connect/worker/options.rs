@@ -5,7 +5,7 @@ use crate::connect::{
     config_provider::Providers,
     store::TopicSpec,
     task::{TaskId, TaskTimes},
-    validate::Policy,
+    validate::{ExactlyOnceSources, Policy},
 };
 use levada_connector_api::Config;
 use levada_env::time::Duration;
@@ -98,7 +98,7 @@ impl Default for WorkerOptions {
             policy: Policy {
                 client_override: "All".to_owned(),
                 topic_creation: true,
-                exactly_once_sources: false,
+                exactly_once_sources: ExactlyOnceSources::Disabled,
                 worker_group: "levada-connect".to_owned(),
             },
             clients: ClientDefaults::default(),

@@ -95,7 +95,7 @@ function taskRows(status, now, progress) {
   if (!all.length) return h("tr", {}, h("td.empty", { colspan: "5" }, "No tasks run."));
   return all.map(task => {
     const of = now.tasks.find(other => other.id === task.id), told = progress.tasks.find(other => other.id === task.id)?.progress;
-    const doing = [told?.phase, of && `moved ${ago(Date.now() - of.ms_since_progress)} ago`].filter(Boolean).join(", ");
+    const doing = [told?.phase, of && `moved ${ago(Date.now() - of.ms_since_progress)} ago`, of?.guarantee?.replaceAll("_", " ")].filter(Boolean).join(", ");
     const trace = task.trace && h("details", {}, h("summary", {}, task.trace.split("\n")[0].slice(0, 300)), h("pre.sunk", { tabindex: "0" }, task.trace));
     return h("tr", {}, h("td", {}, String(task.id)), h("td", {}, state(task.state.toLowerCase(), STATES[task.state])),
       h("td", {}, trace || doing), h("td.num", {}, of?.lag == null ? "" : short(of.lag)), h("td.soft", {}, task.worker_id));

@@ -5,10 +5,10 @@
 
 use super::Runner;
 use crate::connect::{
-    bus::{self, BoxFuture, BusError, BusProducer, ProducerRecord},
-    source_task::{boundary::Place, commit::committed},
-    submitted_records::Committable,
-    task::{BUS_RETRY, TaskFailure, TaskMetrics},
+    bus::{self, BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord},
+    source_task::{boundary::Place, commit::committed, producer},
+    submitted_records::{Committable, SubmittedRecords},
+    task::{BUS_RETRY, Guarantee, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
 use levada_connector_api::ConnectorError;
 use levada_env::{Instant, time};
@@ -38,6 +38,38 @@ impl Runner<'_> {
         if self.is_boundary(place) { self.commit_transaction() } else { Ok(()) }
     }
 
+    /// As [`Self::commit_at`], and also commits a transaction that has waited too long for a checkpoint.
+    pub(super) fn commit_after_poll(&mut self, place: Place) -> Result<(), TaskFailure> {
+        let is_pausing = self.shared.target() == TargetState::Paused;
+        if !self.transaction.as_ref().is_some_and(|transaction| transaction.is_overdue(is_pausing, Instant::now())) {
+            return self.commit_at(place);
+        }
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                connector = %self.shared.id.connector, task = self.shared.id.task,
+                "the source reports no offset in time, so the task commits records without one; a restart before the next \
+                 offset sends them again. To wait instead, set exactly.once.support=required and raise \
+                 producer.override.transaction.timeout.ms"
+            );
+        }
+        self.commit_transaction()
+    }
+
+    /// Takes the transactional id anew after a long rest, because the broker forgets an unused id and then refuses its producer.
+    /// False when the task was asked to stop first.
+    pub(super) fn renew_transactional_id(&mut self) -> Result<bool, TaskFailure> {
+        let Some(transaction) = &mut self.transaction else { return Ok(true) };
+        let is_empty = transaction.opened.is_none() && !self.submitted.has_committable();
+        if !is_empty || transaction.since.elapsed() < self.spec.options.times.transactional_id_expiration / 2 {
+            return Ok(true);
+        }
+        let Some(renewed) = producer::open(self.shared, &self.spec)? else { return Ok(false) };
+        // The new producer numbers its records from 0.
+        (self.producer, self.submitted) = (renewed, SubmittedRecords::default());
+        transaction.since = Instant::now();
+        Ok(true)
+    }
+
     /// Commits the transaction if its offsets cover its records, and aborts it otherwise.
     pub(super) fn end_transaction(&mut self) -> Result<(), TaskFailure> {
         if !self.is_covered() || self.shared.owner.is_revoked() {
@@ -53,16 +85,26 @@ impl Runner<'_> {
         let offsets = self.submitted.take();
         if let Err(error) = self.write_and_commit(&offsets) {
             TaskMetrics::add(&self.shared.metrics.offset_commit_failure, 1);
-            return Err(self.transaction_failed(&error));
+            // The commit's own error would not name the partition of a refused batch.
+            return Err(match self.producer.acks().failures.first() {
+                Some(first) => self.batch_failed(first),
+                None => self.transaction_failed(&error),
+            });
         }
         // The producer's report would count the offsets as records.
         self.producer.acks();
         TaskMetrics::add(&self.shared.metrics.source_record_write, self.appended - self.settled);
         self.settled = self.appended;
         if let Some(transaction) = &mut self.transaction {
-            transaction.since = Instant::now();
+            transaction.committed(Instant::now());
+            let is_exact = !transaction.is_ahead_of_offsets;
+            self.shared.set_guarantee(if is_exact { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
         }
-        committed(self.shared, &offsets, &mut *self.task);
+        if offsets.is_empty() {
+            self.shared.call_succeeded(COMMIT);
+        } else {
+            committed(self.shared, &offsets, &mut *self.task);
+        }
         self.take_acks()
     }
 
@@ -122,8 +164,17 @@ impl Runner<'_> {
         }
     }
 
+    /// As [`Self::transaction_failed`]. Without tolerance, a refused batch is counted and reported as it is without transactions.
+    pub(super) fn batch_failed(&mut self, failure: &ProduceFailure) -> TaskFailure {
+        let general = self.transaction_failed(&failure.error);
+        if matches!(failure.error, BusError::Refused { .. }) && self.spec.options.errors.tolerance == Tolerance::None {
+            return self.refused(failure.clone()).err().unwrap_or(general);
+        }
+        general
+    }
+
     /// Rules out a commit, and returns the failure that ends the task.
-    pub(super) fn transaction_failed(&mut self, error: &BusError) -> TaskFailure {
+    fn transaction_failed(&mut self, error: &BusError) -> TaskFailure {
         self.set_covered(false);
         if matches!(error, BusError::Fenced { .. }) {
             // Retriable: a worker restarts only tasks that are still its own, and a new instance goes on from the committed offsets.
