@@ -3,7 +3,6 @@
 //! A transaction ends only directly behind a checkpoint. Otherwise it would hold records that its offsets don't cover, and the task would
 //! send those records again after a restart. The exception is a task whose transactions are on only by default: see [`Transaction::is_overdue`].
 
-use super::SourceTaskOptions;
 use levada_connector_api::Config;
 use levada_env::Instant;
 use std::time::Duration;
@@ -73,17 +72,11 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn new(options: &SourceTaskOptions, now: Instant) -> Self {
+    /// `timeout` is the transaction timeout of a task that may commit without a checkpoint, and `None` for a strict task.
+    pub(super) fn new(boundary: TransactionBoundary, timeout: Option<Duration>, now: Instant) -> Self {
         // The rest of the timeout is for a slow poll and the commit.
-        let patience = options.may_leave_transactions.then(|| options.producer.transaction_timeout / 4);
-        Self {
-            boundary: options.boundary,
-            since: now,
-            is_covered: true,
-            opened: None,
-            patience,
-            is_ahead_of_offsets: false,
-        }
+        let patience = timeout.map(|timeout| timeout / 4);
+        Self { boundary, since: now, is_covered: true, opened: None, patience, is_ahead_of_offsets: false }
     }
 
     /// A record has joined the transaction.
@@ -129,8 +122,7 @@ mod tests {
 
     fn due(boundary: TransactionBoundary, is_covered: bool, age_ms: u64) -> [bool; 3] {
         let since = Instant::now();
-        let transaction =
-            Transaction { boundary, is_covered, ..Transaction::new(&SourceTaskOptions::default(), since) };
+        let transaction = Transaction { is_covered, ..Transaction::new(boundary, None, since) };
         let now = since + Duration::from_millis(age_ms);
         [Place::InsidePoll, Place::EndOfPoll, Place::Idle].map(|place| transaction.is_due(place, now))
     }
@@ -142,12 +134,11 @@ mod tests {
             let opened = transaction.opened.unwrap_or(start);
             ages_ms.map(|age| transaction.is_overdue(is_pausing, opened + Duration::from_millis(age)))
         };
-        let mut strict = Transaction::new(&SourceTaskOptions::default(), start);
+        let mut strict = Transaction::new(TransactionBoundary::Poll, None, start);
         strict.appended();
         assert_eq!(overdue(&strict, true, [0, 1_000_000]), [false; 2]);
 
-        let options = SourceTaskOptions { may_leave_transactions: true, ..SourceTaskOptions::default() };
-        let mut transaction = Transaction::new(&options, start);
+        let mut transaction = Transaction::new(TransactionBoundary::Poll, Some(Duration::from_secs(60)), start);
         assert_eq!(overdue(&transaction, false, [0, 1_000_000]), [false; 2], "it is empty");
         transaction.appended();
         assert_eq!(overdue(&transaction, false, [14_999, 15_000]), [false, true]);

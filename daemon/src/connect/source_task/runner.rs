@@ -68,10 +68,11 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     };
     shared.inbox.started();
     let now = Instant::now();
+    let timeout = spec.options.may_leave_transactions.then_some(spec.options.producer.transaction_timeout);
     let mut runner = Runner {
         shared,
         timer: CommitTimer::new(spec.options.times, now),
-        transaction: exactly_once.then(|| Transaction::new(&spec.options, now)),
+        transaction: exactly_once.then(|| Transaction::new(spec.options.boundary, timeout, now)),
         spec,
         task,
         producer,
