@@ -2,10 +2,11 @@
 //!
 //! - [`machine`] decides. It has no socket, file, clock or `async`.
 //! - [`shell`] reads the stream and the clocks, gives them to the machine, and carries out the machine's wishes.
-//! - [`server`] has the SQL that the shell needs for that.
+//! - [`server`] has the SQL that the shell needs for that, and [`files`] the two kinds of file.
 //! - [`monitor`] watches the slot and the publication in a session of its own.
 //! - [`reader`] is the thread that runs the shell and the monitor.
 
+mod files;
 mod machine;
 mod monitor;
 mod progress;

@@ -2,10 +2,9 @@
 
 use super::{
     course::Course,
-    incomplete::{IncompleteRow, IncompleteRows},
+    incomplete::IncompleteRows,
     ledger::Ledger,
-    now::WallTime,
-    output::{Delivery, Output},
+    output::{Delivery, Due, Output},
     planner::Planner,
     shapes::Shapes,
 };
@@ -14,15 +13,15 @@ use crate::{
     config::{Reselect, SourceConfig},
     event::{Emitter, EmitterOptions, SharedSchemas},
     filter::Filters,
-    lsn::Lsn,
     mask::Masks,
     naming::Naming,
     offset::Position,
     pattern::Choice,
     signal::Asked,
-    table::Builder,
+    table::{Builder, Table},
 };
 use levada_connector_api::Config;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Tables that may wait for their chunks in a first snapshot: every offset lists them, and an offset is one record of a topic.
 const MOST_CHUNKED_TABLES: usize = 1000;
@@ -125,35 +124,26 @@ impl Capture {
         Some(captured.iter().filter(|(_, id)| meant(id)).map(|(oid, _)| *oid).collect())
     }
 
-    /// Begins such a snapshot at `start`. Each table comes with what [`Planner::reads_in_chunks`] says of it. Says whether any
-    /// table has to be read whole before the stream begins.
-    pub fn begin_while_streaming(&mut self, start: Lsn, mut tables: Vec<(TableInfo, bool)>, time: WallTime) -> bool {
+    /// Begins such a snapshot at the ledger's position. Says whether any table has to be read whole before the stream begins.
+    pub fn begin_while_streaming(&mut self, mut tables: Vec<(TableInfo, Table)>) -> bool {
         self.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
         let (mut in_chunks, mut whole) = (Vec::new(), Vec::new());
-        for (info, is_chunked) in tables {
-            let list = if is_chunked { &mut in_chunks } else { &mut whole };
+        for (info, table) in tables {
+            let list = if self.planner.reads_in_chunks(&info, &table) { &mut in_chunks } else { &mut whole };
             list.push(Asked { table: info.id.to_string(), filter: None });
         }
-        self.ledger.jump_to(start, time);
         self.ledger.leave_snapshot();
         self.ledger.tables.ask_while_streaming(in_chunks, whole);
         self.ledger.tables.has_named_whole()
     }
 
-    /// Takes out the records before the first of the incomplete `rows`. No offset is true behind them.
-    pub fn take_complete(&mut self, rows: &mut [IncompleteRow]) -> Option<Delivery> {
-        let count = rows.first()?.record;
-        for row in rows {
-            row.record -= count;
-        }
-        let batch = &mut self.output.batch;
-        let rest = batch.records.split_off(count);
-        let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
-        Some(Delivery { records, shapes: Vec::new(), offset: None, bytes })
+    /// Takes the batch out while no stream runs or the stream stands still. `published` has the numbers of the published tables.
+    pub fn take_rows(&mut self, due: Due, published: Option<Arc<BTreeSet<u32>>>) -> Option<Delivery> {
+        self.take_delivery((due == Due::Checkpoint).then(|| self.ledger.position(None, published)))
     }
 
     /// Takes the batch out, with the position that is true behind it, if any. `None` when there is nothing to deliver.
-    pub fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
+    pub(super) fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
         let batch = std::mem::take(&mut self.output.batch);
         let (offset, shapes) = (position.map(|position| position.to_offset()), self.shapes.take_unstored());
         let is_empty = batch.records.is_empty() && offset.is_none() && shapes.is_empty();

@@ -4,7 +4,7 @@ use crate::{catalog::SlotState, config::MismatchStrategy, lsn::Lsn, offset::Posi
 use std::fmt::Write;
 
 /// What the server says of itself.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ServerFacts {
     /// Its identity, made when it was set up.
     pub system: String,
@@ -143,6 +143,15 @@ fn lost(from: Lsn, to: Lsn, micros: i64, now_micros: i64) -> String {
     text
 }
 
+/// Where a timeline ended, by the server's history file.
+pub fn end_of_timeline(history: &str, timeline: i64) -> Option<Lsn> {
+    history.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        let own = words.next()?.parse::<i64>().ok()?;
+        (own == timeline).then(|| words.next()?.parse().ok())?
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,5 +247,13 @@ mod tests {
         assert!(matches!(trusting, Verdict::LeaveOut(Some(Lsn(600)), _)));
         assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustGreaterLsn), Verdict::LeaveOut(None, _)));
         assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustOffset), Verdict::Gap { .. }));
+    }
+
+    #[test]
+    fn the_end_of_a_timeline_is_found() {
+        let history = "1\t0/5000000\tno recovery target specified\n\n2\t0/7000000\tno recovery target specified\n";
+        assert_eq!(end_of_timeline(history, 1), Some(Lsn(0x500_0000)));
+        assert_eq!(end_of_timeline(history, 2), Some(Lsn(0x700_0000)));
+        assert_eq!(end_of_timeline(history, 3), None);
     }
 }

@@ -1,40 +1,72 @@
 //! Finds the rows whose events lack values: large ones that did not change, and nulls, as Debezium's
-//! `ReselectColumnsPostProcessor` has it. The shell reads these values from the tables just before it delivers the batch.
+//! `ReselectColumnsPostProcessor` has it. These values are read from the tables just before the batch is delivered.
 
+use super::output::{Delivery, Output};
 use crate::{
     config::Reselect,
-    event::UNSENT,
+    error::{Error, Result},
+    event::{Batch, UNSENT},
     pgoutput::{Cell, Tuple},
     table::{DecodedRow, Table},
 };
-use levada_connector_api::{Headers, SourceRecord, Value};
+use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
 use std::sync::Arc;
+
+/// Rows that one query reads.
+const QUERY_ROWS: usize = 256;
+/// Bytes of values that one query reads, and that make a batch go ahead without an offset.
+const QUERY_BYTES: usize = 4 << 20;
 
 /// A row that lacks values.
 #[derive(Debug)]
 pub struct IncompleteRow {
     /// Place of its record in the batch.
-    pub record: usize,
-    /// Its table.
-    pub table: Arc<Table>,
+    record: usize,
+    table: Arc<Table>,
     /// The fields of the row's value that have to be read.
-    pub fields: Vec<usize>,
+    fields: Vec<usize>,
     /// Texts of the key's columns.
-    pub key: Vec<String>,
+    key: Vec<String>,
+}
+
+/// Values to be read from one table.
+#[derive(Debug)]
+pub struct ReselectRequest {
+    /// The table.
+    pub table: Arc<Table>,
+    /// The fields to read of each row.
+    pub fields: Vec<usize>,
+    /// Whether the keys are those of the events, and not the table's.
+    pub by_event_key: bool,
+    /// The key of each row.
+    pub keys: Vec<Vec<String>>,
+    /// Bytes behind which no further row is kept.
+    pub most_bytes: usize,
+}
+
+/// The rows that the table has of a request.
+#[derive(Debug, Default)]
+pub struct Reselected {
+    /// Lines of COPY: a key's place in the request, and the fields.
+    pub lines: Vec<Bytes>,
+    /// The places of the rows that there was no room for.
+    pub unread: Vec<usize>,
 }
 
 /// The incomplete rows of the batch.
 pub struct IncompleteRows {
     /// Which values are read; `None` if none are.
-    pub config: Option<Reselect>,
-    /// The rows, in the order of their records.
-    pub rows: Vec<IncompleteRow>,
+    config: Option<Reselect>,
+    /// The rows that no request has, in the order of their records.
+    rows: Vec<IncompleteRow>,
+    /// The rows of the request that is not answered yet.
+    asked: Vec<IncompleteRow>,
 }
 
 impl IncompleteRows {
     /// None yet.
     pub fn new(config: Option<Reselect>) -> Self {
-        Self { config, rows: Vec::new() }
+        Self { config, rows: Vec::new(), asked: Vec::new() }
     }
 
     /// What a row lacks. Ask before its event is made.
@@ -66,10 +98,71 @@ impl IncompleteRows {
     pub fn add(&mut self, row: IncompleteRow, record: usize) {
         self.rows.push(IncompleteRow { record, ..row });
     }
+
+    /// Asks for the first incomplete row, and for further ones of its table. `None` when the batch is complete.
+    pub fn next_request(&mut self) -> Option<ReselectRequest> {
+        let (table, by_event_key) = (Arc::clone(&self.rows.first()?.table), self.config.as_ref()?.event_key);
+        let near = ..self.rows.len().min(QUERY_ROWS);
+        self.asked = self.rows.extract_if(near, |row| Arc::ptr_eq(&row.table, &table)).collect();
+        let keys = self.asked.iter().map(|row| row.key.clone()).collect();
+        Some(ReselectRequest { table, fields: fields_of(&self.asked), by_event_key, keys, most_bytes: QUERY_BYTES })
+    }
+
+    /// Puts the answer's values into the batch. If the batch has grown too large, gives its complete part, which has no offset.
+    pub fn answer(&mut self, answer: Result<Reselected>, output: &mut Output) -> Result<Option<Delivery>> {
+        let asked = std::mem::take(&mut self.asked);
+        match answer.and_then(|read| fill_in(&asked, &read.lines, &mut output.batch).map(|()| read.unread)) {
+            Ok(unread) => {
+                let unread = asked.into_iter().enumerate().filter(|(place, _)| unread.contains(place));
+                self.rows.extend(unread.map(|(_, row)| row));
+                self.rows.sort_by_key(|row| row.record);
+            }
+            // Another try may find the server, so no value is given up for that.
+            Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+            Err(error) if self.config.as_ref().is_some_and(|config| config.fail) => return Err(error),
+            Err(error) => output.warn(error.to_string()),
+        }
+        Ok(if output.batch.bytes >= QUERY_BYTES { self.take_complete(&mut output.batch) } else { None })
+    }
+
+    /// Takes out the records before the first incomplete row.
+    fn take_complete(&mut self, batch: &mut Batch) -> Option<Delivery> {
+        let count = self.rows.first()?.record;
+        for row in &mut self.rows {
+            row.record -= count;
+        }
+        let rest = batch.records.split_off(count);
+        let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
+        Some(Delivery { records, shapes: Vec::new(), offset: None, bytes })
+    }
+}
+
+/// The fields that any of the rows lacks.
+fn fields_of(rows: &[IncompleteRow]) -> Vec<usize> {
+    let mut fields: Vec<_> = rows.iter().flat_map(|row| row.fields.iter().copied()).collect();
+    fields.sort_unstable();
+    fields.dedup();
+    fields
+}
+
+/// Puts the values of the `lines` into the records of the `asked` rows.
+fn fill_in(asked: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<()> {
+    let Some(IncompleteRow { table, .. }) = asked.first() else { return Ok(()) };
+    let (fields, misfit) = (fields_of(asked), || Error::Protocol("a row that was not asked for".to_owned()));
+    for line in lines {
+        let (place, values) = table.decode_fields(line, &fields).map_err(|error| Error::Data(error.to_string()))?;
+        let row = asked.get(place).ok_or_else(misfit)?;
+        batch.grow(line.len());
+        let record = batch.records.get_mut(row.record).ok_or_else(misfit)?;
+        for (field, value) in fields.iter().zip(values).filter(|(field, _)| row.fields.contains(field)) {
+            set_after(record, *field, value);
+        }
+    }
+    Ok(())
 }
 
 /// Puts a value into a field of an event's `after`, which is the second field of the envelope.
-pub fn set_after(record: &mut SourceRecord, field: usize, value: Value) {
+fn set_after(record: &mut SourceRecord, field: usize, value: Value) {
     if let Value::Struct(envelope) = &mut record.value
         && let Some(Value::Struct(row)) = Arc::make_mut(envelope).values.get_mut(1)
         && let Some(old) = Arc::make_mut(row).values.get_mut(field)

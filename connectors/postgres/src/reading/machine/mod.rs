@@ -1,13 +1,14 @@
 //! The decisions of the change source, without a socket, a file, a clock or `async`. `cargo xtask tidy` keeps it so.
 //!
 //! The shell gives the machine a message, an answer or the time. The machine changes its state, puts events into a batch, and
-//! says by a [`Wish`] what the shell has to do next.
+//! says by a wish what the shell has to do next. A reader passes [`Start`], perhaps a [`Snapshot`], and then stays in [`Stream`].
 //!
 //! | Type | Its job |
 //! |---|---|
 //! | [`Capture`] | the state that lasts from the start over the snapshot to the stream |
-//! | [`Ledger`] | the position in the log and the state of each table; makes every offset |
-//! | [`course`], [`judge`] | what a start does, and whether changes are missing |
+//! | [`ledger::Ledger`] | the position in the log and the state of each table; makes every offset |
+//! | [`Start`] | the steps before the stream: whether changes are missing, and what `snapshot.mode` asks for |
+//! | [`Snapshot`] | the steps of a first or a blocking snapshot |
 //! | [`WholeRead`] | turns tables that are read whole into events |
 //! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
 //! | [`Feedback`] | what the server is told, and when |
@@ -25,6 +26,7 @@ mod chunk;
 mod commits;
 mod course;
 mod feedback;
+mod frame_copier;
 mod gap;
 mod handover;
 mod incomplete;
@@ -36,29 +38,35 @@ mod planner;
 mod relations;
 mod shapes;
 mod signals;
+mod snapshot;
+mod start;
 mod stream;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod timers;
 mod transactions;
+mod uncommitted;
 mod whole;
 mod wish;
 
 pub use capture::Capture;
 pub use chunk::{ChunkOutcome, ChunkRequest, ChunkRows};
 pub use commits::{DatabaseSnapshot, PendingCommits};
-pub use course::{Course, course};
 pub use feedback::Feedback;
-pub use gap::{ServerFacts, judge};
+pub use gap::{ServerFacts, end_of_timeline};
 pub use handover::{Handover, Restart};
-pub use incomplete::{IncompleteRow, set_after};
-pub use ledger::Ledger;
+pub use incomplete::{ReselectRequest, Reselected};
 pub use now::{Now, WallTime};
-pub use output::{Delivery, Notice};
+pub use output::{Delivery, Due, Notice};
 pub use planner::{Planner, Reload};
 pub use signals::check_signal;
+pub use snapshot::{Snapshot, SnapshotOpening, SnapshotSlot, SnapshotWish};
+pub use start::{PublicationFacts, Start, StartWish, Survey};
 pub use stream::Stream;
 pub use tables::IncrementalProgress;
-pub use whole::{Range, TablePlan, TableRead, WholeRead};
+pub use throttle::ReadThrottle;
+pub use uncommitted::SpillWish;
+pub use whole::{Range, TablePlan, WholeRead};
 pub use wish::{Answer, Channel, Query, Wish};

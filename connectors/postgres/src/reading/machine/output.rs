@@ -24,6 +24,15 @@ pub struct Delivery {
     pub bytes: usize,
 }
 
+/// What the shell has to hand to the task now, while tables are read whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// The batch. No offset is true behind it.
+    Rows,
+    /// The batch with an offset.
+    Checkpoint,
+}
+
 /// A text for the operator.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Notice {
@@ -31,6 +40,8 @@ pub enum Notice {
     Warning(String),
     /// It goes to the log.
     Info(String),
+    /// It says why the task stands still, in this part of the task's problems. `None` takes the earlier text back.
+    Stall(&'static str, Option<String>),
 }
 
 /// The batch that is being filled, and the notices that the shell has not taken yet.
@@ -71,6 +82,11 @@ impl Output {
     /// Writes to the log.
     pub fn inform(&mut self, text: String) {
         self.notices.push(Notice::Info(text));
+    }
+
+    /// Says why the task stands still, or with `None` that this `part` no longer holds it up.
+    pub fn stall(&mut self, part: &'static str, text: Option<String>) {
+        self.notices.push(Notice::Stall(part, text));
     }
 
     /// Fails, warns or passes over a row that can't be represented, as `event.processing.failure.handling.mode` says.

@@ -1,8 +1,8 @@
 //! The stream as a state machine. It passes each input to the part that is responsible, and keeps their wishes in order.
 //!
 //! The shell drives it so:
-//! 1. It gives [`Stream::message`] or [`Stream::keepalive`] each frame.
-//! 2. It calls [`Stream::begin_round`] when no frame is at hand, at [`Stream::round_due`] though frames keep coming, and at
+//! 1. It gives [`Stream::frame`] each frame.
+//! 2. It calls [`Stream::begin_round`] when no frame is at hand, at [`Stream::interrupts_at`] though frames keep coming, and at
 //!    [`Stream::deadline`].
 //! 3. After each of these it carries out every [`Stream::next_wish`], and gives the results to [`Stream::answer`].
 
@@ -11,20 +11,24 @@ use super::{
     capture::Capture,
     changes::Change,
     commits::PendingCommits,
+    frame_copier::FrameCopier,
     now::{Now, WallTime},
     output::Delivery,
     overlap::Overlap,
     relations::{Relations, WaitingRow},
     signals::Signals,
     tables::IncrementalProgress,
+    throttle::ReadThrottle,
     timers::Timers,
     transactions::{Transaction, Transactions},
+    uncommitted::{Replayed, Routed, Uncommitted},
     wish::{Answer, Channel, Query, Wish},
 };
 use crate::{
     error::{Error, Result},
     lsn::Lsn,
-    pgoutput::Message,
+    net::Frame,
+    pgoutput::{Message, Relation},
 };
 use levada_connector_api::Bytes;
 use std::{
@@ -32,6 +36,11 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+
+/// Longest time for which frames that keep coming put off the next round.
+const ROUND_AFTER: Duration = Duration::from_millis(5);
+/// Messages of a large transaction between two wishes to yield.
+const YIELD_AFTER: usize = 1000;
 
 /// The jobs that no message causes.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +61,10 @@ const ROUND: &[Chore] =
 pub struct Stream {
     /// The state that the stream shares with the snapshots.
     pub capture: Capture,
+    /// When the shell reads the socket.
+    pub throttle: ReadThrottle,
+    pub(super) uncommitted: Uncommitted,
+    copier: FrameCopier,
     transactions: Transactions,
     relations: Relations,
     overlap: Overlap,
@@ -62,6 +75,12 @@ pub struct Stream {
     wishes: VecDeque<Wish>,
     /// What is left of the round.
     chores: &'static [Chore],
+    /// When the last round began.
+    round_at: Duration,
+    /// Messages of large transactions that were taken.
+    replayed: usize,
+    /// Whether the connection has failed, so that only the batch is still delivered.
+    is_finished: bool,
     /// The refusal of a changed table. It ends the stream once the records before it are delivered.
     refusal: Option<Error>,
     /// Whether a transaction has begun since the xmin's timer was looked at.
@@ -74,11 +93,20 @@ pub struct Stream {
 
 impl Stream {
     /// A stream that begins where the ledger says. `log_end` is the end of the server's log at the reader's start.
-    pub fn new(mut capture: Capture, commits: PendingCommits, log_end: Lsn, now: Now) -> Self {
+    pub(super) fn new(
+        mut capture: Capture,
+        commits: PendingCommits,
+        log_end: Lsn,
+        throttle: ReadThrottle,
+        now: Now,
+    ) -> Self {
         let resume = capture.ledger.resume();
         let transactions = Transactions::new(&capture.ledger.log, resume.sent, log_end.0);
         capture.output.emitter.resume_transaction(capture.ledger.begin_stream());
         Self {
+            throttle,
+            uncommitted: Uncommitted::new(),
+            copier: FrameCopier::default(),
             transactions,
             relations: Relations::default(),
             overlap: Overlap::new(capture.ledger.covered.as_ref()),
@@ -88,6 +116,9 @@ impl Stream {
             timers: Timers::new(&capture.config, now),
             wishes: VecDeque::new(),
             chores: &[],
+            round_at: now.elapsed,
+            replayed: 0,
+            is_finished: false,
             refusal: None,
             wants_xmin: false,
             delivered_commit: resume.from,
@@ -96,14 +127,61 @@ impl Stream {
         }
     }
 
+    /// Takes what the server has sent.
+    pub fn frame(&mut self, frame: Frame, now: Now) -> Result<()> {
+        let (lsn, message) = match frame {
+            Frame::Data { start, sent, message } => {
+                self.throttle.sent(sent);
+                (start, self.copier.detach(message))
+            }
+            Frame::Keepalive { end, reply } => {
+                self.wishes.extend(reply.then_some(Wish::Reply));
+                self.keepalive(end, now.wall);
+                return Ok(());
+            }
+        };
+        let Capture { config, planner, output, .. } = &self.capture;
+        let records = output.batch.records.len();
+        let wants = |relation: &Relation| {
+            planner.captures(relation)
+                || config.snapshot.source_channel() == Some(&format!("{}.{}", relation.schema, relation.name))
+        };
+        match self.uncommitted.route(lsn, &message, wants)? {
+            Routed::Plain => self.message(lsn, &message, Message::parse(&message)?, now)?,
+            Routed::Kept => {}
+            Routed::Committed(end, begin) => self.message(end, &message, begin, now)?,
+        }
+        self.copier.count(message.len(), self.capture.output.batch.records.len() != records);
+        Ok(())
+    }
+
+    /// Takes the next message of a large transaction that has committed. Says whether there is such a transaction.
+    fn replay(&mut self, now: Now) -> Result<bool> {
+        let Some(step) = self.uncommitted.replay()? else { return Ok(false) };
+        match step {
+            Replayed::Message(lsn, message) => {
+                self.message(lsn, &message, Message::parse(&message)?, now)?;
+                self.replayed += 1;
+                self.wishes.extend(self.replayed.is_multiple_of(YIELD_AFTER).then_some(Wish::Yield));
+            }
+            Replayed::Wait(wish) => self.wishes.push_back(Wish::Spill(wish)),
+            Replayed::End(end) => {
+                self.message(end, &Bytes::new(), Message::Commit { end }, now)?;
+                self.wishes.push_back(Wish::Yield);
+            }
+        }
+        Ok(true)
+    }
+
     /// Takes the message at `lsn`, which was parsed from `owner`.
-    pub fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, time: WallTime) -> Result<()> {
-        let capture = &mut self.capture;
+    fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, now: Now) -> Result<()> {
+        let (capture, time) = (&mut self.capture, now.wall);
         capture.output.emitter.set_time(time.0);
         match message {
             Message::Begin { commit, commit_micros, xid } => {
                 self.transactions.begin(capture, lsn, Transaction { xid, commit, micros: commit_micros, origin: None });
                 self.overlap.begin(xid, commit);
+                self.throttle.began(commit_micros, now.elapsed);
                 self.wants_xmin = self.timers.xmin.is_some();
             }
             Message::Commit { end } => {
@@ -181,10 +259,11 @@ impl Stream {
     }
 
     /// The server says that it has sent everything up to `end`.
-    pub fn keepalive(&mut self, end: u64, time: WallTime) {
+    fn keepalive(&mut self, end: u64, time: WallTime) {
         if self.is_in_transaction() {
             return;
         }
+        self.throttle.caught_up();
         self.capture.output.emitter.set_time(time.0);
         if self.transactions.idle(&mut self.capture.ledger.log, end, time) {
             self.lag = Duration::ZERO;
@@ -200,15 +279,15 @@ impl Stream {
         self.backfill.stream_reached(&mut self.capture, end, time);
     }
 
-    /// Whether a transaction is open.
-    pub fn is_in_transaction(&self) -> bool {
+    fn is_in_transaction(&self) -> bool {
         self.transactions.open.is_some()
     }
 
     /// Whether [`Self::next_wish`] may have a wish, or the output a notice. It is cheap enough to be asked after each message.
     pub fn needs_shell(&self) -> bool {
         let output = &self.capture.output;
-        !self.wishes.is_empty() || output.is_full() || !output.notices.is_empty() || self.wants_xmin || self.may_block()
+        let has_wishes = !self.wishes.is_empty() || self.uncommitted.is_busy();
+        has_wishes || output.is_full() || !output.notices.is_empty() || self.wants_xmin || self.may_block()
     }
 
     fn may_block(&self) -> bool {
@@ -216,12 +295,28 @@ impl Stream {
     }
 
     /// Begins a round of the jobs that no message causes.
-    pub fn begin_round(&mut self) {
-        self.chores = ROUND;
+    pub fn begin_round(&mut self, elapsed: Duration) {
+        (self.chores, self.round_at) = (ROUND, elapsed);
+    }
+
+    /// Whether frames that have arrived meanwhile may go into the same batch, before the next round.
+    pub fn may_read_on(&self, elapsed: Duration) -> bool {
+        self.throttle.paused_until().is_none() && elapsed <= self.round_at + ROUND_AFTER
+    }
+
+    /// When a round has to begin though frames are at hand; `None` within a transaction.
+    pub fn interrupts_at(&self) -> Option<Duration> {
+        self.round_due().map(|due| due.max(self.round_at + ROUND_AFTER))
+    }
+
+    /// The connection has failed. The only wishes that follow deliver the batch.
+    pub fn finish(&mut self) {
+        self.is_finished = true;
+        self.wishes.push_back(Wish::Deliver);
     }
 
     /// When the next job is due that can only be done between two transactions; `None` within a transaction.
-    pub fn round_due(&self) -> Option<Duration> {
+    fn round_due(&self) -> Option<Duration> {
         let signals = self.timers.signals.due();
         self.transactions.is_between().then(|| self.backfill.deadline().map_or(signals, |due| due.min(signals)))
     }
@@ -241,15 +336,33 @@ impl Stream {
 
     /// What the shell has to do next. A table's refused change is the error.
     pub fn next_wish(&mut self, now: Now) -> Result<Option<Wish>> {
+        let Some(wish) = self.due_wish(now)? else { return Ok(None) };
+        if matches!(wish, Wish::Deliver | Wish::Checkpoint)
+            && let Some(request) = self.capture.incomplete.next_request()
+        {
+            self.wishes.push_front(wish);
+            return Ok(Some(Wish::Query(Query::Reselect(request))));
+        }
+        Ok(Some(wish))
+    }
+
+    fn due_wish(&mut self, now: Now) -> Result<Option<Wish>> {
         loop {
-            if let Some(wish) = self.wishes.pop_front() {
+            if let Some(wish) = self.wishes.pop_front().or_else(|| self.uncommitted.wishes.pop_front().map(Wish::Spill))
+            {
                 return Ok(Some(wish));
             }
             if let Some(refusal) = self.refusal.take() {
                 return Err(refusal);
             }
+            if self.is_finished {
+                return Ok(None);
+            }
             if let Some(wish) = self.urgent_wish(now) {
                 return Ok(Some(wish));
+            }
+            if self.replay(now)? {
+                continue;
             }
             let Some((chore, rest)) = self.chores.split_first() else { return Ok(None) };
             self.chores = rest;
@@ -302,7 +415,7 @@ impl Stream {
             Answer::Parents(parents) => Vec::from_iter(self.relations.parents_listed(capture, parents)),
             Answer::Described(info) => {
                 let Some(row) = self.relations.described(capture, info)? else { return Ok(()) };
-                return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now.wall);
+                return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now);
             }
             Answer::Snapshot(snapshot) => {
                 self.commits.forget(&snapshot);
@@ -314,6 +427,14 @@ impl Stream {
             }
             Answer::Uncommitted(count) => self.backfill.judged(capture, count == self.commits.inherited().0.len(), now),
             Answer::Chunk(read) => self.backfill.chunk_read(capture, read, now)?,
+            Answer::Reselected(read) => {
+                let ahead = capture.incomplete.answer(read, &mut capture.output)?;
+                Vec::from_iter(ahead.map(|delivery| Wish::DeliverAhead(Box::new(delivery))))
+            }
+            Answer::Block(block) => {
+                self.uncommitted.block_read(block);
+                Vec::new()
+            }
             Answer::ReadWhole(read) => backfill::whole_read(capture, read)?,
             Answer::Signals(channel, signals) => {
                 self.signals.fetched(capture, channel, signals);
@@ -341,28 +462,22 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes the batch out for [`Wish::Deliver`], unless it is empty. `published` has the numbers of the published tables.
-    pub fn take_records(&mut self, published: Option<Arc<BTreeSet<u32>>>, now: Now) -> Option<Delivery> {
-        if self.capture.output.batch.records.is_empty() {
-            return None;
+    /// Takes the batch out for a [`Wish::Deliver`], unless it is empty, or for a [`Wish::Checkpoint`], which comes only between two
+    /// transactions. `published` has the numbers of the published tables.
+    pub fn take_delivery(&mut self, wish: &Wish, published: Option<Arc<BTreeSet<u32>>>, now: Now) -> Option<Delivery> {
+        let Capture { ledger, output, .. } = &self.capture;
+        let mut transaction = None;
+        if matches!(wish, Wish::Deliver) {
+            if output.batch.records.is_empty() {
+                return None;
+            }
+            self.lag = Duration::from_micros(now.wall.micros().saturating_sub(ledger.log.micros).max(0).unsigned_abs());
+            transaction = output.emitter.transaction().cloned();
         }
-        let age = now.wall.micros().saturating_sub(self.capture.ledger.log.micros).max(0);
-        self.lag = Duration::from_micros(age.unsigned_abs());
-        self.note_offset(now);
-        let position = self.capture.ledger.position(self.capture.output.emitter.transaction().cloned(), published);
-        self.capture.take_delivery(Some(position))
-    }
-
-    /// Takes the batch out for [`Wish::Checkpoint`], which comes only between two transactions.
-    pub fn take_checkpoint(&mut self, published: Option<Arc<BTreeSet<u32>>>, now: Now) -> Option<Delivery> {
-        self.note_offset(now);
-        let position = self.capture.ledger.position(None, published);
-        self.capture.take_delivery(Some(position))
-    }
-
-    fn note_offset(&mut self, now: Now) {
         self.timers.checkpoint.restart(now);
-        self.delivered_commit = self.capture.ledger.log.commit.unwrap_or(0);
+        self.delivered_commit = ledger.log.commit.unwrap_or(0);
+        let position = ledger.position(transaction, published);
+        self.capture.take_delivery(Some(position))
     }
 
     /// Age of the last delivered change; zero once the stream is idle.

@@ -3,32 +3,36 @@
 //! A table is read in ranges of pages, and an offset follows each range, so that an interrupted read goes on behind the last one.
 //! The second try sees a later state of the table than the first. The stream brings every change since the first try began, so
 //! each row's last event is still its last state. A row that has moved into pages that were read already is read again.
+//!
+//! Each row is held back until the next one comes, because the last row of a table and the last of all have marks. An offset that
+//! stands for a row waits with that row.
 
 use super::{
     capture::Capture,
-    now::WallTime,
+    now::{Now, WallTime},
+    output::Due,
     planner::Planner,
     tables::{PageCursor, TableState},
 };
 use crate::{
-    catalog::{TableId, TableInfo},
+    catalog::TableInfo,
     error::Result,
     event::{Emitter, Moment, SnapshotMark},
-    offset::Covered,
     table::Table,
 };
 use levada_connector_api::{Bytes, SourceRecord};
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// Pages of a range: 64 MiB.
 const RANGE_PAGES: u64 = 8192;
 /// The server reads ranges of pages fast since this version.
 const RANGE_VERSION: u32 = 140_000;
+/// Shortest time between two offsets at the end of a table. Each offset lists all tables that are read, so one behind every small
+/// table would cost the square of their number.
+const OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A table to be read, and which of its rows.
+#[derive(Debug)]
 pub struct TablePlan {
     /// The table in the catalog.
     pub info: TableInfo,
@@ -38,13 +42,15 @@ pub struct TablePlan {
     pub filter: Option<String>,
     /// The query that is read in the table's place: the signal's, or that of the configuration.
     pub query: Option<String>,
+    /// Its rows by the statistics; 0 until the server is asked.
+    pub estimate: u64,
 }
 
 impl TablePlan {
     /// The plan of a table with a signal's filter.
     pub fn new(info: TableInfo, table: Table, filter: Option<String>, planner: &Planner) -> Self {
         let query = filter.as_deref().filter(|filter| is_query(filter)).or_else(|| planner.override_of(&info.id));
-        Self { query: query.map(str::to_owned), info, table, filter }
+        Self { query: query.map(str::to_owned), info, table, filter, estimate: 0 }
     }
 
     /// The signal's filter, if it is a condition.
@@ -79,6 +85,7 @@ pub enum Range {
 }
 
 /// A row that is held back: its mark depends on whether another row follows.
+#[derive(Debug)]
 struct HeldRow {
     record: SourceRecord,
     first_in_table: bool,
@@ -86,10 +93,13 @@ struct HeldRow {
 
 /// One table while it is read.
 pub struct TableRead {
-    plan: Arc<TablePlan>,
+    /// What is read.
+    pub plan: Arc<TablePlan>,
     name: String,
     moment: Moment,
     cursor: PageCursor,
+    /// Whether the cursor has passed the held row, so that the ledger gets the cursor when that row is in the batch.
+    is_cursor_ahead: bool,
     in_ranges: bool,
     range: Option<Range>,
     held: Option<HeldRow>,
@@ -109,7 +119,10 @@ impl TableRead {
 }
 
 /// What the tables of one read share.
+#[derive(Debug)]
 pub struct WholeRead {
+    /// The tables that no session has begun.
+    waiting: VecDeque<TablePlan>,
     moment: Moment,
     xmin: u64,
     version: u32,
@@ -117,62 +130,27 @@ pub struct WholeRead {
     has_rows: bool,
     /// The table that ended last, and its last row, which may be the last of all.
     ended: Option<(String, HeldRow)>,
+    /// Whether an offset has to follow that row.
+    owes_offset: bool,
+    /// From when on the end of a table gets an offset.
+    offset_due: Duration,
 }
 
 impl WholeRead {
-    /// The numbers of the tables that still have to be read, with their filters.
-    ///
-    /// The configuration may have changed since an interrupted first snapshot began. A table of which it no longer reads all rows
-    /// is not covered any more, so that the table's changes come.
-    pub fn choose(capture: &mut Capture, captured: &[(u32, TableId)]) -> Vec<(u32, Option<String>)> {
-        let Capture { config, ledger, planner, .. } = capture;
-        let chosen = ledger.tables.choose_whole(captured, config.snapshot.includes());
-        if ledger.is_in_snapshot()
-            && let Some(covered) = &mut ledger.covered
-        {
-            let finished: HashSet<_> = ledger.tables.whole_finished().collect();
-            let to_read: HashSet<_> = chosen.iter().map(|(oid, _)| *oid).collect();
-            let all_rows = captured.iter().filter(|(oid, id)| {
-                finished.contains(id.to_string().as_str())
-                    || (to_read.contains(oid) && planner.override_of(id).is_none())
-            });
-            covered.tables =
-                Arc::new(all_rows.map(|(oid, _)| *oid).filter(|oid| covered.tables.contains(oid)).collect());
-        }
-        chosen
-    }
-
-    /// Pairs the catalog's view of the chosen tables with their filters, in the order in which they are read.
-    pub fn order(
-        capture: &Capture,
-        chosen: Vec<(u32, Option<String>)>,
-        infos: Vec<TableInfo>,
-    ) -> Vec<(TableInfo, Option<String>)> {
-        let mut filters: HashMap<_, _> = chosen.into_iter().collect();
-        let with_filter = |info: TableInfo| {
-            let filter = filters.remove(&info.oid).flatten();
-            (info, filter)
-        };
-        let mut tables: Vec<_> = infos.into_iter().map(with_filter).collect();
-        capture.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
-        tables
-    }
-
-    /// Which changes of an older slot a first snapshot has already: those that its database `snapshot` sees, up to `until`. A table
-    /// of which only some rows are read does not count, because the changes of its other rows must come.
-    pub fn covered(capture: &Capture, tables: &[(TableInfo, Option<String>)], snapshot: String, until: u64) -> Covered {
-        let all_rows =
-            tables.iter().filter(|(info, filter)| filter.is_none() && capture.planner.override_of(&info.id).is_none());
-        Covered { snapshot, until, tables: Arc::new(all_rows.map(|(info, _)| info.oid).collect()) }
-    }
-
     /// A read as of `moment` on a server of this `version`. `xmin` is the oldest transaction whose end it may not see.
-    pub fn new(moment: Moment, xmin: u64, version: u32) -> Self {
-        Self { moment, xmin, version, has_rows: false, ended: None }
+    pub(super) fn new(waiting: VecDeque<TablePlan>, moment: Moment, xmin: u64, version: u32, now: Now) -> Self {
+        let offset_due = now.elapsed + OFFSET_INTERVAL;
+        Self { waiting, moment, xmin, version, has_rows: false, ended: None, owes_offset: false, offset_due }
     }
 
-    /// Begins a table, behind the pages that an earlier try has read if they still hold the same rows.
-    pub fn begin_table(&self, capture: &mut Capture, plan: Arc<TablePlan>, time: WallTime) -> TableRead {
+    /// The estimated rows of each table that no session has begun.
+    pub fn estimates(&self) -> Vec<u64> {
+        self.waiting.iter().map(|plan| plan.estimate).collect()
+    }
+
+    /// Begins the next table, behind the pages that an earlier try has read if they still hold the same rows.
+    pub fn next_table(&mut self, capture: &mut Capture, time: WallTime) -> Option<TableRead> {
+        let plan = Arc::new(self.waiting.pop_front()?);
         let (name, file) = (plan.info.id.to_string(), plan.info.file);
         // The rows of a query have no pages.
         let stored = capture.ledger.tables.page_cursor(&name).filter(|at| at.file == file && plan.query.is_none());
@@ -182,6 +160,7 @@ impl WholeRead {
             name,
             moment: Moment { micros: time.micros(), ..self.moment.clone() },
             cursor,
+            is_cursor_ahead: false,
             in_ranges: self.version >= RANGE_VERSION && plan.info.kind == b'r' && plan.query.is_none(),
             plan,
             range: None,
@@ -190,60 +169,70 @@ impl WholeRead {
         };
         let moved = Range::Moved { before_page: cursor.page, xmin: cursor.xmin };
         read.range = Some(if cursor.page > 0 { moved } else { read.pages() });
-        read
+        Some(read)
     }
 
     /// Takes a line of COPY.
-    pub fn row(&mut self, capture: &mut Capture, read: &mut TableRead, line: &Bytes, time: WallTime) -> Result<()> {
+    pub fn row(
+        &mut self,
+        capture: &mut Capture,
+        read: &mut TableRead,
+        line: &Bytes,
+        time: WallTime,
+    ) -> Result<Option<Due>> {
         let row = match read.plan.table.decode_line(line) {
             Ok(row) => row,
-            Err(error) => return capture.output.bad_row(&error),
+            Err(error) => return capture.output.bad_row(&error).map(|()| None),
         };
         capture.output.emitter.set_time(time.0);
         let record = capture.output.emitter.read(&read.plan.table, row, &read.moment);
-        self.release_ended(capture);
+        let mut due = self.release_ended(capture);
         if let Some(held) = read.held.replace(HeldRow { record, first_in_table: !read.has_rows }) {
             self.push(capture, held, false);
         }
+        if std::mem::take(&mut read.is_cursor_ahead) {
+            capture.ledger.tables.set_whole(&read.name, TableState::ReadWhole(read.cursor));
+            due = Some(Due::Checkpoint);
+        }
         read.has_rows = true;
         capture.output.batch.grow(line.len() + 1024);
-        Ok(())
+        Ok(due.or_else(|| capture.output.is_full().then_some(Due::Rows)))
     }
 
-    /// The range is read. Says whether an offset has to be delivered now.
-    pub fn end_range(&mut self, capture: &mut Capture, read: &mut TableRead) -> bool {
-        match read.range.take() {
-            None => false,
-            Some(Range::Moved { .. }) => {
+    /// The range is read.
+    pub fn end_range(&mut self, capture: &mut Capture, read: &mut TableRead, now: Now) -> Option<Due> {
+        match read.range.take()? {
+            Range::Moved { .. } => {
                 read.range = Some(read.pages());
-                false
+                None
             }
-            Some(Range::Pages { to: Some(end), .. }) => {
-                // The offset says that these pages are read, so their last row has to go before it.
-                if let Some(held) = read.held.take() {
-                    self.push(capture, held, false);
-                }
+            Range::Pages { to: Some(end), .. } => {
                 read.cursor.page = end;
                 read.range = Some(read.pages());
+                read.is_cursor_ahead = read.held.is_some();
+                if read.is_cursor_ahead {
+                    return None;
+                }
                 capture.ledger.tables.set_whole(&read.name, TableState::ReadWhole(read.cursor));
-                true
+                Some(Due::Checkpoint)
             }
-            Some(Range::Pages { to: None, .. }) => match read.held.take() {
-                None => {
+            Range::Pages { to: None, .. } => {
+                let Some(held) = read.held.take() else {
                     capture.ledger.tables.set_whole(&read.name, TableState::Streamed);
-                    true
+                    return Some(Due::Checkpoint);
+                };
+                let due = self.release_ended(capture);
+                self.ended = Some((read.name.clone(), held));
+                if read.is_cursor_ahead || now.elapsed >= self.offset_due {
+                    (self.owes_offset, self.offset_due) = (true, now.elapsed + OFFSET_INTERVAL);
                 }
-                Some(held) => {
-                    self.release_ended(capture);
-                    self.ended = Some((read.name.clone(), held));
-                    false
-                }
-            },
+                due
+            }
         }
     }
 
     /// All tables are read: the row that is held back is the last.
-    pub fn end(self, capture: &mut Capture) {
+    pub(super) fn end(self, capture: &mut Capture) {
         if let Some((name, mut held)) = self.ended {
             Emitter::mark(&mut held.record, SnapshotMark::Last);
             capture.output.batch.records.push(held.record);
@@ -252,11 +241,11 @@ impl WholeRead {
     }
 
     /// Another row has come, so the row that ended a table was not the last of all.
-    fn release_ended(&mut self, capture: &mut Capture) {
-        if let Some((name, held)) = self.ended.take() {
-            self.push(capture, held, true);
-            capture.ledger.tables.set_whole(&name, TableState::Streamed);
-        }
+    fn release_ended(&mut self, capture: &mut Capture) -> Option<Due> {
+        let (name, held) = self.ended.take()?;
+        self.push(capture, held, true);
+        capture.ledger.tables.set_whole(&name, TableState::Streamed);
+        std::mem::take(&mut self.owes_offset).then_some(Due::Checkpoint)
     }
 
     fn push(&mut self, capture: &mut Capture, mut held: HeldRow, last_in_table: bool) {

@@ -6,6 +6,9 @@
 use super::{
     chunk::{ChunkOutcome, ChunkRequest},
     commits::DatabaseSnapshot,
+    incomplete::{ReselectRequest, Reselected},
+    output::Delivery,
+    uncommitted::SpillWish,
 };
 use crate::{
     catalog::{TableId, TableInfo},
@@ -13,7 +16,7 @@ use crate::{
     event::Moment,
     pgoutput::Relation,
 };
-use levada_connector_api::TaskSignal;
+use levada_connector_api::{Bytes, TaskSignal};
 use std::time::Duration;
 
 /// A way by which signals come, other than the signal table.
@@ -32,14 +35,22 @@ pub enum Wish {
     Deliver,
     /// Hand an offset to the task, even without records.
     Checkpoint,
+    /// Hand these records to the task. They go ahead of their batch, which has grown too large, and have no offset.
+    DeliverAhead(Box<Delivery>),
     /// Let this time pass.
     Sleep(Duration),
+    /// Look whether the task stops or the server waits: the machine is busy with a large transaction, and takes no frames.
+    Yield,
+    /// Send the server the status that it has asked for.
+    Reply,
     /// Ask the server how far it has sent its log. The answer is a keepalive in the stream.
     AskPosition,
     /// Fetch the signals of a channel: [`Answer::Signals`], or no answer when there are none.
     FetchSignals(Channel),
     /// Remove the fetched signals from their channel: an offset has what they asked for.
     ForgetSignals(Channel),
+    /// Use the file of a large transaction.
+    Spill(SpillWish),
     /// Use an SQL session.
     Query(Query),
 }
@@ -74,7 +85,9 @@ pub enum Query {
     ReadChunk(ChunkRequest),
     /// Roll that transaction back.
     AbandonChunk,
-    /// Read the tables of a blocking snapshot with a `WholeRead`, at this place of the log: [`Answer::ReadWhole`].
+    /// Read values that events of the batch lack: [`Answer::Reselected`].
+    Reselect(ReselectRequest),
+    /// Read the tables of a blocking snapshot with a `Snapshot`, at this place of the log: [`Answer::ReadWhole`].
     ReadWhole(Moment),
     /// Run `heartbeat.action.query`: [`Answer::HeartbeatFailed`], or no answer when it worked.
     Heartbeat(String),
@@ -97,6 +110,10 @@ pub enum Answer {
     Uncommitted(usize),
     /// The chunk, or why there is none.
     Chunk(Result<ChunkOutcome>),
+    /// The values, or why there are none.
+    Reselected(Result<Reselected>),
+    /// A block of a large transaction's file.
+    Block(Bytes),
     /// How the blocking snapshot ended.
     ReadWhole(Result<()>),
     /// The signals of a channel.

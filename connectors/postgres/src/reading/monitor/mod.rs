@@ -7,4 +7,4 @@ mod new_tables;
 mod silence;
 mod watch;
 
-pub use watch::{conclude, drop_slot, report_set_up, watch};
+pub use watch::{conclude, drop_slot, examine, watch};

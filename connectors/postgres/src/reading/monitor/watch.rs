@@ -129,8 +129,20 @@ pub async fn watch(settings: &Settings, shared: &Shared) -> Error {
     }
 }
 
+/// Checks at a start that everything is set up, and reports all that is not at once. A reader that starts `again` does not repeat
+/// the warnings.
+pub async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
+    let findings = doctor::judge(&settings.config, &Facts::ask(sql, &settings.config, filters).await?);
+    let warnings = findings.iter().filter(|finding| matches!(finding.weight, Weight::Warning | Weight::Missing));
+    for finding in warnings.filter(|_| !again) {
+        settings.context.warn(&format!("{}: {}", finding.key, finding.text));
+    }
+    report_set_up(settings, &findings);
+    doctor::failure(&findings)
+}
+
 /// Reports the findings that leave captured changes out as the task's problems.
-pub fn report_set_up(settings: &Settings, findings: &[Finding]) {
+fn report_set_up(settings: &Settings, findings: &[Finding]) {
     let missing = findings.iter().filter(|finding| finding.weight == Weight::Missing);
     let problems = missing.map(|finding| Problem::degraded(format!("{}: {}", finding.key, finding.text)));
     settings.problems.set(SET_UP, problems.collect());

@@ -2,7 +2,7 @@
 
 use crate::{
     catalog::{self, Publication, Slot, TableId, TableInfo},
-    config::{GuardrailAction, SourceConfig, identity},
+    config::{GuardrailAction, SourceConfig, identity, server_options, whole_transactions},
     doctor::too_many,
     error::{Error, Result},
     filter::Filters,
@@ -16,6 +16,8 @@ use crate::{
 use levada_connector_api::ErrorKind;
 use std::time::Duration;
 
+/// Servers send parts of transactions that have not ended since this version.
+const PARTS_VERSION: u32 = 140_000;
 /// Longest wait of the heartbeat's query for a lock. The stream stands still meanwhile.
 const HEARTBEAT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest run of the heartbeat's query.
@@ -55,6 +57,28 @@ impl<'a> Database<'a> {
     /// Opens a replication session in the name of a connector.
     pub async fn connect_replication(&self, connector: &str) -> Result<Replication> {
         Replication::connect(&self.dialer, &self.login, &application(connector)).await
+    }
+
+    /// Makes the slot without a snapshot, in the place of one that exists if `replace` says so. Gives where its stream begins.
+    pub async fn make_slot(&self, replication: &mut Replication, replace: bool) -> Result<Lsn> {
+        if replace {
+            self.slot.drop(&self.sql).await?;
+        }
+        Ok(self.slot.create(replication, self.version, false).await?.start)
+    }
+
+    /// Has the server stream everything that commits from `from` on.
+    pub async fn open_stream(&self, replication: &mut Replication, from: Lsn) -> Result<()> {
+        let params = self.config.streaming.slot_stream_params.as_deref().unwrap_or_default();
+        // A server that sends transactions in parts keeps no large ones on its own disk.
+        let parts = self.version >= PARTS_VERSION && !whole_transactions(params);
+        let mut options = server_options(params, self.version);
+        options.push(("proto_version".to_owned(), if parts { "2" } else { "1" }.to_owned()));
+        options.push(("publication_names".to_owned(), net::identifier(self.publication.name())));
+        if parts {
+            options.push(("streaming".to_owned(), "on".to_owned()));
+        }
+        replication.start(self.slot.name(), from.0, &options).await
     }
 
     /// Replaces the session.
@@ -102,6 +126,16 @@ impl<'a> Database<'a> {
         let relation = planner.relation_to_read(info);
         self.load_types(&relation, planner).await?;
         Ok(planner.table(&relation, Some(info)))
+    }
+
+    /// The catalog's view and the plan of each of these tables that still exists.
+    pub async fn plan_all(&self, oids: &[u32], planner: &mut Planner) -> Result<Vec<(TableInfo, Table)>> {
+        let mut tables = Vec::new();
+        for info in catalog::table_infos(&self.sql, oids).await? {
+            let table = self.plan(&info, planner).await?;
+            tables.push((info, table));
+        }
+        Ok(tables)
     }
 
     async fn load_types(&self, relation: &Relation, planner: &mut Planner) -> Result<()> {

@@ -5,12 +5,12 @@ use super::{
     database::{Database, snapshot_text},
 };
 use crate::{
-    catalog::TableInfo,
+    catalog::{TableId, TableInfo},
     config::{LockingMode, SnapshotConfig},
     error::Result,
     lsn::Lsn,
-    net::{Sql, identifier, literal},
-    reading::machine::{Range, TablePlan},
+    net::{Replication, Sql, identifier, literal},
+    reading::machine::{Range, SnapshotOpening, SnapshotSlot, TablePlan},
 };
 use levada_connector_api::Bytes;
 use std::str::FromStr;
@@ -22,8 +22,38 @@ pub struct SnapshotSession {
 }
 
 impl SnapshotSession {
-    /// Connects. The transaction begins with [`Self::begin`].
-    pub async fn open(database: &Database<'_>) -> Result<Self> {
+    /// Begins the transaction of a first snapshot, and makes the slot for it if it is to be new.
+    pub async fn begin_first(
+        database: &Database<'_>,
+        replication: &mut Replication,
+        slot: SnapshotSlot,
+    ) -> Result<(Self, SnapshotOpening)> {
+        let session = Self::open(database).await?;
+        let tx_id = session.transaction_id().await?;
+        let (start, exported) = match slot {
+            SnapshotSlot::Existing(confirmed) => (confirmed, None),
+            SnapshotSlot::Unused => (session.log_position().await?, None),
+            SnapshotSlot::New => {
+                let made = database.slot.make_anew(&database.sql, replication, database.version, true).await?;
+                (made.start, made.snapshot)
+            }
+        };
+        // Asked before the snapshot is taken, so that a table's change in between is announced and not missed.
+        let sees_upto = if exported.is_some() { start } else { session.log_position().await? };
+        session.begin(exported.as_deref()).await?;
+        let overlaps_stream = slot != SnapshotSlot::Unused && exported.is_none();
+        Ok((session, SnapshotOpening { tx_id, start, sees_upto, overlaps_stream }))
+    }
+
+    /// Begins the transaction of a blocking snapshot. Gives a transaction number for the events.
+    pub async fn begin_blocking(database: &Database<'_>) -> Result<(Self, Option<i64>)> {
+        let session = Self::open(database).await?;
+        let tx_id = session.transaction_id().await?;
+        session.begin(None).await?;
+        Ok((session, tx_id))
+    }
+
+    async fn open(database: &Database<'_>) -> Result<Self> {
         Ok(Self { sql: database.connect().await? })
     }
 
@@ -33,32 +63,33 @@ impl SnapshotSession {
     }
 
     /// A transaction number for the events; a standby has none.
-    pub async fn transaction_id(&self) -> Result<Option<i64>> {
+    async fn transaction_id(&self) -> Result<Option<i64>> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN NULL ELSE txid_current() END";
         self.value("the transaction's number can't be read", query).await
     }
 
     /// The position up to which a transaction that begins now sees everything.
-    pub async fn log_position(&self) -> Result<Lsn> {
+    async fn log_position(&self) -> Result<Lsn> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
         Ok(self.value("the snapshot's position can't be read", query).await?.unwrap_or_default())
     }
 
     /// Begins the transaction, with an `exported` snapshot or with one of its own.
-    pub async fn begin(&self, exported: Option<&str>) -> Result<()> {
+    async fn begin(&self, exported: Option<&str>) -> Result<()> {
         let import = exported.map(|name| format!("; SET TRANSACTION SNAPSHOT {}", literal(name))).unwrap_or_default();
         let query = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY{import}");
         self.sql.execute("the snapshot can't be opened", &query).await
     }
 
-    /// Which transactions the transaction sees, as text. `None` on a standby, whose snapshots do not list running transactions.
-    pub async fn snapshot(&self, version: u32) -> Result<Option<String>> {
+    /// Which transactions the transaction sees, as text, and a position behind all their commits. `None` on a standby, whose
+    /// snapshots do not list running transactions.
+    pub async fn seen_commits(&self, database: &Database<'_>) -> Result<Option<(String, Lsn)>> {
         let standby: Option<String> =
             self.value("the server's role can't be read", "SELECT pg_is_in_recovery()").await?;
         if standby.as_deref() != Some("f") {
             return Ok(None);
         }
-        snapshot_text(&self.sql, version, "").await.map(Some)
+        Ok(Some((snapshot_text(&self.sql, database.version, "").await?, database.end_of_log().await?)))
     }
 
     /// The oldest transaction whose end the transaction may not see.
@@ -68,11 +99,11 @@ impl SnapshotSession {
     }
 
     /// Locks the tables against changes of their definition, if `snapshot.locking.mode` says so.
-    pub async fn lock(&self, config: &SnapshotConfig, tables: &[(TableInfo, Option<String>)]) -> Result<()> {
+    pub async fn lock(&self, config: &SnapshotConfig, tables: &[TableId]) -> Result<()> {
         if config.locking != LockingMode::Shared || tables.is_empty() {
             return Ok(());
         }
-        let names: Vec<_> = tables.iter().map(|(info, _)| info.id.quoted()).collect();
+        let names: Vec<_> = tables.iter().map(TableId::quoted).collect();
         let query = format!(
             "SET lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
             config.lock_timeout.as_millis(),
@@ -81,15 +112,15 @@ impl SnapshotSession {
         self.sql.execute("the tables can't be locked", &query).await
     }
 
-    /// This session and further ones that see the same, `count` in all.
-    pub async fn multiply(self, database: &Database<'_>, count: usize) -> Result<Vec<Self>> {
+    /// Further sessions that see the same as this one, so that they are `count` in all.
+    pub async fn companions(&self, database: &Database<'_>, count: usize) -> Result<Vec<Self>> {
         if count <= 1 {
-            return Ok(vec![self]);
+            return Ok(Vec::new());
         }
         let exported: Option<String> =
             self.value("the snapshot can't be shared", "SELECT pg_export_snapshot()").await?;
-        let mut sessions = vec![self];
-        while sessions.len() < count {
+        let mut sessions = Vec::new();
+        for _ in 1..count {
             let session = Self::open(database).await?;
             session.begin(exported.as_deref()).await?;
             sessions.push(session);

@@ -1,18 +1,12 @@
-//! The shell around the machine: it owns the sockets, the files and the clocks, and decides nothing about events or offsets.
+//! The shell around the machine: it owns the sockets, the files and the clocks, and carries out wishes. It decides nothing about
+//! events, offsets or the order of steps.
 //!
-//! [`start`] checks the server and takes the machine's course, [`whole`] reads tables whole, and [`stream`] feeds the machine from
-//! the [`link`] and carries out its wishes.
+//! [`start`], [`snapshot`] and [`stream`] each serve the part of the machine that has the same name.
 
-mod channels;
-mod frame_copier;
 mod link;
-mod signal_file;
-mod spill;
+mod snapshot;
 mod start;
 mod stream;
 mod surroundings;
-mod throttle;
-mod uncommitted;
-mod whole;
 
 pub use start::run;

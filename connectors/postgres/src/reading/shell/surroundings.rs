@@ -3,11 +3,12 @@
 use crate::{
     error::Result,
     reading::{
-        machine::{Capture, Delivery, Notice, Now, WallTime},
+        machine::{Capture, Due, Notice, Now, WallTime},
         settings::Settings,
         shared::Shared,
     },
 };
+use levada_connector_api::Problem;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -49,32 +50,20 @@ impl<'a> Surroundings<'a> {
 
     /// Passes the machine's notices on.
     pub fn report(&self, capture: &mut Capture) {
-        let context = &self.settings.context;
-        for notice in capture.output.notices.drain(..) {
+        let Settings { context, problems, .. } = self.settings;
+        for notice in std::mem::take(&mut capture.output.notices) {
             match notice {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
+                Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Problem::stalled))),
             }
         }
     }
 
-    /// Takes the batch out while tables are read whole, with the offset behind it if `with_offset` says that one is true there.
-    pub fn take_rows(&self, capture: &mut Capture, with_offset: bool) -> Option<Delivery> {
+    /// Hands the batch to the task, while no stream runs or the stream stands still.
+    pub async fn deliver(&self, capture: &mut Capture, due: Due) -> Result<()> {
         self.report(capture);
-        let position = with_offset.then(|| capture.ledger.position(None, self.shared.published_numbers()));
-        capture.take_delivery(position)
-    }
-
-    /// Puts a delivery into the queue, if there is one.
-    pub async fn push(&self, delivery: Option<Delivery>) -> Result<()> {
-        match delivery {
-            Some(delivery) => self.shared.push(delivery).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Delivers the batch with an offset, while no stream runs or the stream stands still.
-    pub async fn checkpoint(&self, capture: &mut Capture) -> Result<()> {
-        self.push(self.take_rows(capture, true)).await
+        let Some(delivery) = capture.take_rows(due, self.shared.published_numbers()) else { return Ok(()) };
+        self.shared.push(delivery).await
     }
 }

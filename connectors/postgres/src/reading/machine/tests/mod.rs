@@ -3,9 +3,13 @@
 mod blocking;
 mod events;
 mod incremental;
+mod reselect;
 mod restart;
+mod runtime;
 mod server;
 mod shapes;
+mod shell;
 mod simulation;
 mod snapshot;
+mod start;
 mod world;

@@ -1,10 +1,11 @@
-//! Random histories from seeds: writers, commits that queries see late, added columns, signals, and a crash at any step.
+//! Random histories from seeds: writers, commits that queries see late, transactions in parts, added columns, signals,
+//! and a crash at any step.
 
 use super::{
     server::{A, B, KEYLESS, PAGES, Write, put},
     world::World,
 };
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 /// Steps of a history.
 const STEPS: usize = 700;
@@ -49,6 +50,8 @@ impl Simulation {
             ("provide.transaction.metadata", random.pick(&["true", "false"]).unwrap()),
             ("heartbeat.interval.ms", random.pick(&["0", "0", "5000"]).unwrap()),
         ]);
+        (world.setup.has_small_steps, world.setup.sends_parts) = (true, random.below(3) == 0);
+        world.setup.range_time = Duration::from_millis(random.below(2) * 400);
         if random.below(3) == 0 {
             // A slot that is older than the snapshot.
             world.server.make_slot();

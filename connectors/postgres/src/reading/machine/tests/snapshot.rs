@@ -6,6 +6,7 @@ use super::{
 };
 use crate::reading::machine::tables::{PageCursor, TableState};
 use serde_json::json;
+use std::time::Duration;
 
 /// A snapshot of nine rows whose first range of pages, with the rows 1 to 4, is stored.
 fn interrupted() -> World {
@@ -32,6 +33,34 @@ fn rows_come_with_their_marks_and_the_stream_follows() {
     assert_eq!(marks, ["first", "true", "last_in_data_collection", "first_in_data_collection", "last", "false"]);
     world.commit();
     assert_eq!((world.stored().snapshot, world.stored().progress), (None, None));
+}
+
+#[test]
+fn the_last_row_has_its_mark_though_empty_pages_follow() {
+    let mut world = World::new(&[]);
+    world.server.fill(A, 2);
+    world.server.fill(B, 2);
+    world.settle();
+    let marks: Vec<_> = world.runtime.events.iter().map(|event| event.mark.as_str()).collect();
+    assert_eq!(marks, ["first", "last_in_data_collection", "first_in_data_collection", "last"]);
+}
+
+/// An exactly-once worker can commit only at an offset, and its transaction has a time limit.
+#[test]
+fn a_slow_snapshot_of_small_tables_has_offsets_between_them_and_a_quick_one_has_none() {
+    let offsets_within = |range_time| {
+        let mut world = World::new(&[("table.include.list", "public.a,public.b,public.keyless")]);
+        world.setup.range_time = range_time;
+        for oid in [A, B, KEYLESS] {
+            world.server.run(oid, (1..=2).map(|id| Write::Put { id, v: 0, page: PAGES }));
+        }
+        world.settle();
+        let mut rows: Vec<_> = world.runtime.uncommitted.iter().map(|(rows, _)| *rows).collect();
+        rows.retain(|rows| [2, 4].contains(rows));
+        rows
+    };
+    assert_eq!(offsets_within(Duration::ZERO), [0; 0]);
+    assert_eq!(offsets_within(Duration::from_millis(400)), [2, 4]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! The file of signals. It is renamed aside first and read at the next look, so that a line whose writer had the file open
 //! when it was renamed is read too. It is removed once its lines are followed: after a crash it is found and read again.
 
+use crate::error::{Error, Result};
+use levada_connector_api::TaskSignal;
 use std::{
     fs::{self, File},
     io::{self, ErrorKind, Read as _, Seek as _, SeekFrom},
@@ -12,16 +14,18 @@ const FILE_BYTES: usize = 1 << 20;
 
 /// Where signals are written to, and where they are read.
 #[derive(Debug)]
-pub(super) struct SignalFile {
+pub struct SignalFile {
     path: PathBuf,
     aside: PathBuf,
+    /// The lines that were fetched and are not removed yet.
+    fetched: Option<SignalLines>,
 }
 
 /// Lines to follow.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SignalLines {
+struct SignalLines {
     /// The lines; those without anything are left out.
-    pub lines: Vec<String>,
+    lines: Vec<String>,
     /// Bytes that they took.
     bytes: u64,
 }
@@ -29,11 +33,34 @@ pub(super) struct SignalLines {
 impl SignalFile {
     /// `prefix` tells connectors apart that share a file: a signal is followed by the one that renames it first.
     pub fn new(path: &str, prefix: &str) -> Self {
-        Self { path: path.into(), aside: format!("{path}.{prefix}.taken").into() }
+        Self { path: path.into(), aside: format!("{path}.{prefix}.taken").into(), fetched: None }
+    }
+
+    /// The signals that wait; `None` if there is nothing to remove. A file that can't be read is a reason to `warn`.
+    pub fn fetch(&mut self, warn: impl FnOnce(&str)) -> Option<Vec<TaskSignal>> {
+        self.fetched = self.look().unwrap_or_else(|error| {
+            warn(&format!("signal.file={} can't be moved aside and read: {error}", self.path.display()));
+            None
+        });
+        let signal = |(line, number): (&String, usize)| TaskSignal {
+            id: format!("line {number}"),
+            text: line.clone(),
+            next: None,
+        };
+        Some(self.fetched.as_ref()?.lines.iter().zip(1..).map(signal).collect())
+    }
+
+    /// Removes the fetched signals.
+    pub fn forget(&mut self) -> Result<()> {
+        let Some(lines) = self.fetched.take() else { return Ok(()) };
+        self.done(&lines).map_err(|error| {
+            let path = self.path.display();
+            Error::Setup(format!("signal.file={path}: what was read and renamed can't be removed: {error}"))
+        })
     }
 
     /// The lines of the file that was renamed at the look before; renames the next one when there is none.
-    pub fn look(&self) -> io::Result<Option<SignalLines>> {
+    fn look(&self) -> io::Result<Option<SignalLines>> {
         match File::open(&self.aside) {
             Ok(file) => return lines(file).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -53,7 +80,7 @@ impl SignalFile {
     }
 
     /// The lines are followed: they go, and what is behind them stays for the next look.
-    pub fn done(&self, read: &SignalLines) -> io::Result<()> {
+    fn done(&self, read: &SignalLines) -> io::Result<()> {
         let mut file = File::open(&self.aside)?;
         if file.metadata()?.len() <= read.bytes {
             return fs::remove_file(&self.aside);
@@ -152,7 +179,7 @@ mod tests {
         drop(home.append("one\n"));
         assert_eq!(home.file.look().unwrap(), None);
         drop(home.append("two\n"));
-        let again = SignalFile { path: home.file.path.clone(), aside: home.file.aside.clone() };
+        let again = SignalFile { path: home.file.path.clone(), aside: home.file.aside.clone(), fetched: None };
         assert_eq!(again.look().unwrap().unwrap().lines, ["one"]);
         assert_eq!(again.look().unwrap().unwrap().lines, ["one"], "it stays until it is followed");
         assert_eq!(home.all(), ["one", "two"]);

@@ -6,7 +6,6 @@
 //! than the server never gets to the end of what waits, and so never pauses.
 
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Microseconds between commit and sending beyond which the server works off its log.
 const FAR_BEHIND: i64 = 1_000_000;
@@ -19,9 +18,9 @@ const LEAST_BURST: usize = 32 << 10;
 /// Time without pauses after a pause that brought too little.
 const OFF_FOR: Duration = Duration::from_secs(1);
 
-/// Decides when the stream is read next.
+/// Decides when the stream is read next. Times are those of `Now::elapsed`.
 #[derive(Debug)]
-pub(super) struct ReadThrottle {
+pub struct ReadThrottle {
     /// Whether the server is on this machine.
     is_local: bool,
     on: bool,
@@ -29,16 +28,15 @@ pub(super) struct ReadThrottle {
     sent: i64,
     /// Whether there was a pause since the throttle came on.
     paused: bool,
-    next: Instant,
+    next: Duration,
     /// Until when there are no pauses.
-    off_until: Instant,
+    off_until: Duration,
 }
 
 impl ReadThrottle {
     /// A throttle that is off, and stays off unless the server `is_local`.
     pub fn new(is_local: bool) -> Self {
-        let now = Instant::now();
-        Self { is_local, on: false, sent: 0, paused: false, next: now, off_until: now }
+        Self { is_local, on: false, sent: 0, paused: false, next: Duration::ZERO, off_until: Duration::ZERO }
     }
 
     /// A message came that was sent at this time, microseconds by the server's clock.
@@ -47,8 +45,8 @@ impl ReadThrottle {
     }
 
     /// The message began a transaction that was committed at this time, by the same clock.
-    pub fn began(&mut self, committed: i64) {
-        let on = self.is_local && self.sent.saturating_sub(committed) > FAR_BEHIND && self.off_until <= Instant::now();
+    pub fn began(&mut self, committed: i64, now: Duration) {
+        let on = self.is_local && self.sent.saturating_sub(committed) > FAR_BEHIND && self.off_until <= now;
         self.paused &= on;
         self.on = on;
     }
@@ -59,8 +57,7 @@ impl ReadThrottle {
     }
 
     /// All that waited is read, and it was so many bytes.
-    pub fn read(&mut self, bytes: usize) {
-        let now = Instant::now();
+    pub fn read(&mut self, bytes: usize, now: Duration) {
         if self.paused && bytes < LEAST_BURST {
             self.off_until = now + OFF_FOR;
             self.caught_up();
@@ -70,14 +67,9 @@ impl ReadThrottle {
         }
     }
 
-    /// Whether to read only from [`Self::next`] on, and then everything there is.
-    pub fn is_on(&self) -> bool {
-        self.on
-    }
-
-    /// When the pause ends.
-    pub fn next(&self) -> Instant {
-        self.next
+    /// While the throttle is on: when the pause ends. Everything that waits has to be read then.
+    pub fn paused_until(&self) -> Option<Duration> {
+        self.on.then_some(self.next)
     }
 }
 
@@ -85,10 +77,12 @@ impl ReadThrottle {
 mod tests {
     use super::*;
 
+    const NOW: Duration = Duration::from_secs(7);
+
     /// The throttle after a transaction that was sent two seconds after its commit.
     fn behind(mut throttle: ReadThrottle) -> ReadThrottle {
         throttle.sent(5_000_000);
-        throttle.began(3_000_000);
+        throttle.began(3_000_000, NOW);
         throttle
     }
 
@@ -99,37 +93,37 @@ mod tests {
             [(5_000_000, 4_900_000, false), (5_000_000, 3_000_000, true), (6_000_000, 5_999_000, false)]
         {
             throttle.sent(sent);
-            throttle.began(committed);
-            assert_eq!(throttle.is_on(), on);
+            throttle.began(committed, NOW);
+            assert_eq!(throttle.on, on);
         }
-        assert!(!behind(ReadThrottle::new(false)).is_on(), "elsewhere");
+        assert!(!behind(ReadThrottle::new(false)).on, "elsewhere");
     }
 
     #[test]
     fn it_ends_with_the_log() {
         let mut throttle = behind(ReadThrottle::new(true));
         throttle.caught_up();
-        assert!(!throttle.is_on());
+        assert!(!throttle.on);
     }
 
     #[test]
     fn pauses_that_bring_little_are_given_up() {
         let mut throttle = behind(ReadThrottle::new(true));
-        throttle.read(10);
-        assert!(throttle.is_on() && throttle.next() > Instant::now(), "nothing came of a pause yet");
-        throttle.read(LEAST_BURST);
-        assert!(behind(throttle).is_on());
+        throttle.read(10, NOW);
+        assert!(throttle.paused_until() > Some(NOW), "nothing came of a pause yet");
+        throttle.read(LEAST_BURST, NOW);
+        assert!(behind(throttle).on);
         let mut throttle = behind(ReadThrottle::new(true));
-        throttle.read(10);
-        throttle.read(10);
-        assert!(!throttle.is_on());
-        assert!(!behind(throttle).is_on(), "and not tried again at once");
+        throttle.read(10, NOW);
+        throttle.read(10, NOW);
+        assert!(!throttle.on);
+        assert!(!behind(throttle).on, "and not tried again at once");
     }
 
     #[test]
     fn pauses_are_short_where_much_comes() {
         let mut throttle = behind(ReadThrottle::new(true));
-        throttle.read(10 * LARGE_BURST);
-        assert!(throttle.next() <= Instant::now() + PAUSE / 10);
+        throttle.read(10 * LARGE_BURST, NOW);
+        assert!(throttle.paused_until().is_some_and(|end| end <= NOW + PAUSE / 10));
     }
 }

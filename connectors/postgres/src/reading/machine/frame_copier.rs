@@ -4,7 +4,6 @@
 //! rows are dense, the two are about the same. If they are rare, each would keep a whole block alive. So after a stretch without a
 //! captured row, frames are copied out of their block until a captured row has come.
 
-use crate::net::Frame;
 use bytes::Bytes;
 
 /// Bytes without a captured row behind which frames are copied.
@@ -12,19 +11,12 @@ const APART: usize = 8 * 1024;
 
 /// Bytes of frames since the last captured row.
 #[derive(Debug, Default)]
-pub(super) struct FrameCopier(usize);
+pub struct FrameCopier(usize);
 
 impl FrameCopier {
-    /// The frame, in memory of its own where captured rows are rare, and its length.
-    pub fn detach(&self, frame: Frame) -> (Frame, usize) {
-        match frame {
-            Frame::Data { start, sent, message } => {
-                let length = message.len();
-                let message = if self.0 > APART { Bytes::copy_from_slice(&message) } else { message };
-                (Frame::Data { start, sent, message }, length)
-            }
-            Frame::Keepalive { .. } => (frame, 0),
-        }
+    /// A frame's message, in memory of its own where captured rows are rare.
+    pub fn detach(&self, message: Bytes) -> Bytes {
+        if self.0 > APART { Bytes::copy_from_slice(&message) } else { message }
     }
 
     /// Counts a frame of this length; `captured` says whether it became a record.
@@ -38,9 +30,8 @@ mod tests {
     use super::*;
 
     fn is_copied(copier: &FrameCopier, block: &Bytes) -> bool {
-        let (frame, length) = copier.detach(Frame::Data { start: 1, sent: 0, message: block.slice(100..200) });
-        let Frame::Data { message, .. } = frame else { panic!("another frame") };
-        assert_eq!((&message, length), (&block.slice(100..200), 100));
+        let message = copier.detach(block.slice(100..200));
+        assert_eq!(message, block.slice(100..200));
         message.as_ptr() != block.slice(100..200).as_ptr()
     }
 

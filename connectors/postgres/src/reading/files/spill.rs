@@ -1,0 +1,114 @@
+//! The files of large transactions that have not ended.
+//!
+//! A file has no name from the moment it is open, so that a crash leaves nothing behind.
+
+use crate::{
+    error::{Error, Result},
+    reading::machine::SpillWish,
+};
+use bytes::Bytes;
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    fs::{self, File, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+/// SQLSTATE of a full disk. A reader that fails with it is started again.
+const DISK_FULL: &str = "53100";
+
+/// The files, by the numbers of their transactions.
+#[derive(Debug)]
+pub struct SpillFiles {
+    directory: PathBuf,
+    files: HashMap<u32, File>,
+}
+
+impl SpillFiles {
+    /// With files in `directory`, or else in the data directory.
+    pub fn new(directory: Option<&str>) -> Self {
+        let directory = directory.filter(|path| !path.trim().is_empty());
+        Self { directory: directory.map_or_else(levada_formats::spill_directory, PathBuf::from), files: HashMap::new() }
+    }
+
+    /// Carries out a wish. Gives the block that it has read, if any.
+    pub fn carry_out(&mut self, wish: SpillWish) -> Result<Option<Bytes>> {
+        match wish {
+            SpillWish::Append { xid, block } => {
+                self.append(xid, &block).map_err(|cause| self.failed("kept", &cause))?;
+            }
+            SpillWish::Read { xid, at, length } => {
+                return self.read(xid, at, length).map(Some).map_err(|cause| self.failed("read", &cause));
+            }
+            SpillWish::Remove(xid) => drop(self.files.remove(&xid)),
+        }
+        Ok(None)
+    }
+
+    fn append(&mut self, xid: u32, block: &[u8]) -> io::Result<()> {
+        let file = match self.files.entry(xid) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(nameless(&self.directory)?),
+        };
+        file.write_all(block)
+    }
+
+    fn read(&self, xid: u32, at: u64, length: usize) -> io::Result<Bytes> {
+        let mut block = vec![0; length];
+        self.files.get(&xid).ok_or(io::ErrorKind::NotFound)?.read_exact_at(&mut block, at)?;
+        Ok(block.into())
+    }
+
+    fn failed(&self, action: &str, cause: &io::Error) -> Error {
+        Error::server(
+            format!("a transaction under way can't be {action} in {}", self.directory.display()),
+            DISK_FULL,
+            &format!("{cause}; make room, set transaction.spill.directory, or slot.stream.params to streaming=off"),
+        )
+    }
+}
+
+/// A file that only this process can see, gone when it is closed.
+fn nameless(directory: &Path) -> io::Result<File> {
+    let path = directory.join(format!("levada-transaction-{}", uuid::Uuid::new_v4()));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_come_back_from_files_without_a_name() {
+        let home = tempfile::tempdir().unwrap();
+        let mut files = SpillFiles::new(home.path().to_str());
+        for (xid, block) in [(1, "one"), (2, "other"), (1, "two")] {
+            files.carry_out(SpillWish::Append { xid, block: block.into() }).unwrap();
+        }
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
+        let second = || SpillWish::Read { xid: 1, at: 3, length: 3 };
+        assert_eq!(files.carry_out(second()).unwrap().unwrap(), "two");
+        files.carry_out(SpillWish::Remove(1)).unwrap();
+        assert!(files.carry_out(second()).is_err());
+    }
+
+    #[test]
+    fn files_go_to_the_data_directory_unless_the_key_names_another() {
+        let data = Path::new(env!("CARGO_MANIFEST_DIR"));
+        levada_formats::use_data_directory(data.to_owned());
+        for unset in [None, Some(" ")] {
+            assert_eq!(SpillFiles::new(unset).directory, data);
+        }
+        assert_eq!(SpillFiles::new(Some("spills")).directory, Path::new("spills"));
+    }
+
+    #[test]
+    fn the_error_of_a_missing_directory_names_the_key() {
+        let wish = SpillWish::Append { xid: 1, block: vec![0] };
+        let error = SpillFiles::new(Some("/nowhere")).carry_out(wish).unwrap_err();
+        assert!(error.to_string().contains("transaction.spill.directory"), "{error}");
+    }
+}

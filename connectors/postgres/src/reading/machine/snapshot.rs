@@ -1,0 +1,217 @@
+//! The steps around the rows of a first or a blocking snapshot: choose the tables, plan each, have them read, and end.
+//!
+//! The shell opens the snapshot's transaction and begins with [`Snapshot::begin`]. Each wish names the method that takes its result,
+//! and that method gives the next wish.
+
+use super::{
+    capture::Capture,
+    now::{Now, WallTime},
+    whole::{TablePlan, WholeRead},
+};
+use crate::{
+    catalog::{TableId, TableInfo},
+    event::{Moment, SnapshotMark},
+    lsn::Lsn,
+    offset::Covered,
+    table::Table,
+};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    sync::Arc,
+};
+
+/// Where the stream behind a first snapshot begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotSlot {
+    /// At this position of a slot that exists. The snapshot may have changes behind it too.
+    Existing(Lsn),
+    /// At a slot that is made for the snapshot. The snapshot reads exactly the state at the slot's beginning.
+    New,
+    /// Nothing is streamed, so no slot is made: nobody would ever advance it.
+    Unused,
+}
+
+/// How the transaction of a first snapshot stands to the log.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotOpening {
+    /// A transaction number for the events; a standby has none.
+    pub tx_id: Option<i64>,
+    /// Where the stream begins.
+    pub start: Lsn,
+    /// The position up to which the transaction sees everything.
+    pub sees_upto: Lsn,
+    /// Whether a stream follows that may repeat changes which the transaction sees.
+    pub overlaps_stream: bool,
+}
+
+/// What the shell has to do next in the snapshot's transaction.
+#[derive(Debug)]
+pub enum SnapshotWish {
+    /// Look these tables up in the catalog: [`Snapshot::described`].
+    Describe(Vec<u32>),
+    /// Ask which transactions the snapshot sees, and where the log ends: [`Snapshot::commits_listed`].
+    ListSeenCommits,
+    /// Read the transaction's xmin, and lock these tables: [`Snapshot::locked`].
+    Lock(Vec<TableId>),
+    /// Load the types of this table, and plan its rows: [`Snapshot::planned`].
+    Plan(Box<TableInfo>),
+    /// Have the server check the plan's query or condition, and estimate the rows: [`Snapshot::checked`].
+    Check(Box<TablePlan>),
+    /// Read the tables in so many sessions: [`Snapshot::copied`].
+    Copy(Box<WholeRead>, usize),
+    /// Hand the batch with an offset to the task, and go on with the wish.
+    Checkpoint(Box<Self>),
+    /// The snapshot is over.
+    End,
+}
+
+/// What only the first snapshot has.
+#[derive(Clone, Copy, Debug)]
+struct First {
+    opening: SnapshotOpening,
+    /// Whether an earlier try has read rows.
+    is_resumed: bool,
+}
+
+/// A snapshot from its open transaction to its end.
+pub struct Snapshot {
+    first: Option<First>,
+    moment: Moment,
+    version: u32,
+    xmin: u64,
+    /// The numbers of the tables to read.
+    chosen: Vec<u32>,
+    /// The filters that signals have given them.
+    filters: HashMap<u32, String>,
+    unplanned: VecDeque<TableInfo>,
+    plans: VecDeque<TablePlan>,
+}
+
+impl Snapshot {
+    /// The first snapshot, or the rest of an interrupted one, on a server of this `version`.
+    pub(super) fn first(
+        capture: &mut Capture,
+        captured: &[(u32, TableId)],
+        opening: &SnapshotOpening,
+        version: u32,
+        time: WallTime,
+    ) -> Self {
+        let first = First { opening: *opening, is_resumed: capture.ledger.tables.has_whole_progress() };
+        let moment = capture.ledger.begin_snapshot(opening.start, opening.tx_id, time);
+        Self { first: Some(first), ..Self::new(capture, captured, moment, version) }
+    }
+
+    /// The tables that signals have asked for, while the stream stands at `moment`.
+    pub fn blocking(
+        capture: &mut Capture,
+        captured: &[(u32, TableId)],
+        moment: Moment,
+        tx_id: Option<i64>,
+        version: u32,
+    ) -> Self {
+        Self::new(capture, captured, Moment { tx_id, origin: None, mark: SnapshotMark::Snapshot, ..moment }, version)
+    }
+
+    fn new(capture: &mut Capture, captured: &[(u32, TableId)], moment: Moment, version: u32) -> Self {
+        let tables = capture.ledger.tables.choose_whole(captured, capture.config.snapshot.includes());
+        let chosen: Vec<_> = tables.iter().map(|(oid, _)| *oid).collect();
+        narrow_covered(capture, captured, &chosen);
+        let filters = tables.into_iter().filter_map(|(oid, filter)| Some((oid, filter?))).collect();
+        let (unplanned, plans) = (VecDeque::new(), VecDeque::new());
+        Self { first: None, moment, version, xmin: 0, chosen, filters, unplanned, plans }
+    }
+
+    /// The first wish. Its offset says that the snapshot has begun.
+    pub fn begin(&self) -> SnapshotWish {
+        SnapshotWish::Checkpoint(Box::new(SnapshotWish::Describe(self.chosen.clone())))
+    }
+
+    /// Takes the chosen tables that still exist.
+    pub fn described(&mut self, capture: &mut Capture, mut tables: Vec<TableInfo>) -> SnapshotWish {
+        capture.config.snapshot.put_in_order(&mut tables, |info| info.rows);
+        self.unplanned = tables.into();
+        // A resumed snapshot sees all that its first try saw, so what that try covered stays true.
+        if let Some(First { opening, is_resumed: false }) = self.first {
+            capture.ledger.covered = None;
+            if opening.overlaps_stream {
+                return SnapshotWish::ListSeenCommits;
+            }
+        }
+        self.lock()
+    }
+
+    /// Notes which changes of an older slot the snapshot has already: those that its database snapshot sees, up to the log's end.
+    /// A standby can't say that. A table of which only some rows are read does not count, because the changes of its other rows
+    /// must come.
+    pub fn commits_listed(&self, capture: &mut Capture, seen: Option<(String, Lsn)>) -> SnapshotWish {
+        let has_all_rows = |info: &&TableInfo| {
+            !self.filters.contains_key(&info.oid) && capture.planner.override_of(&info.id).is_none()
+        };
+        let tables = Arc::new(self.unplanned.iter().filter(has_all_rows).map(|info| info.oid).collect());
+        capture.ledger.covered = seen.map(|(snapshot, until)| Covered { snapshot, until: until.0, tables });
+        self.lock()
+    }
+
+    fn lock(&self) -> SnapshotWish {
+        SnapshotWish::Lock(self.unplanned.iter().map(|info| info.id.clone()).collect())
+    }
+
+    /// Takes the oldest transaction whose end the snapshot may not see.
+    pub fn locked(&mut self, capture: &Capture, xmin: u64, now: Now) -> SnapshotWish {
+        self.xmin = xmin;
+        self.plan_next(capture, now)
+    }
+
+    fn plan_next(&mut self, capture: &Capture, now: Now) -> SnapshotWish {
+        if let Some(info) = self.unplanned.pop_front() {
+            return SnapshotWish::Plan(Box::new(info));
+        }
+        let sessions = usize::try_from(capture.config.snapshot.max_threads).unwrap_or(1).min(self.plans.len());
+        let read = WholeRead::new(std::mem::take(&mut self.plans), self.moment.clone(), self.xmin, self.version, now);
+        SnapshotWish::Copy(Box::new(read), sessions)
+    }
+
+    /// Takes a table's plan. The first snapshot announces the table's shape; otherwise the stream does when it comes to the change.
+    pub fn planned(&mut self, capture: &mut Capture, info: TableInfo, table: Table, time: WallTime) -> SnapshotWish {
+        if let Some(First { opening, .. }) = self.first {
+            let Capture { shapes, planner, output, .. } = capture;
+            output.emitter.set_time(time.0);
+            shapes.before_snapshot(&info, opening.sees_upto.0, &self.moment, planner, output);
+        }
+        let filter = self.filters.remove(&info.oid);
+        let check = SnapshotWish::Check(Box::new(TablePlan::new(info, table, filter, &capture.planner)));
+        if capture.output.is_full() { SnapshotWish::Checkpoint(Box::new(check)) } else { check }
+    }
+
+    /// Takes a plan that the server accepts, and the estimate of its rows.
+    pub fn checked(&mut self, capture: &Capture, plan: TablePlan, estimate: u64, now: Now) -> SnapshotWish {
+        self.plans.push_back(TablePlan { estimate, ..plan });
+        self.plan_next(capture, now)
+    }
+
+    /// All tables are read. The stream ends a blocking snapshot, because it also ends one that fails.
+    pub fn copied(&self, capture: &mut Capture, read: WholeRead, time: WallTime) -> SnapshotWish {
+        read.end(capture);
+        if self.first.is_none() {
+            return SnapshotWish::End;
+        }
+        capture.ledger.end_snapshot(time);
+        SnapshotWish::Checkpoint(Box::new(SnapshotWish::End))
+    }
+}
+
+/// The configuration may have changed since an interrupted first snapshot began. A table of which the snapshot no longer reads all
+/// rows is not covered any more, so that the table's changes come.
+fn narrow_covered(capture: &mut Capture, captured: &[(u32, TableId)], chosen: &[u32]) {
+    let Capture { ledger, planner, .. } = capture;
+    if ledger.is_in_snapshot()
+        && let Some(covered) = &mut ledger.covered
+    {
+        let finished: HashSet<_> = ledger.tables.whole_finished().collect();
+        let chosen: HashSet<_> = chosen.iter().collect();
+        let all_rows = captured.iter().filter(|(oid, id)| {
+            finished.contains(id.to_string().as_str()) || (chosen.contains(oid) && planner.override_of(id).is_none())
+        });
+        covered.tables = Arc::new(all_rows.map(|(oid, _)| *oid).filter(|oid| covered.tables.contains(oid)).collect());
+    }
+}

@@ -1,0 +1,335 @@
+//! A reader's way from its first look at the server to the stream.
+//!
+//! The shell begins with [`StartWish::Survey`]. Each wish names the method that takes its result, and that method gives the next
+//! wish. The methods stand in the order in which a start passes them.
+
+use super::{
+    capture::Capture,
+    commits::PendingCommits,
+    course::{Course, course},
+    gap::{ServerFacts, end_of_timeline, judge},
+    handover::Restart,
+    ledger::Ledger,
+    now::{Now, WallTime},
+    snapshot::{Snapshot, SnapshotOpening, SnapshotSlot},
+    stream::Stream,
+    throttle::ReadThrottle,
+};
+use crate::{
+    catalog::{Holder, SlotState, TableId, TableInfo},
+    doctor,
+    error::{Error, Result},
+    lsn::Lsn,
+    offset::Position,
+    shape::Origin,
+    table::Table,
+};
+use levada_connector_api::{SourceOffset, SourcePartition};
+use std::time::Duration;
+
+/// Time between two looks at commits that wait for a standby.
+const HELD_COMMIT_PAUSE: Duration = Duration::from_millis(200);
+/// SQLSTATE of a slot that another session streams.
+const IN_USE: &str = "55006";
+/// SQLSTATE of a slot that was dropped between the survey and the stream.
+const UNDEFINED_OBJECT: &str = "42704";
+
+/// What the shell has to do next before the stream runs.
+#[derive(Debug)]
+pub enum StartWish {
+    /// Compare the server with [`Start::stored`]: [`Start::surveyed`].
+    Survey,
+    /// Read the stored offsets of these partitions: [`Start::shapes_loaded`].
+    LoadShapes(Vec<SourcePartition>),
+    /// Read the history file of this timeline: [`Start::history_read`].
+    ReadHistory(i64),
+    /// Find the session that reads the slot: [`Start::holder_found`].
+    FindHolder,
+    /// Make or change the publication so that it has these tables: [`Start::published`].
+    Publish(Vec<TableId>),
+    /// List the commits that wait for a synchronous standby: [`Start::held_commits_listed`].
+    ListHeldCommits,
+    /// Make the slot: [`Start::slot_made`].
+    MakeSlot {
+        /// Whether a slot that exists is dropped first.
+        replace: bool,
+    },
+    /// Look these tables up in the catalog, and plan them: [`Start::tables_planned`].
+    PlanTables(Vec<u32>),
+    /// Open the first snapshot's transaction, and read the tables as [`Start::snapshot_opened`] says: [`Start::snapshot_read`].
+    ReadWhole(SnapshotSlot),
+    /// Let this time pass, and go on with the wish.
+    Sleep(Duration, Box<Self>),
+    /// Hand an offset to the task, and go on with the wish.
+    Checkpoint(Box<Self>),
+    /// Have the server stream from this position: [`Start::into_stream`], or [`Start::stream_refused`].
+    OpenStream(Lsn),
+    /// Wait for the task's stop: everything that the configuration asks for is done.
+    Idle,
+}
+
+/// What the server has at the start.
+#[derive(Clone, Debug)]
+pub struct Survey {
+    /// The server's identity, and how it differs from the stored position.
+    pub server: ServerFacts,
+    /// The slot, if there is one.
+    pub slot: Option<SlotState>,
+    /// Number and name of every captured table.
+    pub captured: Vec<(u32, TableId)>,
+    /// The server's version: 150004.
+    pub version: u32,
+}
+
+/// What the publication is like, once it has the captured tables.
+#[derive(Clone, Copy, Debug)]
+pub struct PublicationFacts {
+    /// Its number.
+    pub number: Option<u32>,
+    /// Whether it has stored generated columns.
+    pub has_generated: bool,
+    /// Whether it shows a partitioned table in the place of its partitions.
+    pub is_by_root: bool,
+}
+
+/// A reader before its stream.
+pub struct Start {
+    /// The state that the snapshot and the stream go on with.
+    pub capture: Capture,
+    restart: Restart,
+    connector: String,
+    /// Empty until [`Self::surveyed`].
+    survey: Survey,
+    /// [`Course::Nothing`] until the course is decided.
+    course: Course,
+    /// The commits that a standby held back at the first look, and still holds back.
+    held_commits: Option<Vec<u32>>,
+    /// How often another session had the slot.
+    slot_tries: i32,
+}
+
+impl Start {
+    /// The start of a reader of this `connector`.
+    pub fn new(capture: Capture, restart: Restart, connector: &str) -> Self {
+        let survey = Survey { server: ServerFacts::default(), slot: None, captured: Vec::new(), version: 0 };
+        let connector = connector.to_owned();
+        Self { capture, restart, connector, survey, course: Course::Nothing, held_commits: None, slot_tries: 0 }
+    }
+
+    /// The position that the reader goes on from.
+    pub fn stored(&self) -> Option<&Position> {
+        self.restart.position.as_ref()
+    }
+
+    /// Takes the survey.
+    pub fn surveyed(&mut self, survey: Survey, time: WallTime) -> Result<StartWish> {
+        self.survey = survey;
+        match self.capture.shapes.partitions(&self.capture.config.capture.topic_prefix, &self.survey.captured) {
+            Some(partitions) => Ok(StartWish::LoadShapes(partitions)),
+            None => self.decide(time),
+        }
+    }
+
+    /// Takes the stored shape of each captured table.
+    pub fn shapes_loaded(&mut self, stored: Vec<Option<SourceOffset>>, time: WallTime) -> Result<StartWish> {
+        let stored = self.survey.captured.iter().zip(stored).filter_map(|((oid, _), offset)| Some((*oid, offset?)));
+        self.capture.shapes.load(stored.chain(self.restart.shapes.clone()));
+        let before = self.stored().and_then(|at| Some(Origin { system: at.system.clone()?, timeline: at.timeline? }));
+        if self.capture.shapes.set_server(self.origin(), before.as_ref()) {
+            return Ok(StartWish::ReadHistory(self.survey.server.timeline));
+        }
+        self.history_read("", time)
+    }
+
+    /// Takes the history that the positions of the shapes are checked against.
+    pub fn history_read(&mut self, history: &str, time: WallTime) -> Result<StartWish> {
+        self.capture.shapes.check_positions(self.survey.server.end, |timeline| end_of_timeline(history, timeline));
+        self.decide(time)
+    }
+
+    fn origin(&self) -> Origin {
+        Origin { system: self.survey.server.system.clone(), timeline: self.survey.server.timeline }
+    }
+
+    /// Decides on the course. Missing changes are the error.
+    fn decide(&mut self, time: WallTime) -> Result<StartWish> {
+        let (config, Survey { server, slot, .. }) = (&self.capture.config, &self.survey);
+        let (name, strategy) = (&config.streaming.slot_name, config.streaming.mismatch);
+        let verdict = self.stored().map(|at| judge(name, at, slot.as_ref(), server, strategy, time.micros()));
+        self.course = course(&config.snapshot, self.stored(), slot.is_some(), verdict, self.restart.again)?;
+        Ok(if config.snapshot.streams() { StartWish::FindHolder } else { self.publish() })
+    }
+
+    /// Waits while somebody else reads the slot, so that no snapshot is read for a stream that can't follow. A session of this
+    /// connector whose end the server has not noticed yet is waited for when the stream opens.
+    pub fn holder_found(&mut self, holder: Option<Holder>) -> Result<StartWish> {
+        let Some(holder) = holder.filter(|holder| !holder.may_be(&self.connector)) else {
+            self.slot_tries = 0;
+            self.capture.output.stall("slot", None);
+            return Ok(self.publish());
+        };
+        let text = format!("slot.name: {}", doctor::in_use(&self.capture.config, &holder));
+        let Some(wish) = self.try_slot_again(StartWish::FindHolder) else { return Err(Error::Setup(text)) };
+        self.capture.output.stall("slot", Some(text));
+        Ok(wish)
+    }
+
+    /// The `wish` behind a pause, unless `slot.max.retries` are used up.
+    fn try_slot_again(&mut self, wish: StartWish) -> Option<StartWish> {
+        let config = &self.capture.config.streaming;
+        self.slot_tries = self.slot_tries.saturating_add(1);
+        (self.slot_tries <= config.slot_max_retries).then(|| StartWish::Sleep(config.slot_retry_delay, Box::new(wish)))
+    }
+
+    /// Only behind the verdict: the next try would take a publication that a failed try made for one that was always there.
+    fn publish(&self) -> StartWish {
+        let mut tables: Vec<_> = self.survey.captured.iter().map(|(_, id)| id.clone()).collect();
+        tables.extend(self.capture.config.snapshot.source_table().filter(|id| !tables.contains(id)));
+        StartWish::Publish(tables)
+    }
+
+    /// Takes the publication, and sets out on the course.
+    pub fn published(&mut self, publication: PublicationFacts, time: WallTime) -> StartWish {
+        self.capture.planner.publishes_generated = publication.has_generated;
+        self.capture.planner.publishes_roots = publication.is_by_root;
+        let stored = self.restart.position.take().unwrap_or_default();
+        let ledger = Ledger::restore(stored, self.origin(), publication.number);
+        self.capture.start(ledger, &self.course, &self.survey.captured);
+        let delayed = |wish| StartWish::Sleep(self.capture.config.snapshot.delay, Box::new(wish));
+        match (self.course.clone(), self.usable_slot()) {
+            (Course::Resume, _) => self.open_stream(),
+            (Course::StreamFromSlot, Some(confirmed)) => self.slot_made(confirmed, time),
+            (Course::StreamFromSlot, None) => StartWish::MakeSlot { replace: false },
+            (Course::SkipGap { to, warning }, _) => {
+                self.capture.output.warn(warning);
+                to.map_or(StartWish::MakeSlot { replace: true }, |to| self.slot_made(to, time))
+            }
+            (Course::Snapshot { stream: true, .. }, Some(_)) => delayed(StartWish::ListHeldCommits),
+            (Course::Snapshot { stream: true, .. }, None) if self.reads_while_streaming() => {
+                delayed(StartWish::MakeSlot { replace: true })
+            }
+            (Course::Snapshot { stream: true, .. }, None) => delayed(StartWish::ReadWhole(SnapshotSlot::New)),
+            (Course::Snapshot { stream: false, .. }, _) => {
+                let wish = delayed(StartWish::ReadWhole(SnapshotSlot::Unused));
+                self.warn_of_unused_slot();
+                wish
+            }
+            (Course::Nothing, _) => {
+                self.warn_of_unused_slot();
+                StartWish::Idle
+            }
+        }
+    }
+
+    /// The slot's position, if the course can use the slot as it is.
+    fn usable_slot(&self) -> Option<Lsn> {
+        self.survey.slot.as_ref()?.confirmed.filter(|_| !matches!(self.course, Course::Snapshot { remake: true, .. }))
+    }
+
+    /// Whether the first snapshot has its tables read in chunks. The slot then keeps no log for the length of the snapshot, and
+    /// changes do not wait for it.
+    fn reads_while_streaming(&self) -> bool {
+        self.capture.config.snapshot.while_streaming
+            && matches!(self.course, Course::Snapshot { keep_progress: false, .. })
+    }
+
+    /// Nobody advances a slot that nothing is streamed from.
+    fn warn_of_unused_slot(&mut self) {
+        if self.survey.slot.is_some() {
+            let name = &self.capture.config.streaming.slot_name;
+            self.capture.output.warn(format!(
+                "replication slot {name} exists, and nothing is streamed from it with this snapshot.mode: the server keeps \
+                 its log for it until the disk is full. Unless somebody else uses it run: SELECT \
+                 pg_drop_replication_slot('{name}')"
+            ));
+        }
+    }
+
+    /// Waits for the commits that a synchronous standby held back at the first look. An earlier stream may have sent them and moved
+    /// the slot past them, so a snapshot that does not see them would leave their rows stale.
+    pub fn held_commits_listed(&mut self, listed: &[u32], time: WallTime) -> StartWish {
+        let has_waited = self.held_commits.is_some();
+        let held = self.held_commits.get_or_insert_with(|| listed.to_vec());
+        held.retain(|xid| listed.contains(xid));
+        if has_waited {
+            let text = "the snapshot waits for commits that no synchronous standby has confirmed: start the standby, or \
+                        change synchronous_standby_names";
+            self.capture.output.stall("standby", held.first().map(|_| text.to_owned()));
+        }
+        if !held.is_empty() {
+            return StartWish::Sleep(HELD_COMMIT_PAUSE, Box::new(StartWish::ListHeldCommits));
+        }
+        self.usable_slot().map_or(StartWish::MakeSlot { replace: true }, |confirmed| self.slot_made(confirmed, time))
+    }
+
+    /// The slot is there, and the stream begins at `start`.
+    pub fn slot_made(&mut self, start: Lsn, time: WallTime) -> StartWish {
+        if !matches!(self.course, Course::Snapshot { .. }) {
+            self.capture.ledger.jump_to(start, time);
+            return self.open_stream();
+        }
+        if self.reads_while_streaming()
+            && let Some(oids) = self.capture.tables_while_streaming(&self.survey.captured)
+        {
+            self.capture.ledger.jump_to(start, time);
+            return StartWish::PlanTables(oids);
+        }
+        StartWish::ReadWhole(SnapshotSlot::Existing(start))
+    }
+
+    /// Has the tables wait for their chunks. Those that can't be read in chunks are read whole before the stream.
+    pub fn tables_planned(&mut self, tables: Vec<(TableInfo, Table)>) -> StartWish {
+        if self.capture.begin_while_streaming(tables) {
+            return StartWish::ReadWhole(SnapshotSlot::Existing(Lsn(self.capture.ledger.resume().from)));
+        }
+        StartWish::Checkpoint(Box::new(self.snapshot_read()))
+    }
+
+    /// Begins the first snapshot, or goes on with an interrupted one.
+    pub fn snapshot_opened(&mut self, opening: &SnapshotOpening, time: WallTime) -> Snapshot {
+        Snapshot::first(&mut self.capture, &self.survey.captured, opening, self.survey.version, time)
+    }
+
+    /// Every table that has to be read before the stream is read.
+    pub fn snapshot_read(&self) -> StartWish {
+        match self.course {
+            Course::Snapshot { stream: false, .. } => StartWish::Idle,
+            _ => StartWish::Sleep(self.capture.config.streaming.streaming_delay, Box::new(self.open_stream())),
+        }
+    }
+
+    fn open_stream(&self) -> StartWish {
+        StartWish::OpenStream(Lsn(self.capture.ledger.resume().from))
+    }
+
+    /// The stream is open. `commits` has the transactions that have not ended, and `is_local` says that the server is on this
+    /// machine.
+    pub fn into_stream(self, commits: PendingCommits, is_local: bool, now: Now) -> Stream {
+        Stream::new(self.capture, commits, self.survey.server.end, ReadThrottle::new(is_local), now)
+    }
+
+    /// Tries again if another session has the slot. Any other refusal is the error.
+    pub fn stream_refused(&mut self, error: Error) -> Result<StartWish> {
+        if error.code() == Some(IN_USE)
+            && let Some(wish) = self.try_slot_again(self.open_stream())
+        {
+            self.capture.output.inform(format!("the slot is in use and is tried again: {error}"));
+            return Ok(wish);
+        }
+        if !is_gone(&error) {
+            return Err(error);
+        }
+        Err(Error::Gap(format!(
+            "{error}: changes behind {} are missing. Set snapshot.mode=when_needed to read the tables anew, and \
+             max_slot_wal_keep_size on the server so that it does not happen again",
+            Lsn(self.capture.ledger.resume().from)
+        )))
+    }
+}
+
+/// Whether the server says that the slot no longer has what is asked for.
+fn is_gone(error: &Error) -> bool {
+    let Error::Server { code, message, .. } = error else { return false };
+    let lost = ["has already been removed", "can no longer get changes", "invalidated", "has been lost"];
+    code == UNDEFINED_OBJECT || lost.iter().any(|text| message.contains(text))
+}

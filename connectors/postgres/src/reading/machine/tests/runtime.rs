@@ -1,0 +1,109 @@
+//! A made-up runtime: it keeps the records and the offsets that the reader hands over.
+
+use crate::{
+    config::SourceConfig,
+    reading::machine::{Capture, Delivery, Handover, Notice},
+};
+use levada_connector_api::{Checkpoint, SourceOffset, SourceRecord, TaskSignal, Value};
+use std::collections::{BTreeMap, VecDeque};
+
+/// A record, as far as tests look at it.
+#[derive(Clone, Debug)]
+pub struct Event {
+    /// Operation, table, id and `v`: `u a 1=5`. Of another record its topic.
+    pub text: String,
+    pub mark: String,
+    pub lsn: i64,
+    pub record: SourceRecord,
+    /// Table, operation, id and `v`.
+    pub row: Option<(String, char, i32, i32)>,
+}
+
+fn field(value: &Value, place: usize) -> &Value {
+    match value {
+        Value::Struct(fields) => fields.values.get(place).unwrap_or(&Value::Null),
+        _ => &Value::Null,
+    }
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.to_string(),
+        Value::Int32(number) => number.to_string(),
+        Value::Int64(number) => number.to_string(),
+        _ => String::new(),
+    }
+}
+
+impl Event {
+    fn of(record: SourceRecord) -> Self {
+        let Some(table) = record.topic.strip_prefix("p.public.").map(str::to_owned) else {
+            return Self { text: record.topic.to_string(), mark: String::new(), lsn: 0, record, row: None };
+        };
+        let (source, op) = (field(&record.value, 2), text(field(&record.value, 4)).chars().next().unwrap());
+        let row = field(&record.value, usize::from(op != 'd'));
+        let [id, v] = [0, 1].map(|place| text(field(row, place)).parse().unwrap_or(0));
+        let short = match op {
+            't' => format!("t {table}"),
+            'd' => format!("d {table} {id}"),
+            _ => format!("{op} {table} {id}={v}"),
+        };
+        let (mark, lsn) = (text(field(source, 4)), text(field(source, 12)).parse().unwrap());
+        Self { text: short, mark, lsn, record, row: Some((table, op, id, v)) }
+    }
+}
+
+/// The runtime: the topics, and the offsets that are stored or wait for their commit.
+pub struct Runtime {
+    pub events: Vec<Event>,
+    pub stored: Option<SourceOffset>,
+    pub stored_shapes: BTreeMap<u32, SourceOffset>,
+    /// Events that the stored offset stands for.
+    pub committed: usize,
+    /// The checkpoints of each batch, with the number of events up to its end.
+    pub uncommitted: VecDeque<(usize, Vec<Checkpoint>)>,
+    pub warnings: Vec<String>,
+    pub inbox: Vec<TaskSignal>,
+    /// Why the task stands still, by the part of its problems.
+    pub stalls: BTreeMap<&'static str, String>,
+    pub handover: Handover,
+    /// What the task has told the reader is stored.
+    pub stored_lsn: u64,
+}
+
+impl Runtime {
+    pub fn new(config: &SourceConfig) -> Self {
+        Self {
+            events: Vec::new(),
+            stored: None,
+            stored_shapes: BTreeMap::new(),
+            committed: 0,
+            uncommitted: VecDeque::new(),
+            warnings: Vec::new(),
+            inbox: Vec::new(),
+            stalls: BTreeMap::new(),
+            handover: Handover::new(config, None),
+            stored_lsn: 0,
+        }
+    }
+
+    pub fn report(&mut self, capture: &mut Capture) {
+        for notice in capture.output.notices.drain(..) {
+            match notice {
+                Notice::Warning(text) => self.warnings.push(text),
+                Notice::Stall(part, Some(text)) => drop(self.stalls.insert(part, text)),
+                Notice::Stall(part, None) => drop(self.stalls.remove(part)),
+                Notice::Info(_) => {}
+            }
+        }
+    }
+
+    pub fn deliver(&mut self, delivery: Option<Delivery>) {
+        let Some(delivery) = delivery else { return };
+        let batch = self.handover.accept(delivery).unwrap();
+        self.events.extend(batch.records.into_iter().map(Event::of));
+        if !batch.checkpoints.is_empty() {
+            self.uncommitted.push_back((self.events.len(), batch.checkpoints));
+        }
+    }
+}

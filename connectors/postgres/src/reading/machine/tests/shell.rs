@@ -1,0 +1,522 @@
+//! A shell for tests: it carries out the machine's wishes on the made-up server, one step at a time. Like the real shell it has no
+//! order of its own.
+
+use super::{
+    runtime::Runtime,
+    server::{Row, Sender, Server, View, all_tables},
+};
+use crate::{
+    catalog::{Holder, SlotState, TableId, TableInfo},
+    error::{Error, Result},
+    lsn::Lsn,
+    net::Frame,
+    pgoutput::Message,
+    reading::machine::{
+        Answer, Capture, Channel, ChunkOutcome, ChunkRequest, ChunkRows, DatabaseSnapshot, Due, Feedback, Now,
+        PendingCommits, PublicationFacts, Query, Range, ReselectRequest, Reselected, Restart, ServerFacts, Snapshot,
+        SnapshotOpening, SnapshotSlot, SnapshotWish, SpillWish, Start, StartWish, Stream, Survey, Wish,
+        whole::TableRead,
+    },
+    table::Table,
+};
+use levada_connector_api::Bytes;
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
+
+const VERSION: u32 = 160_000;
+
+/// What a step has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The wishes of the start, up to the first snapshot, the stream or a pause.
+    Start,
+    /// A part of a whole read.
+    Copy,
+    Message,
+    /// The server had nothing to send, time has passed, and a round has begun.
+    Idle,
+    BeginChunk,
+    ReadChunk,
+    ForgetSignals,
+    OtherWish,
+}
+
+/// What a case can arrange beyond the server's tables.
+#[derive(Default)]
+pub struct Setup {
+    /// Whether each wish of a start or a snapshot is a step of its own.
+    pub has_small_steps: bool,
+    /// Whether the server sends every transaction in parts, and the machine writes these to files.
+    pub sends_parts: bool,
+    /// Another session that reads the slot.
+    pub holder: Option<Holder>,
+    /// The transactions whose commit waits for a standby.
+    pub held_commits: Vec<u32>,
+    /// What the server answers to the next tries to open the stream.
+    pub stream_refusals: VecDeque<Error>,
+    /// What the server answers to the next queries for lacking values.
+    pub reselect_refusals: VecDeque<Error>,
+    /// The text that such a query finds in each column that was added, before the row's id.
+    pub added_text: String,
+    /// Time that a range of a table takes.
+    pub range_time: Duration,
+}
+
+/// A snapshot in progress.
+struct Reading {
+    machine: Snapshot,
+    wish: SnapshotWish,
+    /// What its transaction sees, from its first query on.
+    view: Option<View>,
+    table: Option<TableRead>,
+    lines: Option<VecDeque<Bytes>>,
+}
+
+impl Reading {
+    fn new(machine: Snapshot, view: Option<View>) -> Box<Self> {
+        Box::new(Self { wish: machine.begin(), machine, view, table: None, lines: None })
+    }
+}
+
+struct Streaming {
+    machine: Stream,
+    sender: Sender,
+    /// Messages that the sender's last one has become.
+    parts: VecDeque<(u64, Bytes)>,
+    /// The transaction whose parts are sent.
+    in_parts: Option<u32>,
+    files: HashMap<u32, Vec<u8>>,
+    feedback: Feedback,
+    /// What the transaction of the chunk sees.
+    chunk: Option<View>,
+    blocking: Option<Box<Reading>>,
+}
+
+enum Phase {
+    Start(Box<Start>, StartWish),
+    Snapshot(Box<Start>, Box<Reading>),
+    Stream(Box<Streaming>),
+}
+
+/// A reader between two steps.
+pub struct Reader(Phase);
+
+impl Reader {
+    pub fn new(mut capture: Capture, server: &Server, restart: &Restart) -> Self {
+        server.load_types(&mut capture.planner.types);
+        Self(Phase::Start(Box::new(Start::new(capture, restart.clone(), "own")), StartWish::Survey))
+    }
+
+    pub fn capture(&mut self) -> &mut Capture {
+        match &mut self.0 {
+            Phase::Start(start, _) | Phase::Snapshot(start, _) => &mut start.capture,
+            Phase::Stream(streaming) => &mut streaming.machine.capture,
+        }
+    }
+
+    /// Begins a round, if the stream runs.
+    pub fn interrupt(&mut self, now: Now) {
+        if let Phase::Stream(streaming) = &mut self.0 {
+            streaming.machine.begin_round(now.elapsed);
+        }
+    }
+}
+
+/// The least id that a condition `id > N` lets through. The server refuses any other condition.
+fn least_id(filter: Option<&str>) -> Result<i32> {
+    let Some(filter) = filter else { return Ok(i32::MIN) };
+    let bound = filter.strip_prefix("id > ").and_then(|bound| bound.parse::<i32>().ok());
+    bound.map(|bound| bound + 1).ok_or_else(|| Error::server("the filter is no condition", "42703", filter))
+}
+
+/// What the wishes of one step need.
+pub struct Shell<'a> {
+    pub server: &'a mut Server,
+    pub runtime: &'a mut Runtime,
+    pub is_locked: bool,
+    pub now: &'a mut Now,
+    pub setup: &'a mut Setup,
+}
+
+impl Shell<'_> {
+    pub fn step(&mut self, reader: Reader) -> Result<(Reader, Step)> {
+        let (phase, step) = match reader.0 {
+            Phase::Start(start, wish) => self.start(start, wish)?,
+            Phase::Snapshot(mut start, reading) => match self.read(&mut start.capture, reading)? {
+                Some(reading) => (Phase::Snapshot(start, reading), Step::Copy),
+                None => {
+                    let wish = start.snapshot_read();
+                    (Phase::Start(start, wish), Step::Copy)
+                }
+            },
+            Phase::Stream(mut streaming) => {
+                let step = self.stream(&mut streaming);
+                self.runtime.report(&mut streaming.machine.capture);
+                (Phase::Stream(streaming), step?)
+            }
+        };
+        let mut reader = Reader(phase);
+        self.runtime.report(reader.capture());
+        Ok((reader, step))
+    }
+
+    fn deliver(&mut self, capture: &mut Capture, due: Option<Due>) {
+        self.runtime.deliver(due.and_then(|due| capture.take_rows(due, None)));
+    }
+
+    fn start(&mut self, mut start: Box<Start>, mut wish: StartWish) -> Result<(Phase, Step)> {
+        loop {
+            let before = *self.now;
+            wish = match wish {
+                StartWish::Idle => return Ok((Phase::Start(start, wish), Step::Idle)),
+                StartWish::ReadWhole(slot) => return self.open_snapshot(start, slot),
+                StartWish::OpenStream(from) => match self.setup.stream_refusals.pop_front() {
+                    Some(error) => start.stream_refused(error)?,
+                    None => return Ok((self.open_stream(*start, from.0), Step::Start)),
+                },
+                other => self.serve_start(&mut start, other)?,
+            };
+            if self.setup.has_small_steps || self.now.elapsed > before.elapsed {
+                return Ok((Phase::Start(start, wish), Step::Start));
+            }
+        }
+    }
+
+    fn serve_start(&mut self, start: &mut Start, wish: StartWish) -> Result<StartWish> {
+        let time = self.now.wall;
+        Ok(match wish {
+            StartWish::Survey => {
+                let (system, end) = (self.server.system.clone(), Lsn(self.server.lsn));
+                let server = ServerFacts { system, timeline: 1, end, ..ServerFacts::default() };
+                let (slot, captured) = (self.server.slot.map(slot_state), captured(&start.capture));
+                start.surveyed(Survey { server, slot, captured, version: VERSION }, time)?
+            }
+            StartWish::LoadShapes(_) => {
+                let stored = |(oid, _): (u32, TableId)| self.runtime.stored_shapes.get(&oid).cloned();
+                start.shapes_loaded(captured(&start.capture).into_iter().map(stored).collect(), time)?
+            }
+            StartWish::ReadHistory(_) => start.history_read("", time)?,
+            StartWish::FindHolder => start.holder_found(self.setup.holder.clone())?,
+            StartWish::Publish(_) => {
+                let is_by_root = self.server.partition.is_some();
+                start.published(PublicationFacts { number: Some(1), has_generated: false, is_by_root }, time)
+            }
+            StartWish::ListHeldCommits => start.held_commits_listed(&self.setup.held_commits, time),
+            StartWish::MakeSlot { .. } => start.slot_made(Lsn(self.server.make_slot()), time),
+            StartWish::PlanTables(oids) => {
+                let infos = oids.into_iter().map(|oid| self.server.view().info(oid));
+                start.tables_planned(infos.map(|info| (info.clone(), plan(&start.capture, &info))).collect())
+            }
+            StartWish::Sleep(pause, next) => {
+                self.now.elapsed += pause;
+                *next
+            }
+            StartWish::Checkpoint(next) => {
+                self.deliver(&mut start.capture, Some(Due::Checkpoint));
+                *next
+            }
+            StartWish::ReadWhole(_) | StartWish::OpenStream(_) | StartWish::Idle => unreachable!("it ends a step"),
+        })
+    }
+
+    fn open_snapshot(&mut self, mut start: Box<Start>, slot: SnapshotSlot) -> Result<(Phase, Step)> {
+        let (from, exported) = match slot {
+            SnapshotSlot::Existing(confirmed) => (confirmed, None),
+            SnapshotSlot::New => (Lsn(self.server.make_slot()), Some(self.server.view())),
+            SnapshotSlot::Unused => (Lsn(self.server.lsn), None),
+        };
+        let overlaps_stream = matches!(slot, SnapshotSlot::Existing(_));
+        let opening = SnapshotOpening { tx_id: None, start: from, sees_upto: Lsn(self.server.lsn), overlaps_stream };
+        let reading = Reading::new(start.snapshot_opened(&opening, self.now.wall), exported);
+        let reading = self.read(&mut start.capture, reading)?.expect("a snapshot has more than one step");
+        Ok((Phase::Snapshot(start, reading), Step::Start))
+    }
+
+    /// One step of a snapshot: a row, the end of a range, or the wishes before or behind the rows. `None` when it is over.
+    fn read(&mut self, capture: &mut Capture, mut reading: Box<Reading>) -> Result<Option<Box<Reading>>> {
+        if self.copy(capture, &mut reading)? {
+            return Ok(Some(reading));
+        }
+        let (machine, now) = (&mut reading.machine, *self.now);
+        loop {
+            reading.wish = match std::mem::replace(&mut reading.wish, SnapshotWish::End) {
+                SnapshotWish::Describe(oids) => {
+                    let view = reading.view.get_or_insert_with(|| self.server.view());
+                    machine.described(capture, oids.into_iter().map(|oid| view.info(oid)).collect())
+                }
+                SnapshotWish::ListSeenCommits => {
+                    let seen = reading.view.as_ref().map(|view| (view.snapshot.clone(), Lsn(self.server.lsn)));
+                    machine.commits_listed(capture, seen)
+                }
+                SnapshotWish::Lock(_) => machine.locked(capture, reading.view.as_ref().unwrap().xmin, now),
+                SnapshotWish::Plan(info) => {
+                    let table = plan(capture, &info);
+                    machine.planned(capture, *info, table, now.wall)
+                }
+                SnapshotWish::Check(plan) => {
+                    least_id(plan.filter.as_deref())?;
+                    machine.checked(capture, *plan, 0, now)
+                }
+                SnapshotWish::Copy(read, _) => machine.copied(capture, *read, now.wall),
+                SnapshotWish::Checkpoint(next) => {
+                    self.deliver(capture, Some(Due::Checkpoint));
+                    *next
+                }
+                SnapshotWish::End => return Ok(None),
+            };
+            if self.setup.has_small_steps || matches!(reading.wish, SnapshotWish::Copy(..)) {
+                return Ok(Some(reading));
+            }
+        }
+    }
+
+    /// One step of copying. Says whether there was one left.
+    fn copy(&mut self, capture: &mut Capture, reading: &mut Reading) -> Result<bool> {
+        let Reading { wish: SnapshotWish::Copy(read, _), view: Some(view), .. } = reading else { return Ok(false) };
+        let Some((range, table)) = reading.table.as_mut().and_then(|table| Some((table.range()?, table))) else {
+            reading.table = read.next_table(capture, self.now.wall);
+            return Ok(reading.table.is_some());
+        };
+        let least = least_id(table.plan.condition())?;
+        let in_range = |id: i32, row: &Row| match range {
+            Range::Moved { before_page, xmin } => id >= least && row.page < before_page && u64::from(row.xid) >= xmin,
+            Range::Pages { from, to } => id >= least && row.page >= from && to.is_none_or(|to| row.page < to),
+        };
+        let lines = reading.lines.get_or_insert_with(|| view.lines(table.plan.info.oid, in_range).into());
+        let due = if let Some(line) = lines.pop_front() {
+            read.row(capture, table, &line, self.now.wall)?
+        } else {
+            reading.lines = None;
+            self.now.elapsed += self.setup.range_time;
+            read.end_range(capture, table, *self.now)
+        };
+        self.deliver(capture, due);
+        Ok(true)
+    }
+
+    fn open_stream(&self, start: Start, from: u64) -> Phase {
+        let in_sessions: Vec<_> = self.server.running().into_iter().map(|(xid, _)| xid).collect();
+        let commits = PendingCommits::new(&snapshot(&self.server.view()), &in_sessions, "");
+        let mut machine = start.into_stream(commits, false, *self.now);
+        machine.uncommitted.block_bytes = 64;
+        Phase::Stream(Box::new(Streaming {
+            feedback: Feedback::new(&machine.capture.config.streaming, Duration::ZERO, from, self.now.elapsed),
+            machine,
+            sender: Sender::new(from.max(self.server.slot.unwrap_or(0))),
+            parts: VecDeque::new(),
+            in_parts: None,
+            files: HashMap::new(),
+            chunk: None,
+            blocking: None,
+        }))
+    }
+
+    fn stream(&mut self, streaming: &mut Streaming) -> Result<Step> {
+        if streaming.feedback.is_due(self.runtime.stored_lsn, self.now.elapsed) {
+            let stored = streaming.feedback.acknowledge(self.runtime.stored_lsn, self.now.elapsed).stored;
+            self.server.slot = self.server.slot.map(|confirmed| confirmed.max(stored));
+        }
+        if let Some(reading) = streaming.blocking.take() {
+            match self.read(&mut streaming.machine.capture, reading) {
+                Ok(Some(reading)) => streaming.blocking = Some(reading),
+                end => streaming.machine.answer(Answer::ReadWhole(end.map(drop)), *self.now)?,
+            }
+            return Ok(Step::Copy);
+        }
+        if let Some(wish) = streaming.machine.next_wish(*self.now)? {
+            return self.carry_out(streaming, wish);
+        }
+        if let Some((start, message)) = self.next_message(streaming)? {
+            streaming.machine.frame(Frame::Data { start, sent: 0, message }, *self.now)?;
+            return Ok(Step::Message);
+        }
+        assert!(streaming.files.is_empty(), "a transaction that has ended still has its file");
+        streaming.machine.frame(Frame::Keepalive { end: self.server.lsn, reply: false }, *self.now)?;
+        self.now.elapsed += Duration::from_millis(100);
+        streaming.machine.begin_round(self.now.elapsed);
+        Ok(Step::Idle)
+    }
+
+    /// The sender's next message, as protocol version 2 has it if the server sends parts.
+    fn next_message(&self, streaming: &mut Streaming) -> Result<Option<(u64, Bytes)>> {
+        if let Some(part) = streaming.parts.pop_front() {
+            return Ok(Some(part));
+        }
+        let Some((lsn, message)) = streaming.sender.next(self.server) else { return Ok(None) };
+        let with_xid = |kind: u8, xid: u32, rest: &[u8]| Bytes::from([&[kind][..], &xid.to_be_bytes(), rest].concat());
+        let message = match (Message::parse(&message)?, streaming.in_parts) {
+            (Message::Begin { xid, .. }, _) if self.setup.sends_parts => {
+                streaming.in_parts = Some(xid);
+                with_xid(b'S', xid, b"\x01")
+            }
+            (Message::Commit { .. }, Some(xid)) => {
+                streaming.in_parts = None;
+                streaming.parts.push_back((lsn, with_xid(b'c', xid, &message[1..])));
+                Bytes::from_static(b"E")
+            }
+            (_, Some(xid)) => with_xid(message[0], xid, &message[1..]),
+            (_, None) => message.clone(),
+        };
+        Ok(Some((lsn, message)))
+    }
+
+    fn carry_out(&mut self, streaming: &mut Streaming, wish: Wish) -> Result<Step> {
+        let (mut step, mut answer) = (Step::OtherWish, None);
+        match wish {
+            Wish::Deliver | Wish::Checkpoint => {
+                self.runtime.deliver(streaming.machine.take_delivery(&wish, None, *self.now));
+            }
+            Wish::DeliverAhead(delivery) => self.runtime.deliver(Some(*delivery)),
+            Wish::Sleep(time) => self.now.elapsed += time,
+            Wish::FetchSignals(Channel::Worker) if !self.runtime.inbox.is_empty() => {
+                answer = Some(Answer::Signals(Channel::Worker, self.runtime.inbox.clone()));
+            }
+            Wish::Yield | Wish::Reply | Wish::AskPosition | Wish::FetchSignals(_) => {}
+            Wish::ForgetSignals(_) => {
+                self.runtime.inbox.clear();
+                step = Step::ForgetSignals;
+            }
+            Wish::Spill(SpillWish::Append { xid, block }) => streaming.files.entry(xid).or_default().extend(block),
+            Wish::Spill(SpillWish::Read { xid, at, length }) => {
+                answer = Some(Answer::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
+            }
+            Wish::Spill(SpillWish::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
+            Wish::Query(query) => {
+                step = match query {
+                    Query::BeginChunk { .. } => Step::BeginChunk,
+                    Query::ReadChunk(_) => Step::ReadChunk,
+                    _ => Step::OtherWish,
+                };
+                answer = self.ask(streaming, query);
+            }
+        }
+        answer.map_or(Ok(()), |answer| streaming.machine.answer(answer, *self.now))?;
+        Ok(step)
+    }
+
+    fn ask(&mut self, streaming: &mut Streaming, query: Query) -> Option<Answer> {
+        let capture = &mut streaming.machine.capture;
+        Some(match query {
+            Query::Parents(oid) => Answer::Parents(
+                all_tables()
+                    .filter(|(root, _)| Some((oid, *root)) == self.server.partition)
+                    .map(|(_, id)| id)
+                    .collect(),
+            ),
+            Query::Describe(relation) => {
+                self.server.load_types(&mut capture.planner.types);
+                Answer::Described(Some(self.server.view().info(relation.oid)))
+            }
+            Query::Captured => Answer::Captured(captured(capture)),
+            Query::Xmin => Answer::Xmin(Some(self.server.view().xmin as i64)),
+            Query::Snapshot => Answer::Snapshot(snapshot(&self.server.view())),
+            Query::CountUncommitted { xids, .. } => {
+                let running = self.server.running();
+                Answer::Uncommitted(xids.iter().filter(|xid| running.contains(&(**xid, false))).count())
+            }
+            Query::BeginChunk { .. } => {
+                assert!(streaming.chunk.is_none(), "the last chunk's transaction is still open");
+                Answer::Snapshot(snapshot(streaming.chunk.insert(self.server.view())))
+            }
+            Query::ReadChunk(request) => {
+                let read = self.read_chunk(capture, streaming.chunk.as_ref().expect("a transaction"), &request);
+                streaming.chunk.take_if(|_| read.is_ok());
+                Answer::Chunk(read)
+            }
+            Query::AbandonChunk => {
+                streaming.chunk.take().expect("a transaction");
+                return None;
+            }
+            Query::Reselect(request) => Answer::Reselected(self.reselect(&request)),
+            Query::ReadWhole(moment) => {
+                let machine = Snapshot::blocking(capture, &captured(capture), moment, None, VERSION);
+                match self.read(capture, Reading::new(machine, None)) {
+                    Ok(Some(reading)) => {
+                        streaming.blocking = Some(reading);
+                        return None;
+                    }
+                    end => Answer::ReadWhole(end.map(drop)),
+                }
+            }
+            Query::Heartbeat(_) if self.is_locked => {
+                self.now.elapsed += Duration::from_secs(1);
+                Answer::HeartbeatFailed
+            }
+            Query::Heartbeat(_) => return None,
+        })
+    }
+
+    /// Reads added columns, the last row first: a join has no order.
+    fn reselect(&mut self, request: &ReselectRequest) -> Result<Reselected> {
+        self.setup.reselect_refusals.pop_front().map_or(Ok(()), Err)?;
+        let (oid, _) = all_tables().find(|(_, id)| *id == request.table.id).unwrap();
+        let (mut read, mut bytes) = (Reselected::default(), 0);
+        let exists = |key: &[String]| self.server.tables[&oid].rows.contains_key(&key[0].parse().unwrap());
+        for (place, key) in request.keys.iter().enumerate().rev().filter(|(_, key)| exists(key)) {
+            if bytes > request.most_bytes {
+                read.unread.push(place);
+                continue;
+            }
+            let values = format!("\t{}{}", self.setup.added_text, key[0]).repeat(request.fields.len());
+            bytes += values.len();
+            read.lines.push(format!("{place}{values}").into());
+        }
+        Ok(read)
+    }
+
+    fn read_chunk(&self, capture: &Capture, view: &View, request: &ChunkRequest) -> Result<ChunkOutcome> {
+        if self.is_locked {
+            return Err(Error::server("a chunk can't be read", "55P03", "lock timeout"));
+        }
+        let Some((oid, _)) = captured(capture).into_iter().find(|(_, id)| id.to_string() == request.asked.table) else {
+            return Ok(ChunkOutcome::Gone);
+        };
+        let (info, least) = (view.info(oid), least_id(request.asked.filter.as_deref())?);
+        let table = plan(capture, &info);
+        if !capture.planner.has_order(&info, &table) {
+            return Ok(ChunkOutcome::Unordered);
+        }
+        let id_of = |key: &Option<Vec<String>>| key.as_ref().map(|key| key[0].parse::<i32>().unwrap());
+        let greatest = id_of(&request.cursor.greatest).or_else(|| view.tables[&oid].rows.keys().next_back().copied());
+        let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
+        let last = id_of(&request.cursor.last);
+        let mut lines = view.lines(oid, |id, _| id >= least && id <= greatest && last.is_none_or(|last| id > last));
+        lines.truncate(capture.config.snapshot.chunk_size as usize);
+        Ok(ChunkOutcome::Rows(Box::new(ChunkRows {
+            table,
+            key: vec!["id".to_owned()],
+            lines,
+            greatest: vec![greatest.to_string()],
+            estimate: request.is_first.then_some(info.rows as u64),
+            log_end: self.server.lsn,
+        })))
+    }
+}
+
+fn captured(capture: &Capture) -> Vec<(u32, TableId)> {
+    all_tables().filter(|(_, id)| capture.planner.filters().table(&id.schema, &id.name)).collect()
+}
+
+fn plan(capture: &Capture, info: &TableInfo) -> Table {
+    capture.planner.table(&capture.planner.relation_to_read(info), Some(info))
+}
+
+fn snapshot(view: &View) -> DatabaseSnapshot {
+    DatabaseSnapshot::parse(&view.snapshot).unwrap()
+}
+
+fn slot_state(confirmed: u64) -> SlotState {
+    SlotState {
+        plugin: "pgoutput".to_owned(),
+        database: "d".to_owned(),
+        active_pid: None,
+        confirmed: Some(Lsn(confirmed)),
+        wal_status: "reserved".to_owned(),
+        invalid: None,
+        retained: 0,
+        behind: 0,
+        safe: None,
+    }
+}

@@ -1,0 +1,322 @@
+//! Large transactions, which the server sends in parts before their end (protocol version 2). The parts are kept aside, and the
+//! stream takes the whole transaction at its commit, as if it had come then.
+//!
+//! Messages gather in memory, and go to the transaction's file as a block. A restart begins with nothing, because the server sends a
+//! transaction that had not ended from its beginning.
+
+use crate::{
+    error::{Error, Result},
+    pgoutput::{Message, Piece, Relation},
+};
+use bytes::{Buf, BufMut, Bytes};
+use std::collections::{HashMap, HashSet, VecDeque};
+
+/// Bytes of one transaction that go to its file.
+const BLOCK_BYTES: usize = 1 << 20;
+/// Blocks that all transactions together may have in memory.
+const MEMORY_BLOCKS: usize = 16;
+
+/// What the shell has to do with the file of a transaction, which has the number `xid`.
+#[derive(Debug, PartialEq, Eq)]
+pub enum SpillWish {
+    /// Append the block. The first block makes the file.
+    Append {
+        /// The transaction.
+        xid: u32,
+        /// The bytes.
+        block: Vec<u8>,
+    },
+    /// Read a block: `Answer::Block`.
+    Read {
+        /// The transaction.
+        xid: u32,
+        /// Where the block begins in the file.
+        at: u64,
+        /// Bytes of the block.
+        length: usize,
+    },
+    /// Remove the file.
+    Remove(u32),
+}
+
+/// What became of a message.
+#[derive(Debug)]
+pub enum Routed {
+    /// It belongs to a transaction that is sent whole.
+    Plain,
+    /// It was kept, or was about a transaction that is kept.
+    Kept,
+    /// It is the commit of a transaction that was kept. The position behind the commit, and the transaction's first message.
+    Committed(u64, Message<'static>),
+}
+
+/// The next step of a transaction that has committed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Replayed {
+    /// A message as protocol version 1 has it, and its position.
+    Message(u64, Bytes),
+    /// The next block has to be read first.
+    Wait(SpillWish),
+    /// The transaction ends before this position.
+    End(u64),
+}
+
+/// The messages of one transaction so far. Each has its length, its position and its subtransaction's number before it.
+#[derive(Debug, Default)]
+struct Parts {
+    /// Lengths of the blocks in the file.
+    blocks: VecDeque<usize>,
+    /// The messages behind them.
+    memory: Vec<u8>,
+    /// The subtransactions that were rolled back.
+    aborted: HashSet<u32>,
+}
+
+impl Parts {
+    fn write_out(&mut self, xid: u32) -> Option<SpillWish> {
+        let block = Some(std::mem::take(&mut self.memory)).filter(|block| !block.is_empty())?;
+        self.blocks.push_back(block.len());
+        Some(SpillWish::Append { xid, block })
+    }
+}
+
+/// A transaction that has committed, while its messages are taken.
+#[derive(Debug)]
+struct Replay {
+    xid: u32,
+    end: u64,
+    parts: Parts,
+    /// Bytes of the file that were read.
+    read: u64,
+    /// What is left of the current block.
+    block: Bytes,
+}
+
+impl Replay {
+    fn next(&mut self) -> Result<Replayed> {
+        loop {
+            if self.block.is_empty() {
+                if let Some(length) = self.parts.blocks.pop_front() {
+                    let at = self.read;
+                    self.read += length as u64;
+                    return Ok(Replayed::Wait(SpillWish::Read { xid: self.xid, at, length }));
+                }
+                if self.parts.memory.is_empty() {
+                    return Ok(Replayed::End(self.end));
+                }
+                self.block = std::mem::take(&mut self.parts.memory).into();
+            }
+            let damaged = || Error::Protocol("a transaction whose file is damaged".to_owned());
+            let (lsn, xid, message) = take_message(&mut self.block).ok_or_else(damaged)?;
+            // The server announces a table once for the whole transaction, whatever becomes of the part it did it in.
+            if message.first() == Some(&b'R') || !self.parts.aborted.contains(&xid) {
+                // A record shares the memory of its message, and a small one must not keep a whole block alive.
+                let message = if message.len() < BLOCK_BYTES { Bytes::copy_from_slice(&message) } else { message };
+                return Ok(Replayed::Message(lsn, message));
+            }
+        }
+    }
+}
+
+fn take_message(block: &mut Bytes) -> Option<(u64, u32, Bytes)> {
+    let length = block.try_get_u32().ok()? as usize;
+    let (lsn, xid) = (block.try_get_u64().ok()?, block.try_get_u32().ok()?);
+    (length <= block.len()).then(|| (lsn, xid, block.split_to(length)))
+}
+
+/// The transactions that have not ended, and the one that has just committed.
+#[derive(Debug)]
+pub struct Uncommitted {
+    /// What the shell has not done yet with the files.
+    pub wishes: VecDeque<SpillWish>,
+    /// Bytes of one transaction that go to its file.
+    pub block_bytes: usize,
+    transactions: HashMap<u32, Parts>,
+    /// The transaction whose messages come now.
+    open: Option<u32>,
+    /// Whether anybody wants the rows of a table that was announced.
+    wanted: HashMap<u32, bool>,
+    replay: Option<Replay>,
+}
+
+impl Uncommitted {
+    /// None yet.
+    pub fn new() -> Self {
+        let (transactions, wanted) = (HashMap::new(), HashMap::new());
+        Self { wishes: VecDeque::new(), block_bytes: BLOCK_BYTES, transactions, open: None, wanted, replay: None }
+    }
+
+    /// Takes a message if it is about a transaction that is sent in parts. `wants` says whether a table's rows are needed.
+    pub fn route(&mut self, lsn: u64, message: &[u8], wants: impl Fn(&Relation) -> bool) -> Result<Routed> {
+        match (Piece::parse(message)?, self.open) {
+            (None, None) => return Ok(Routed::Plain),
+            (Some(Piece::Stop), _) => self.open = None,
+            (_, Some(open)) => self.keep(open, lsn, message, wants)?,
+            (Some(Piece::Start(xid)), None) => {
+                self.transactions.entry(xid).or_default();
+                self.open = Some(xid);
+            }
+            (Some(Piece::Abort { xid, part }), None) if xid == part => {
+                let has_file = self.transactions.remove(&xid).is_some_and(|parts| !parts.blocks.is_empty());
+                self.wishes.extend(has_file.then_some(SpillWish::Remove(xid)));
+            }
+            (Some(Piece::Abort { xid, part }), None) => {
+                if let Some(parts) = self.transactions.get_mut(&xid) {
+                    parts.aborted.insert(part);
+                }
+            }
+            (Some(Piece::Commit { xid, commit, end, micros }), None) => {
+                let unknown = || Error::Protocol("the end of a transaction without its beginning".to_owned());
+                let parts = self.transactions.remove(&xid).ok_or_else(unknown)?;
+                self.replay = Some(Replay { xid, end, parts, read: 0, block: Bytes::new() });
+                return Ok(Routed::Committed(end, Message::Begin { commit, commit_micros: micros, xid }));
+            }
+        }
+        Ok(Routed::Kept)
+    }
+
+    /// Keeps a message, unless it is of a row that nobody wants: without a filter of the publication's the server sends the
+    /// rows of all tables.
+    fn keep(&mut self, open: u32, lsn: u64, message: &[u8], wants: impl Fn(&Relation) -> bool) -> Result<()> {
+        let Some((xid, kind, rest)) = Piece::within(open, message)? else { return Ok(()) };
+        match kind {
+            b'R' => {
+                if let Message::Relation(relation) = Message::parse(&[&[kind], rest].concat())? {
+                    self.wanted.insert(relation.oid, wants(&relation));
+                }
+            }
+            b'I' | b'U' | b'D' => {
+                let oid = rest.first_chunk().map(|oid| u32::from_be_bytes(*oid));
+                if oid.and_then(|oid| self.wanted.get(&oid)) == Some(&false) {
+                    return Ok(());
+                }
+            }
+            _ => {}
+        }
+        let length = u32::try_from(rest.len() + 1).map_err(|_| Error::Protocol("a message beyond 4 GiB".to_owned()))?;
+        let parts = self.transactions.entry(open).or_default();
+        parts.memory.put_u32(length);
+        parts.memory.put_u64(lsn);
+        parts.memory.put_u32(xid);
+        parts.memory.put_u8(kind);
+        parts.memory.put_slice(rest);
+        if parts.memory.len() >= self.block_bytes {
+            self.wishes.extend(parts.write_out(open));
+        }
+        if self.transactions.values().map(|parts| parts.memory.len()).sum::<usize>() > MEMORY_BLOCKS * self.block_bytes
+        {
+            self.wishes.extend(self.transactions.iter_mut().filter_map(|(xid, parts)| parts.write_out(*xid)));
+        }
+        Ok(())
+    }
+
+    /// Whether a file has to be written, or a transaction that has committed has messages left.
+    pub fn is_busy(&self) -> bool {
+        !self.wishes.is_empty() || self.replay.is_some()
+    }
+
+    /// The next step of the transaction that has committed, if there is one.
+    pub fn replay(&mut self) -> Result<Option<Replayed>> {
+        let step = self.replay.as_mut().map(Replay::next).transpose()?;
+        if let Some(ended) = self.replay.take_if(|_| matches!(step, Some(Replayed::End(_)))) {
+            self.wishes.extend((ended.read > 0).then_some(SpillWish::Remove(ended.xid)));
+        }
+        Ok(step)
+    }
+
+    /// Takes the block that [`SpillWish::Read`] has asked for.
+    pub fn block_read(&mut self, block: Bytes) {
+        if let Some(replay) = &mut self.replay {
+            replay.block = block;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commit(xid: u8) -> Vec<u8> {
+        [&b"c\0\0\0"[..], &[xid], &[0; 25]].concat()
+    }
+
+    fn keep(uncommitted: &mut Uncommitted, messages: &[&[u8]]) {
+        for message in messages {
+            let routed = uncommitted.route(1, message, |relation| relation.name == "wanted");
+            assert!(matches!(routed, Ok(Routed::Kept)), "{routed:?}");
+        }
+    }
+
+    /// Commits a transaction, and gives its messages. Its file has the blocks of the wishes.
+    fn committed(uncommitted: &mut Uncommitted, xid: u8) -> Vec<Bytes> {
+        let own = |wish| match wish {
+            SpillWish::Append { xid: of, block } if of == u32::from(xid) => block,
+            _ => Vec::new(),
+        };
+        let file = Bytes::from(uncommitted.wishes.drain(..).flat_map(own).collect::<Vec<_>>());
+        assert!(matches!(uncommitted.route(1, &commit(xid), |_| true), Ok(Routed::Committed(..))));
+        let mut messages = Vec::new();
+        while let Some(step) = uncommitted.replay().unwrap() {
+            match step {
+                Replayed::Message(_, message) => messages.push(message),
+                Replayed::Wait(SpillWish::Read { at, length, .. }) => {
+                    uncommitted.block_read(file.slice(at as usize..at as usize + length));
+                }
+                _ => {}
+            }
+        }
+        messages
+    }
+
+    fn relation(xid: u8, oid: u8, name: &str) -> Vec<u8> {
+        [&[b'R', 0, 0, 0, xid, 0, 0, 0, oid], format!("public\0{name}\0d\0\0").as_bytes()].concat()
+    }
+
+    #[test]
+    fn rows_that_nobody_wants_are_not_kept() {
+        let mut uncommitted = Uncommitted::new();
+        let insert = |oid: u8| [b"I\0\0\0\x07\0\0\0", &[oid][..], b"N\0\0"].concat();
+        let (wanted, other) = (relation(7, 1, "wanted"), relation(7, 2, "other"));
+        keep(&mut uncommitted, &[b"S\0\0\0\x07", &wanted, &other, &insert(1), &insert(2), &insert(3), b"E"]);
+        let kept: Vec<_> = committed(&mut uncommitted, 7).iter().map(|message| (message[0], message[4])).collect();
+        // Nobody knows whether a table that was not announced is wanted.
+        assert_eq!(kept, [(b'R', 1), (b'R', 2), (b'I', 1), (b'I', 3)]);
+    }
+
+    #[test]
+    fn only_what_commits_comes_back() {
+        let mut uncommitted = Uncommitted::new();
+        // Transaction 7 with its subtransaction 8, which is rolled back, and transaction 9, which is rolled back whole.
+        keep(&mut uncommitted, &[b"S\0\0\0\x07", b"I\0\0\0\x07kept", &relation(8, 1, "t"), b"I\0\0\0\x08gone", b"E"]);
+        keep(&mut uncommitted, &[b"S\0\0\0\x09", b"I\0\0\0\x09gone", b"E"]);
+        keep(&mut uncommitted, &[b"A\0\0\0\x07\0\0\0\x08", b"A\0\0\0\x09\0\0\0\x09"]);
+        assert!(matches!(uncommitted.route(1, b"B", |_| true), Ok(Routed::Plain)));
+        assert!(uncommitted.route(1, &commit(9), |_| true).is_err());
+        assert_eq!(committed(&mut uncommitted, 7), ["Ikept", "R\0\0\0\x01public\0t\0d\0\0"]);
+        assert!(!uncommitted.is_busy(), "no file was made, so none is removed");
+    }
+
+    #[test]
+    fn a_large_transaction_comes_back_from_its_file_in_order_and_the_file_goes() {
+        let mut uncommitted = Uncommitted::new();
+        let large = [&b"M\0\0\0\x07"[..], &vec![7; 3 * BLOCK_BYTES]].concat();
+        keep(&mut uncommitted, &[b"S\0\0\0\x07", b"M\0\0\0\x07a", &large, &large, b"M\0\0\0\x07bc", b"E"]);
+        assert_eq!(uncommitted.wishes.len(), 2);
+        let lengths: Vec<_> = committed(&mut uncommitted, 7).iter().map(Bytes::len).collect();
+        assert_eq!(lengths, [2, 3 * BLOCK_BYTES + 1, 3 * BLOCK_BYTES + 1, 3]);
+        assert_eq!(uncommitted.wishes, [SpillWish::Remove(7)]);
+    }
+
+    #[test]
+    fn many_open_transactions_share_one_limit_of_memory() {
+        let mut uncommitted = Uncommitted { block_bytes: 100, ..Uncommitted::new() };
+        for xid in 1..=40 {
+            let message = [&[b'M', 0, 0, 0, xid][..], &[0; 60]].concat();
+            keep(&mut uncommitted, &[&[b'S', 0, 0, 0, xid], &message, b"E"]);
+            assert!(uncommitted.transactions.values().map(|parts| parts.memory.len()).sum::<usize>() <= 1600);
+        }
+        keep(&mut uncommitted, &[b"A\0\0\0\x01\0\0\0\x01"]);
+        assert_eq!(uncommitted.wishes.back(), Some(&SpillWish::Remove(1)));
+        assert_eq!(committed(&mut uncommitted, 2).len(), 1);
+    }
+}

@@ -1,0 +1,86 @@
+//! What a start has to know of the server: which server it is, its tables, its publication and its slot.
+
+use super::{
+    database::{Database, set_replica_identities},
+    published::Published,
+};
+use crate::{
+    catalog::{SlotState, TableId},
+    error::{Error, Result},
+    filter::Filters,
+    net::Replication,
+    offset::Position,
+    reading::machine::{PublicationFacts, ServerFacts, Survey, end_of_timeline},
+};
+
+/// Finds out what the server has, compared with the stored `position`. Sets the configured replica identities on the way.
+pub async fn survey(
+    database: &Database<'_>,
+    replication: &mut Replication,
+    filters: &Filters,
+    position: Option<&Position>,
+) -> Result<Survey> {
+    let Database { config, sql, version, slot, publication, .. } = database;
+    let mut server = identify(replication, position).await?;
+    let captured = database.captured(filters).await?;
+    set_replica_identities(config, sql, &captured.iter().map(|(_, id)| id).collect::<Vec<_>>()).await?;
+    if let Some(position) = position
+        && publication.is_new(sql, position.publication).await?
+    {
+        server.republished = Some(publication.name().to_owned());
+    }
+    if let Some(before) = position.and_then(|position| position.published.as_ref()) {
+        let lost = Published::look(sql, publication.name(), filters).await?.lost(sql, before, &captured).await?;
+        server.unpublished = lost.iter().map(TableId::quoted).collect();
+    }
+    let state = slot.state(sql, *version).await?;
+    if let Some(SlotState { retained, wal_status, active_pid, .. }) = &state {
+        tracing::info!(slot = slot.name(), retained_bytes = retained, wal_status, active_pid, "replication slot");
+    }
+    Ok(Survey { server, slot: state, captured, version: *version })
+}
+
+/// Makes or changes the publication so that it has `tables`, and looks at it.
+pub async fn publish(
+    database: &mut Database<'_>,
+    tables: &[TableId],
+    filters: &Filters,
+) -> Result<(PublicationFacts, Published)> {
+    let Database { sql, version, publication, .. } = database;
+    publication.ensure(sql, *version, tables).await?;
+    let (number, has_generated, is_by_root) =
+        (publication.number(), publication.shows_stored(), publication.is_by_root());
+    let published = Published::look(sql, publication.name(), filters).await?;
+    Ok((PublicationFacts { number, has_generated, is_by_root }, published))
+}
+
+/// Asks the server who it is and, if the stored `position` is on another timeline, where that one ended.
+async fn identify(replication: &mut Replication, position: Option<&Position>) -> Result<ServerFacts> {
+    let wrong = || Error::Protocol("no answer to IDENTIFY_SYSTEM".to_owned());
+    let rows = replication.query("the server can't be identified", "IDENTIFY_SYSTEM").await?;
+    let row = rows.first().ok_or_else(wrong)?;
+    let field = |index: usize| row.get(index).and_then(|field| field.as_deref());
+    let timeline: i64 = field(1).and_then(|text| text.parse().ok()).ok_or_else(wrong)?;
+    let mut facts = ServerFacts {
+        system: field(0).ok_or_else(wrong)?.to_owned(),
+        timeline,
+        end: field(2).and_then(|lsn| lsn.parse().ok()).ok_or_else(wrong)?,
+        switched: None,
+        republished: None,
+        unpublished: Vec::new(),
+    };
+    if let Some(old) = position.and_then(|position| position.timeline).filter(|old| *old != timeline) {
+        facts.switched = end_of_timeline(&timeline_history(replication, timeline).await?, old);
+    }
+    Ok(facts)
+}
+
+/// The history file of a timeline; the first one has none.
+pub async fn timeline_history(replication: &mut Replication, timeline: i64) -> Result<String> {
+    if timeline <= 1 {
+        return Ok(String::new());
+    }
+    let query = format!("TIMELINE_HISTORY {timeline}");
+    let mut rows = replication.query("the server's history can't be read", &query).await?;
+    Ok(rows.first_mut().and_then(|row| row.get_mut(1)).and_then(Option::take).unwrap_or_default())
+}
