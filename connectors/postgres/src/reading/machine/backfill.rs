@@ -89,7 +89,8 @@ impl Backfill {
         if tables.chunked().is_none() {
             tables.end_incremental();
             capture.output.inform("the incremental snapshot is complete".to_owned());
-            return None;
+            // Otherwise the stored offset would show a running snapshot until the log moves.
+            return Some(Wish::Checkpoint);
         }
         let mut lock_timeout = capture.config.snapshot.lock_timeout;
         if tables.obstacle() == Some(Obstacle::Lock) {

@@ -202,7 +202,12 @@ impl Start {
             (Course::StreamFromSlot, None) => StartWish::MakeSlot { replace: false },
             (Course::SkipGap { to, warning }, _) => {
                 self.capture.output.warn(warning);
-                to.map_or(StartWish::MakeSlot { replace: true }, |to| self.slot_made(to, time))
+                match to {
+                    // A jump would forget which part of an open transaction was sent.
+                    Some(to) if to.0 == self.capture.ledger.resume().from => self.open_stream(),
+                    Some(to) => self.slot_made(to, time),
+                    None => StartWish::MakeSlot { replace: true },
+                }
             }
             (Course::Snapshot { stream: true, .. }, Some(_)) => delayed(StartWish::ListHeldCommits),
             (Course::Snapshot { stream: true, .. }, None) if self.reads_while_streaming() => {

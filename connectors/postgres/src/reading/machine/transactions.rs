@@ -106,7 +106,8 @@ impl Transactions {
     pub fn message_within(&mut self, capture: &mut Capture, lsn: u64, prefix: &str, content: Bytes) {
         if !self.was_sent(lsn) {
             capture.ledger.log.pass_message(lsn);
-            capture.ledger.log.processed = Some(lsn);
+            // A message has the position of its record's end, where the next row may begin. So it counts as an event there.
+            (capture.ledger.log.processed, capture.ledger.log.events) = (Some(lsn), 1);
             let moment = self.moment(&capture.ledger.log, lsn);
             emit_message(capture, prefix, content, &moment);
         }

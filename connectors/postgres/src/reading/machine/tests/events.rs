@@ -33,8 +33,6 @@ fn a_restart_behind_a_message_repeats_nothing_and_leaves_nothing_out() {
         let xid = world.server.begin();
         for write in [Write::Message("first"), put(1, 0), Write::Message("a"), Write::Message("b"), put(2, 0)] {
             world.server.write(xid, A, write);
-            // No row begins where a message ends.
-            world.server.grow_log();
         }
         world.server.finish_all();
         world.server.message("alone");

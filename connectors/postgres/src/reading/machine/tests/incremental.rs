@@ -177,3 +177,12 @@ fn a_signal_of_the_worker_is_forgotten_only_behind_an_offset_that_has_it() {
         world.assert_copied(A);
     }
 }
+
+#[test]
+fn the_end_of_a_snapshot_is_stored_though_the_log_stands_still() {
+    let mut world = World::streaming(&[], 4);
+    world.server.ask("incremental", "a");
+    assert_eq!(world.settle().len(), 4);
+    world.commit();
+    assert_eq!(world.stored().incremental, None);
+}

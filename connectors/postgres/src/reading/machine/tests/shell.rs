@@ -52,6 +52,8 @@ pub struct Setup {
     pub sends_parts: bool,
     /// Another session that reads the slot.
     pub holder: Option<Holder>,
+    /// Captured tables that somebody has taken out of the publication.
+    pub unpublished: Vec<String>,
     /// The transactions whose commit waits for a standby.
     pub held_commits: Vec<u32>,
     /// What the server answers to the next tries to open the stream.
@@ -189,7 +191,8 @@ impl Shell<'_> {
         Ok(match wish {
             StartWish::Survey => {
                 let (system, end) = (self.server.system.clone(), Lsn(self.server.lsn));
-                let server = ServerFacts { system, timeline: 1, end, ..ServerFacts::default() };
+                let unpublished = self.setup.unpublished.clone();
+                let server = ServerFacts { system, timeline: 1, end, unpublished, ..ServerFacts::default() };
                 let (slot, captured) = (self.server.slot.map(slot_state), captured(&start.capture));
                 start.surveyed(Survey { server, slot, captured, version: VERSION }, time)?
             }

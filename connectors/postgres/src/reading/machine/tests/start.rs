@@ -2,7 +2,7 @@
 
 use super::{
     server::{A, put},
-    world::{NO_DATA, World},
+    world::{NO_DATA, ONE_BY_ONE, World},
 };
 use crate::{catalog::Holder, error::Error, net::application};
 
@@ -81,4 +81,14 @@ fn a_slot_that_nothing_is_streamed_from_is_warned_of() {
         world.settle();
         assert_eq!(world.warned("pg_drop_replication_slot"), usize::from(has_slot), "{mode}");
     }
+}
+
+#[test]
+fn an_accepted_gap_at_the_stored_position_repeats_no_row_of_a_half_sent_transaction() {
+    let mut world = World::streaming(&[ONE_BY_ONE], 0);
+    world.server.fill(A, 2);
+    world.take(1);
+    world.restart_with(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")]);
+    world.setup.unpublished.push("public.b".to_owned());
+    assert_eq!((world.settle(), world.warned("are left out")), (vec!["c a 2=0".to_owned()], 1));
 }
