@@ -8,6 +8,7 @@ mod measure;
 #[expect(dead_code, reason = "the tests use all of it")]
 mod server;
 #[path = "../tests/it/world.rs"]
+#[expect(dead_code, reason = "the tests use all of it")]
 mod world;
 
 use levada_connector_api::testkit::{Offsets, SourceRun};

@@ -74,7 +74,7 @@ fn changes_come_as_debeziums_events() {
 
 /// Waits until the source streams from its slot: what is written then is streamed.
 pub fn wait_for_slot(server: &Server, run: &mut SourceRun) {
-    let records = run.poll_until(|_| server.streams() == 1);
+    let records = run.poll_until(|_| server.last_source_streams());
     assert!(records.is_empty(), "{records:?}");
 }
 

@@ -82,9 +82,10 @@ fn a_slot_that_keeps_too_much_is_told_once_and_let_be_by_default() {
 
 #[test]
 fn past_the_limit_the_task_stops_and_the_slot_stays_or_goes() {
-    let server = Server::start();
-    server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");
     for (policy, slots) in [("pause", "1"), ("drop", "0")] {
+        // A server each: the slot that stays would still have the rows.
+        let server = Server::start();
+        server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");
         let offsets = Offsets::default();
         let keys = [NO_DATA, ("slot.retained.max.bytes", "1000000"), ("slot.retained.policy", policy)];
         let mut run = server.source(&keys, &offsets);
@@ -96,7 +97,6 @@ fn past_the_limit_the_task_stops_and_the_slot_stays_or_goes() {
         assert!(error.message.contains("slot.retained.policy"), "{error}");
         assert_eq!(server.sql("SELECT count(*) FROM pg_replication_slots"), slots, "{policy}");
         run.stop();
-        server.sql("TRUNCATE t");
     }
 }
 

@@ -254,9 +254,16 @@ impl Server {
 
     /// The number of slots that stream. A slot is active before that, while it is made, and misses what is written then.
     pub fn streams(&self) -> usize {
-        let streaming = "SELECT count(*) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
-                         WHERE slot_type = 'logical' AND state IN ('catchup', 'streaming')";
-        self.sql(streaming).parse().unwrap()
+        self.streams_since(0.0)
+    }
+
+    /// As [`Self::streams`], of the sessions that began so many seconds after 1970 or later.
+    pub fn streams_since(&self, seconds: f64) -> usize {
+        let streaming = format!(
+            "SELECT count(*) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
+             WHERE slot_type = 'logical' AND state IN ('catchup', 'streaming') AND backend_start >= to_timestamp({seconds})"
+        );
+        self.sql(&streaming).parse().unwrap()
     }
 
     /// Drops the source's slot, once the server has noticed that its session is over.

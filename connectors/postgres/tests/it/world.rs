@@ -6,6 +6,15 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
 };
 use levada_connector_postgres::PostgresSource;
+use std::{
+    cell::Cell,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+thread_local! {
+    /// When this test last started a source.
+    static LAST_START: Cell<SystemTime> = const { Cell::new(UNIX_EPOCH) };
+}
 
 impl Server {
     /// A configuration as Debezium's users write it, with further keys.
@@ -30,7 +39,14 @@ impl Server {
 
     /// Starts the source.
     pub fn source(&self, further: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
+        LAST_START.set(SystemTime::now());
         // Without the validation before it, which asks the server: what a task meets at its start is tried here.
         SourceRun::start_task(PostgresSource::default().task(), self.config(further), offsets).unwrap()
+    }
+
+    /// Whether the source that was started last streams. The server may not have noticed yet that an earlier one has stopped.
+    pub fn last_source_streams(&self) -> bool {
+        let since = LAST_START.get().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+        self.streams_since(since) == 1
     }
 }
