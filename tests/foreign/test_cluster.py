@@ -1,6 +1,8 @@
 """Three real nodes: whatever happens to one of them, every acknowledged record is there once and in order, and groups go on."""
 import random
 import shutil
+import socket
+import struct
 import time
 
 import pytest
@@ -124,3 +126,34 @@ def test_a_wiped_node_catches_up(cluster):
     # The other two go: what is read comes from the one that had lost everything, and from one more that votes.
     other.kill9()
     load.check(cluster.bootstrap)
+
+
+def test_a_node_that_starts_answers_no_client_before_it_has_the_metadata(cluster):
+    """An early answer can list no broker and no topic, and librdkafka never recovers from that."""
+    cluster.wait_until_whole()
+    cluster.create("t")
+    cluster.end()
+    first = cluster.nodes[1]
+
+    def ask(api_key, body):
+        """The answer to version 0 of a request; empty if the node closes the connection."""
+        with socket.create_connection(("127.0.0.1", first.kafka_port), 30) as connection:
+            request = struct.pack(">hhih", api_key, 0, 1, -1) + body
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            answer = connection.makefile("rb")
+            return answer.read(int.from_bytes(answer.read(4), "big"))
+
+    def answers_api_versions():
+        try:
+            return ask(18, b"")
+        except OSError:
+            return False
+
+    first.spawn()
+    levada.wait_for(answers_api_versions, 60, first.log_tail)
+    all_topics = struct.pack(">i", 0)
+    assert ask(3, all_topics) == b"", "one node of three has no majority"
+    cluster.nodes[2].spawn()
+    answer = levada.wait_for(lambda: ask(3, all_topics), 60, cluster.logs)
+    brokers = int.from_bytes(answer[4:8], "big")
+    assert brokers > 0 and b"\x00\x01t" in answer

@@ -20,6 +20,9 @@ use super::{
 use crate::quorum::BoxFuture;
 use crate::security::QuotaKind;
 
+/// How long a client's request waits for a node that starts. Then the connection is closed, so that the client tries another node.
+const START_PATIENCE: Duration = Duration::from_secs(5);
+
 /// What becomes of a request.
 #[derive(Debug)]
 pub enum Answer {
@@ -79,6 +82,12 @@ async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request
         tracing::debug!(api = %request.api_key(), "request names too much");
         return Begun::Ready(Answer::Disconnect);
     }
+    if !services.cluster.has_caught_up() && !may_come_early(ctx, &request) {
+        let ctx = RequestContext { deadline: Some(services.env.clock.now() + START_PATIENCE), ..ctx.clone() };
+        if ctx.wait(services.cluster.caught_up()).await.is_err() {
+            return Begun::Ready(Answer::Disconnect);
+        }
+    }
     let deadline = patience(&request).map(|patience| services.env.clock.now() + patience);
     let ctx = RequestContext { deadline, ..ctx.clone() };
     match request {
@@ -86,6 +95,12 @@ async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request
         RequestKind::Fetch(request) => fetch::begin(services, ctx, &request),
         request => Begun::Pending(Box::pin(handle(services.clone(), ctx, request))),
     }
+}
+
+/// Whether a request is served before the node has its cluster's metadata. Nodes need each other to get those. A client would hear that its
+/// topics, its permissions and all brokers are gone, and librdkafka does not recover from an empty list of brokers.
+fn may_come_early(ctx: &RequestContext, request: &RequestKind) -> bool {
+    ctx.is_node() || matches!(request, RequestKind::ApiVersions(_) | RequestKind::Envelope(_))
 }
 
 /// How long the caller waits for the answer, as far as the request says so.

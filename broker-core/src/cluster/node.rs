@@ -71,6 +71,8 @@ pub struct Cluster {
     pub(super) founded: watch::Sender<bool>,
     /// True once this start may lead partitions.
     pub(super) active: watch::Sender<bool>,
+    /// True from the first time that `active` is. Before, the metadata may be empty or old.
+    pub(super) has_caught_up: watch::Sender<bool>,
     /// Nodes come in one after the other.
     pub(super) admitting: tokio::sync::Mutex<()>,
     /// This node stops, and must not come back by itself.
@@ -107,6 +109,7 @@ impl Cluster {
             last_answers: LastAnswers::default(),
             founded: watch::Sender::new(is_member),
             active: watch::Sender::new(!is_member),
+            has_caught_up: watch::Sender::new(!is_member),
             admitting: tokio::sync::Mutex::default(),
             leaving: AtomicBool::new(false),
             logs,
@@ -131,6 +134,17 @@ impl Cluster {
     /// Whether another node answered this one a moment ago. Clients may still take it for a leader.
     pub fn was_just_there(&self, broker: i32) -> bool {
         self.last_answers.is_recent(broker, self.env.clock.now())
+    }
+
+    /// Whether this start of the node has the cluster's metadata, so that it can answer clients.
+    pub fn has_caught_up(&self) -> bool {
+        *self.has_caught_up.borrow()
+    }
+
+    /// Waits until [`Self::has_caught_up`].
+    pub async fn caught_up(&self) {
+        // It fails only when the sender is gone, which `self` holds.
+        let _ = self.has_caught_up.subscribe().wait_for(|has| *has).await;
     }
 
     /// Waits until this node takes part with all rights: at once when it is alone.

@@ -195,9 +195,14 @@ impl Connection {
     /// Answer a part of a login, after all that came before.
     async fn log_in(&mut self, frame: &RequestFrame, request: RequestKind) -> Result<(), Ended> {
         self.finish().await?;
-        let Reply { response, principal, failure } = self.session.answer(request, frame.api_version).await;
+        let knows_users = self.services.cluster.has_caught_up();
+        let Reply { response, principal, mut failure } = self.session.answer(request, frame.api_version).await;
         if failure.is_some() {
             sleep(self.services.config.security.failed_login_delay).await;
+        }
+        // Users are in the metadata. A client gives up after a refusal, but tries again after a closed connection.
+        if let Some(failure) = failure.take_if(|failure| !knows_users && !failure.is_of_node()) {
+            return Err(failure.into());
         }
         let answer = encode_response(&response, frame.api_version, frame.correlation_id);
         self.output.push(answer.map_err(|error| Ended::Malformed(error.to_string()))?, HeldMemory::default());

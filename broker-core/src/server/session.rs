@@ -10,7 +10,7 @@ use levada_wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 use crate::api::Services;
 use crate::security::login::{Accepted, CannotBegin, Denied, Exchange, Step};
-use crate::security::{Logins, Principal};
+use crate::security::{Logins, NODE_USER, Principal};
 
 /// Characters of a user's name in the log.
 const LONGEST_NAME: usize = 100;
@@ -57,6 +57,13 @@ pub(super) struct LoginFailure {
     user: Option<String>,
     mechanism: String,
     reason: String,
+}
+
+impl LoginFailure {
+    /// Whether the caller has tried the name that nodes use.
+    pub fn is_of_node(&self) -> bool {
+        self.user.as_deref() == Some(NODE_USER)
+    }
 }
 
 fn by(user: Option<&String>) -> String {
