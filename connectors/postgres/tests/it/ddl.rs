@@ -249,8 +249,9 @@ fn a_paused_task_hands_out_nothing_and_lets_harmless_changes_pass() {
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (1, 1)");
     server.sql("ALTER TABLE t ADD COLUMN b int; INSERT INTO t VALUES (2, 1, 1)");
-    server.sql("ALTER TABLE t RENAME COLUMN a TO z; INSERT INTO t VALUES (3, 1, 1)");
     assert_eq!(all(&run.take(2).unwrap()), [json!(["c", {"id": 1, "a": 1}]), json!(["c", {"id": 2, "a": 1, "b": 1}])]);
+    // Only now: a column that the catalog never showed under its old name counts as dropped.
+    server.sql("ALTER TABLE t RENAME COLUMN a TO z; INSERT INTO t VALUES (3, 1, 1)");
     run.commit().unwrap();
     // Each try says the same, and the task never gives up.
     let first = run.take_error();

@@ -3,7 +3,7 @@
 use crate::{
     capture::wait_for_slot,
     json::{changes, event},
-    server::{Server, programs::programs},
+    server::{Server, programs::client},
 };
 use levada_connector_api::{
     ErrorKind,
@@ -125,7 +125,7 @@ fn a_slot_that_another_connector_reads_is_told_with_its_name() {
     server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
     // Another program has it: a task waits and then says so, without having read anything.
     let port = server.port().to_string();
-    let mut other = std::process::Command::new(programs().join("pg_recvlogical"));
+    let mut other = std::process::Command::new(client("pg_recvlogical"));
     other.args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-d", "d", "--slot=debezium", "--start", "-f", "-"]);
     let mut other = other.args(["-o", "proto_version=1", "-o", "publication_names=dbz_publication"]).spawn().unwrap();
     server
