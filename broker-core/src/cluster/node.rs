@@ -69,9 +69,7 @@ pub struct Cluster {
     pub(super) lease: Lease,
     /// True once the metadata are the consensus'.
     pub(super) founded: watch::Sender<bool>,
-    /// True once this start may lead partitions.
-    pub(super) active: watch::Sender<bool>,
-    /// True from the first time that `active` is. Before, the metadata may be empty or old.
+    /// True from the first time that this start may lead partitions. Before, the metadata may be empty or old.
     pub(super) has_caught_up: watch::Sender<bool>,
     /// Nodes come in one after the other.
     pub(super) admitting: tokio::sync::Mutex<()>,
@@ -108,7 +106,6 @@ impl Cluster {
             doubts: Doubts::default(),
             last_answers: LastAnswers::default(),
             founded: watch::Sender::new(is_member),
-            active: watch::Sender::new(!is_member),
             has_caught_up: watch::Sender::new(!is_member),
             admitting: tokio::sync::Mutex::default(),
             leaving: AtomicBool::new(false),
@@ -149,12 +146,7 @@ impl Cluster {
 
     /// Waits until this node takes part with all rights: at once when it is alone.
     pub async fn ready(&self) {
-        let mut active = self.active.subscribe();
-        loop {
-            let ready = levada_env::time::timeout(Duration::from_secs(5), active.wait_for(|active| *active)).await;
-            if ready.is_ok() {
-                return;
-            }
+        while levada_env::time::timeout(Duration::from_secs(5), self.caught_up()).await.is_err() {
             let nodes =
                 self.quorum.raft().map_or(0, |raft| raft.members().iter().filter(|member| member.votes).count());
             tracing::warn!(

@@ -70,7 +70,6 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
                 }
             };
             cluster.has_caught_up.send_if_modified(|has| step == Step::Nothing && !std::mem::replace(has, true));
-            cluster.active.send_replace(step == Step::Nothing);
             if let Err(error) = done {
                 tracing::debug!(%error, ?step, "the cluster does not take this node's registration yet");
                 sleep(PAUSE).await;
