@@ -33,5 +33,5 @@ pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader};
 pub use read::{Datum, ReadFormat, RecordReader, decompressed, detected, value_of};
-pub use spill_directory::{spill_directory, use_data_directory};
+pub use spill_directory::{nameless_file, spill_directory, use_data_directory};
 pub use typing::Typing;

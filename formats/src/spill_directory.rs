@@ -3,7 +3,13 @@
 //! The node names its data directory once, at its start. The system's temporary directory is the last resort: it is often
 //! small, or made of memory.
 
-use std::{path::PathBuf, sync::OnceLock};
+use std::{
+    fs::{self, File, OpenOptions},
+    io,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 static DATA_DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
@@ -16,4 +22,15 @@ pub fn use_data_directory(directory: PathBuf) {
 /// none, such as a worker on an external cluster.
 pub fn spill_directory() -> PathBuf {
     DATA_DIRECTORY.get().filter(|directory| directory.is_dir()).cloned().unwrap_or_else(std::env::temp_dir)
+}
+
+/// A file in `directory` that only this process can see, gone when it is closed. `purpose` is in the name that it has for a moment.
+///
+/// # Errors
+/// If the file can't be made, or its name can't be removed.
+pub fn nameless_file(directory: &Path, purpose: &str) -> io::Result<File> {
+    let path = directory.join(format!("levada-{purpose}-{}", uuid::Uuid::new_v4()));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
 }

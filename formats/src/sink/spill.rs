@@ -3,10 +3,11 @@
 //! The files have no name from the moment they are open, so that a crash leaves nothing behind: the records are still in
 //! their topic and come again. A file is gone once none of its records waits any more.
 
+use crate::spill_directory::nameless_file;
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::File,
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::PathBuf,
     sync::{
         Arc,
@@ -66,7 +67,8 @@ impl Spill {
         let segment = match self.last.take().filter(|last| last.length.load(Ordering::Relaxed) < SEGMENT) {
             Some(last) => last,
             None => {
-                Arc::new(Segment { file: self.nameless()?, length: AtomicU64::new(0), used: Arc::clone(&self.used) })
+                let file = nameless_file(&self.directory, "sink")?;
+                Arc::new(Segment { file, length: AtomicU64::new(0), used: Arc::clone(&self.used) })
             }
         };
         let start = segment.length.load(Ordering::Relaxed);
@@ -80,13 +82,6 @@ impl Spill {
     /// Gives up the last file too, where nothing of it waits any more.
     pub fn rest(&mut self) {
         self.last = self.last.take().filter(|last| Arc::strong_count(last) > 1);
-    }
-
-    fn nameless(&self) -> io::Result<File> {
-        let path = self.directory.join(format!("levada-sink-{}", uuid::Uuid::new_v4()));
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        fs::remove_file(&path)?;
-        Ok(file)
     }
 }
 
@@ -102,6 +97,7 @@ impl Extent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn bytes_come_back_and_their_room_is_given_back() {

@@ -9,10 +9,10 @@ use crate::{
 use bytes::Bytes;
 use std::{
     collections::{HashMap, hash_map::Entry},
-    fs::{self, File, OpenOptions},
+    fs::File,
     io::{self, Write},
-    os::unix::fs::{FileExt, OpenOptionsExt},
-    path::{Path, PathBuf},
+    os::unix::fs::FileExt,
+    path::PathBuf,
 };
 
 /// SQLSTATE of a full disk. A reader that fails with it is started again.
@@ -49,7 +49,7 @@ impl SpillFiles {
     fn append(&mut self, xid: u32, block: &[u8]) -> io::Result<()> {
         let file = match self.files.entry(xid) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(nameless(&self.directory)?),
+            Entry::Vacant(entry) => entry.insert(levada_formats::nameless_file(&self.directory, "transaction")?),
         };
         file.write_all(block)
     }
@@ -69,17 +69,10 @@ impl SpillFiles {
     }
 }
 
-/// A file that only this process can see, gone when it is closed.
-fn nameless(directory: &Path) -> io::Result<File> {
-    let path = directory.join(format!("levada-transaction-{}", uuid::Uuid::new_v4()));
-    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-    fs::remove_file(&path)?;
-    Ok(file)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{fs, path::Path};
 
     #[test]
     fn blocks_come_back_from_files_without_a_name() {
