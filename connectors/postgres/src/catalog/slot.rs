@@ -32,6 +32,24 @@ pub struct SlotState {
     pub safe: Option<i64>,
 }
 
+#[cfg(test)]
+impl SlotState {
+    /// A sound slot that nobody reads, acknowledged up to `confirmed`.
+    pub fn at(confirmed: u64) -> Self {
+        Self {
+            plugin: "pgoutput".to_owned(),
+            database: "d".to_owned(),
+            active_pid: None,
+            confirmed: Some(Lsn(confirmed)),
+            wal_status: "reserved".to_owned(),
+            invalid: None,
+            retained: 0,
+            behind: 0,
+            safe: None,
+        }
+    }
+}
+
 /// The slot of a configuration.
 #[derive(Clone, Debug)]
 pub struct Slot {

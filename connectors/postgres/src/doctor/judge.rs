@@ -510,17 +510,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_running_connector_s_own_slot_and_sender_count_for_it() {
-        let slot = crate::catalog::SlotState {
-            plugin: "pgoutput".to_owned(),
-            database: "d".to_owned(),
-            active_pid: Some(5),
-            confirmed: None,
-            wal_status: "reserved".to_owned(),
-            invalid: None,
-            retained: 0,
-            behind: 0,
-            safe: None,
-        };
+        let slot =
+            crate::catalog::SlotState { active_pid: Some(5), confirmed: None, ..crate::catalog::SlotState::at(0) };
         let room = SlotFacts { slots: 10, most_slots: 10, senders: 10, most_senders: 10 };
         let publication = Some(PublicationState { all_tables: true, via_root: false });
         let facts = Facts { slot: Some(slot), room, publication, ..sound() };

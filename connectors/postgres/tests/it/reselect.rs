@@ -80,7 +80,6 @@ fn nulls_masks_and_other_columns_are_as_the_keys_say() {
     let keys =
         [NO_DATA, NAME, TYPE, ("again.reselect.null.values", "false"), ("slot.name", "two"), ("topic.prefix", "q")];
     let mut run = server.source(&keys, &offsets);
-    server.wait_for("SELECT FROM pg_replication_slots WHERE slot_name = 'debezium' AND NOT active");
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (2); UPDATE t SET n = 1 WHERE id = 2");
     assert_eq!(after(&run.take(2).unwrap()[0])["n"], json!(null));

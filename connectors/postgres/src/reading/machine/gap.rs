@@ -161,20 +161,6 @@ mod tests {
         Position { log: LogPosition { lsn, ..LogPosition::default() }, ..Position::default() }
     }
 
-    fn slot(confirmed: u64) -> SlotState {
-        SlotState {
-            plugin: "pgoutput".to_owned(),
-            database: "d".to_owned(),
-            active_pid: None,
-            confirmed: Some(Lsn(confirmed)),
-            wal_status: "reserved".to_owned(),
-            invalid: None,
-            retained: 0,
-            behind: 0,
-            safe: None,
-        }
-    }
-
     fn verdict(
         position: &Position,
         slot: Option<&SlotState>,
@@ -193,7 +179,7 @@ mod tests {
     fn a_publication_made_anew_is_a_gap_that_needs_a_new_slot() {
         let at = stored_at(500);
         let server = ServerFacts { republished: Some("pub".to_owned()), ..server(None) };
-        let judged = |confirmed, strategy| judge("s", &at, Some(&slot(confirmed)), &server, strategy, 0);
+        let judged = |confirmed, strategy| judge("s", &at, Some(&SlotState::at(confirmed)), &server, strategy, 0);
         for confirmed in [400, 600] {
             let Verdict::Gap { text, remake, .. } = judged(confirmed, MismatchStrategy::NoValidation) else { panic!() };
             assert!(remake && text.contains("when_needed"), "{text}");
@@ -208,7 +194,7 @@ mod tests {
         let at = stored_at(500);
         let tables: Vec<_> = (1..=7).map(|number| format!("t{number}")).collect();
         let server = ServerFacts { unpublished: tables, ..server(None) };
-        let judged = |strategy| judge("s", &at, Some(&slot(400)), &server, strategy, 0);
+        let judged = |strategy| judge("s", &at, Some(&SlotState::at(400)), &server, strategy, 0);
         let Verdict::Gap { text, remake, .. } = judged(MismatchStrategy::NoValidation) else { panic!() };
         assert!(!remake && text.contains("t1, t2, t3, t4, t5 and 2 more") && text.contains("when_needed"), "{text}");
         assert!(matches!(judged(MismatchStrategy::TrustSlot), Verdict::LeaveOut(Some(Lsn(500)), _)));
@@ -222,20 +208,20 @@ mod tests {
             system: Some("1".to_owned()),
             ..Position::default()
         };
-        assert_eq!(verdict(&at(500), Some(&slot(400)), None, strict), Verdict::Continue);
-        assert_eq!(verdict(&at(500), Some(&slot(500)), Some(600), strict), Verdict::Continue);
+        assert_eq!(verdict(&at(500), Some(&SlotState::at(400)), None, strict), Verdict::Continue);
+        assert_eq!(verdict(&at(500), Some(&SlotState::at(500)), Some(600), strict), Verdict::Continue);
         let is_gap = |verdict: Verdict, words: &[&str]| match verdict {
             Verdict::Gap { text, .. } => words.iter().for_each(|word| assert!(text.contains(word), "{text}")),
             other => panic!("{other:?}"),
         };
         is_gap(verdict(&at(500), None, None, strict), &["is gone", "500 bytes", "7 seconds", "when_needed"]);
-        is_gap(verdict(&at(500), Some(&slot(600)), None, strict), &["0/258", "100 bytes"]);
-        is_gap(verdict(&at(500), Some(&slot(400)), Some(450), strict), &["timeline 2"]);
-        is_gap(verdict(&at(2000), Some(&slot(400)), None, strict), &["ends at"]);
-        let lost = SlotState { wal_status: "lost".to_owned(), confirmed: None, ..slot(0) };
+        is_gap(verdict(&at(500), Some(&SlotState::at(600)), None, strict), &["0/258", "100 bytes"]);
+        is_gap(verdict(&at(500), Some(&SlotState::at(400)), Some(450), strict), &["timeline 2"]);
+        is_gap(verdict(&at(2000), Some(&SlotState::at(400)), None, strict), &["ends at"]);
+        let lost = SlotState { wal_status: "lost".to_owned(), confirmed: None, ..SlotState::at(0) };
         is_gap(verdict(&at(500), Some(&lost), None, strict), &["max_slot_wal_keep_size"]);
         let other = Position { system: Some("2".to_owned()), ..at(500) };
-        let foreign = verdict(&other, Some(&slot(400)), None, strict);
+        let foreign = verdict(&other, Some(&SlotState::at(400)), None, strict);
         assert!(matches!(foreign, Verdict::Gap { foreign: true, .. }));
         is_gap(foreign, &["another server"]);
     }
@@ -243,7 +229,7 @@ mod tests {
     #[test]
     fn only_an_explicit_strategy_leaves_changes_out() {
         let at = stored_at(500);
-        let trusting = verdict(&at, Some(&slot(600)), None, MismatchStrategy::TrustSlot);
+        let trusting = verdict(&at, Some(&SlotState::at(600)), None, MismatchStrategy::TrustSlot);
         assert!(matches!(trusting, Verdict::LeaveOut(Some(Lsn(600)), _)));
         assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustGreaterLsn), Verdict::LeaveOut(None, _)));
         assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustOffset), Verdict::Gap { .. }));

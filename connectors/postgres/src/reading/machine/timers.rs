@@ -15,6 +15,11 @@ pub struct Timer {
 }
 
 impl Timer {
+    /// A job that is first due one interval from now.
+    pub fn after(interval: Duration, now: Now) -> Self {
+        Self { interval, due: now.elapsed.saturating_add(interval) }
+    }
+
     /// When the job is due.
     pub fn due(&self) -> Duration {
         self.due
@@ -52,7 +57,7 @@ impl Timers {
     /// For a stream that begins now.
     pub fn new(config: &SourceConfig, now: Now) -> Self {
         let at_once = |interval| Timer { interval, due: now.elapsed };
-        let later = |interval| Timer { interval, due: now.elapsed.saturating_add(interval) };
+        let later = |interval| Timer::after(interval, now);
         let if_set = |interval: Duration| Some(interval).filter(|interval| !interval.is_zero());
         Self {
             // A request by REST must not wait long, whatever the interval is.

@@ -13,6 +13,7 @@ use super::{
     output::Due,
     planner::Planner,
     tables::{PageCursor, TableState},
+    timers::Timer,
 };
 use crate::{
     catalog::TableInfo,
@@ -132,15 +133,15 @@ pub struct WholeRead {
     ended: Option<(String, HeldRow)>,
     /// Whether an offset has to follow that row.
     owes_offset: bool,
-    /// From when on the end of a table gets an offset.
-    offset_due: Duration,
+    /// When the end of a table gets an offset.
+    offset_timer: Timer,
 }
 
 impl WholeRead {
     /// A read as of `moment` on a server of this `version`. `xmin` is the oldest transaction whose end it may not see.
     pub(super) fn new(waiting: VecDeque<TablePlan>, moment: Moment, xmin: u64, version: u32, now: Now) -> Self {
-        let offset_due = now.elapsed + OFFSET_INTERVAL;
-        Self { waiting, moment, xmin, version, has_rows: false, ended: None, owes_offset: false, offset_due }
+        let offset_timer = Timer::after(OFFSET_INTERVAL, now);
+        Self { waiting, moment, xmin, version, has_rows: false, ended: None, owes_offset: false, offset_timer }
     }
 
     /// The estimated rows of each table that no session has begun.
@@ -223,8 +224,9 @@ impl WholeRead {
                 };
                 let due = self.release_ended(capture);
                 self.ended = Some((read.name.clone(), held));
-                if read.is_cursor_ahead || now.elapsed >= self.offset_due {
-                    (self.owes_offset, self.offset_due) = (true, now.elapsed + OFFSET_INTERVAL);
+                if read.is_cursor_ahead || self.offset_timer.due() <= now.elapsed {
+                    self.owes_offset = true;
+                    self.offset_timer.restart(now);
                 }
                 due
             }

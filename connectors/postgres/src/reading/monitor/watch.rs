@@ -248,17 +248,7 @@ mod tests {
     use super::*;
 
     fn slot(retained: i64, confirmed: u64) -> SlotState {
-        SlotState {
-            plugin: "pgoutput".to_owned(),
-            database: "d".to_owned(),
-            active_pid: Some(1),
-            confirmed: Some(Lsn(confirmed)),
-            wal_status: "reserved".to_owned(),
-            invalid: None,
-            retained,
-            behind: 0,
-            safe: None,
-        }
+        SlotState { active_pid: Some(1), retained, ..SlotState::at(confirmed) }
     }
 
     fn limit(most: i64, policy: RetainedPolicy) -> Limit {

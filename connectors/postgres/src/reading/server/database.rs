@@ -61,10 +61,12 @@ impl<'a> Database<'a> {
 
     /// Makes the slot without a snapshot, in the place of one that exists if `replace` says so. Gives where its stream begins.
     pub async fn make_slot(&self, replication: &mut Replication, replace: bool) -> Result<Lsn> {
-        if replace {
-            self.slot.drop(&self.sql).await?;
-        }
-        Ok(self.slot.create(replication, self.version, false).await?.start)
+        let made = if replace {
+            self.slot.make_anew(&self.sql, replication, self.version, false).await
+        } else {
+            self.slot.create(replication, self.version, false).await
+        };
+        Ok(made?.start)
     }
 
     /// Has the server stream everything that commits from `from` on.

@@ -193,7 +193,7 @@ impl Shell<'_> {
                 let (system, end) = (self.server.system.clone(), Lsn(self.server.lsn));
                 let unpublished = self.setup.unpublished.clone();
                 let server = ServerFacts { system, timeline: 1, end, unpublished, ..ServerFacts::default() };
-                let (slot, captured) = (self.server.slot.map(slot_state), captured(&start.capture));
+                let (slot, captured) = (self.server.slot.map(SlotState::at), captured(&start.capture));
                 start.surveyed(Survey { server, slot, captured, version: VERSION }, time)?
             }
             StartWish::LoadShapes(_) => {
@@ -508,18 +508,4 @@ fn plan(capture: &Capture, info: &TableInfo) -> Table {
 
 fn snapshot(view: &View) -> DatabaseSnapshot {
     DatabaseSnapshot::parse(&view.snapshot).unwrap()
-}
-
-fn slot_state(confirmed: u64) -> SlotState {
-    SlotState {
-        plugin: "pgoutput".to_owned(),
-        database: "d".to_owned(),
-        active_pid: None,
-        confirmed: Some(Lsn(confirmed)),
-        wal_status: "reserved".to_owned(),
-        invalid: None,
-        retained: 0,
-        behind: 0,
-        safe: None,
-    }
 }
