@@ -11,7 +11,15 @@ use levada_daemon::connect::bus::{
 };
 use levada_env::Env;
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use std::{net::TcpListener, path::Path, process::Command, sync::Arc, time::Duration};
+use std::{
+    net::TcpListener,
+    path::Path,
+    process::Command,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
+use tokio::task::JoinSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -121,4 +129,55 @@ async fn records_that_are_deleted_unread_are_named_and_a_seek_past_the_end_fails
     assert!(error.to_string().contains("ends at offset 10"), "{error}");
     consumer.close().await.unwrap();
     broker.shutdown().await;
+}
+
+/// Polls until the group has given partitions. librdkafka gets the answer to this rebalance only with the next poll.
+async fn join(bus: &dyn Bus, options: &ConsumerOptions) -> Box<dyn BusConsumer> {
+    let mut consumer = bus.consumer(options.clone(), OwnerToken::new()).await.unwrap();
+    while !matches!(consumer.poll(Duration::from_millis(100)).await.unwrap(), ConsumerEvent::Assigned { .. }) {}
+    consumer
+}
+
+#[test]
+fn consumers_that_close_in_a_rebalance_leave_their_group_and_block_no_thread() {
+    const MEMBERS: usize = 32;
+    // Some members are alone in their group, and others share theirs.
+    const GROUPS: usize = 24;
+    const ROUNDS: usize = 6;
+    let (finish, finished) = mpsc::channel();
+    // A blocked thread would stop the runtime's timers and its shutdown, so the test waits outside of the runtime.
+    thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+        runtime.block_on(async {
+            let dir = tempfile::tempdir().unwrap();
+            let broker = broker(&dir).await;
+            let bus = bus_of(&broker);
+            bus.create_topic(NewTopic { name: "t".into(), partitions: Some(1), ..NewTopic::default() }).await.unwrap();
+            let mut members = JoinSet::new();
+            for number in 0..MEMBERS {
+                let options = ConsumerOptions {
+                    group: format!("g{}", number % GROUPS),
+                    topics: vec!["t".into()],
+                    instance_id: (number % 3 != 0).then(|| format!("static-{number}")),
+                    heartbeat_interval: Duration::from_millis(100),
+                    ..ConsumerOptions::default()
+                };
+                let bus = bus.clone();
+                members.spawn(async move {
+                    for _ in 0..ROUNDS {
+                        join(&*bus, &options).await.close().await.unwrap();
+                    }
+                });
+            }
+            members.join_all().await;
+            for number in 0..GROUPS {
+                let group = bus.describe_group(&format!("g{number}")).await.unwrap();
+                assert_eq!(group.map_or(0, |group| group.members), 0, "members of group g{number}");
+            }
+            broker.shutdown().await;
+        });
+        drop(runtime);
+        finish.send(()).unwrap();
+    });
+    finished.recv_timeout(PATIENCE).expect("every consumer closes");
 }

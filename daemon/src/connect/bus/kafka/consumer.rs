@@ -176,7 +176,9 @@ impl KafkaConsumer {
                 lost
             }
             Step::Released => {
-                self.client.release().map_err(|error| Fault::from(error).of(self.action()))?;
+                // After a revocation the client is closing, and would not answer.
+                let _held = self.owner.hold()?;
+                self.client.unassign().map_err(|error| Fault::from(error).of(self.action()))?;
                 self.positions.clear();
                 self.step = Step::Joining;
                 return Ok(None);
@@ -305,7 +307,7 @@ impl KafkaConsumer {
             Some((at.partition.topic.to_string(), at.partition.partition, Offset::Offset(at.next?.max(0))))
         };
         let fetched: TopicPartitionList = self.positions.iter().filter(|_| !self.paused).filter_map(start).collect();
-        self.client.fetch_only(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
+        self.client.assign(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
         self.is_stale = false;
         Ok(())
     }

@@ -1,10 +1,14 @@
 //! The end of a consumer's membership: when its task closes or drops it, or when its owner is revoked while the task hangs.
 
-use super::{access::Access, native::ConsumerClient};
+use super::{
+    access::Access,
+    native::{ConsumerClient, Event},
+};
 use crate::connect::bus::{ConsumerOptions, OwnerToken};
 use levada_client::call;
 use levada_env::{Instant, time};
 use levada_wire::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
+use rdkafka::consumer::Consumer;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -35,7 +39,7 @@ impl Member {
             }
             let member_id = client.member_id();
             close(&client).await;
-            // librdkafka keeps a static member in its group, whose partitions nobody would then read for a session.
+            // librdkafka may keep a static member in its group, whose partitions nobody would then read for a session.
             if instance_id.is_some() && !member_id.is_empty() {
                 let members = vec![MemberIdentity { member_id, group_instance_id: instance_id, reason: None }];
                 let request = LeaveGroupRequest { group_id: group.clone(), members, ..LeaveGroupRequest::default() };
@@ -53,12 +57,22 @@ impl Member {
     }
 }
 
+/// Gives up the partitions first, and closes the client afterwards.
+///
+/// A client that is closing does not wait for the answer to an earlier rebalance. It ends and drops the calls in its queue, so a
+/// late `unassign` would block its thread for ever.
 async fn close(client: &ConsumerClient) {
+    client.unsubscribe();
+    let _ = client.unassign();
+    while client.next().is_some() {}
     let (is_closing, deadline) = (client.close_queue().is_ok(), Instant::now() + PATIENCE);
     loop {
-        while client.next().is_some() {}
-        // Answers a rebalance that waits, also one whose event the task has taken.
-        let _ = client.release();
+        // librdkafka postpones `unsubscribe` during a rebalance. The close may then revoke partitions, and waits for this answer.
+        while let Some(is_revoke) = client.next().map(|event| matches!(event, Event::Revoke)) {
+            if is_revoke {
+                let _ = client.unassign();
+            }
+        }
         if !is_closing || client.closed() || Instant::now() >= deadline {
             return;
         }

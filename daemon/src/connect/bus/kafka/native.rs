@@ -25,10 +25,7 @@ use std::{
     mem::ManuallyDrop,
     ops::Deref,
     ptr::{self, NonNull},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 use tokio::{sync::Notify, task::AbortHandle};
 
@@ -192,9 +189,9 @@ pub(super) enum Event<'a> {
     Record(Fetched<'a>),
     /// Records that were acknowledged or failed: the number that they were sent with, how many, and the error.
     Delivered(Vec<(u64, usize, Code)>),
-    /// The group gives these partitions. The member waits for [`Client::fetch_only`].
+    /// The group gives these partitions. The member waits for [`Consumer::assign`].
     Assign(Vec<TopicPartition>),
-    /// The group takes all partitions. The member waits for [`Client::release`].
+    /// The group takes all partitions. The member waits for [`Consumer::unassign`].
     Revoke,
     /// All records of a partition before this offset have come.
     End(TopicPartition, i64),
@@ -262,8 +259,6 @@ pub(super) struct Client<H: Handle> {
     parts: ManuallyDrop<(Queue, H)>,
     runtime: tokio::runtime::Handle,
     companion: OnceLock<AbortHandle>,
-    /// Whether the event of a rebalance has left the queue and has no answer yet.
-    awaits_answer: AtomicBool,
 }
 
 impl<H: Handle> Deref for Client<H> {
@@ -298,12 +293,7 @@ impl<H: Handle> Client<H> {
             consumers.or_else(|| NonNull::new(rd::rd_kafka_queue_get_main(raw))).map(|queue| Queue::new(queue))
         };
         let queue = queue.ok_or_else(|| KafkaError::ClientCreation("the client has no queue".to_owned()))?;
-        Ok(Self {
-            parts: ManuallyDrop::new((queue, handle)),
-            runtime,
-            companion: OnceLock::new(),
-            awaits_answer: AtomicBool::new(false),
-        })
+        Ok(Self { parts: ManuallyDrop::new((queue, handle)), runtime, companion: OnceLock::new() })
     }
 
     fn raw(&self) -> *mut rd::rd_kafka_t {
@@ -335,7 +325,6 @@ impl<H: Handle> Client<H> {
                 }
                 rd::RD_KAFKA_EVENT_DR => return Some(Event::Delivered(deliveries(&event))),
                 rd::RD_KAFKA_EVENT_REBALANCE => {
-                    self.awaits_answer.store(true, Ordering::Release);
                     if event.code() != Code::AssignPartitions {
                         return Some(Event::Revoke);
                     }
@@ -387,18 +376,6 @@ impl<H: Handle> Client<H> {
 }
 
 impl ConsumerClient {
-    /// Fetches these partitions from their offsets, which also answers [`Event::Assign`].
-    pub(super) fn fetch_only(&self, partitions: &TopicPartitionList) -> KafkaResult<()> {
-        self.awaits_answer.store(false, Ordering::Release);
-        self.assign(partitions)
-    }
-
-    /// Answers a rebalance by giving up all partitions. Does nothing if none waits: a client that is closing may then end at any
-    /// moment, and it drops the calls in its queue, whose callers would wait for ever.
-    pub(super) fn release(&self) -> KafkaResult<()> {
-        if self.awaits_answer.swap(false, Ordering::AcqRel) { self.unassign() } else { Ok(()) }
-    }
-
     /// Submits a commit without waiting; the future gives its answer.
     pub(super) fn submit_commit<'a>(
         &'a self,
