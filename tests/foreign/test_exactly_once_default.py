@@ -11,7 +11,7 @@ import lines
 from test_cli import Cli
 from test_exactly_once_sources import ENABLED, REQUIRED, end, values, wait_for
 from test_postgres import server, source as postgres_source  # noqa: F401 (`server` is a fixture)
-from test_workers import wait_until_spread
+from test_workers import wait_until_spread, worker_id
 
 TIMEOUT = "producer.override.transaction.timeout.ms"
 # The last row of a snapshot waits until somebody calls nextval('gate').
@@ -149,12 +149,14 @@ def test_a_worker_without_a_broker_is_at_least_once_unless_it_is_enabled(broker,
 def test_a_node_runs_its_tasks_of_a_connector_whose_owner_has_no_transactions(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
     worker = workers(node.bootstrap, group=[]).start()
-    for name in "ab":
+    # The worker of task 0 owns the connector. Where that task goes depends on when the worker has joined.
+    for count, name in enumerate("abcd", 1):
         for number in range(24):
             lines.write_lines(scratch / f"{name}-{number}", number, number + 1)
         admin.create_topic(node.bootstrap, name, 1)
-    for count, name in enumerate("ab", 1):
         assert worker.rest.create(name, connect.levada_source(scratch / f"{name}-*", name, **{"tasks.max": "3"})).status == 201
         owners = wait_until_spread([node, worker], 3 * count)
         wait_for(node, lambda: set(lines.numbers(values(node, name))) == set(range(24)), f"all tasks of {name} run")
-    assert owners["a", 0] != owners["b", 0], "one connector has the worker without a broker as its owner"
+        if owners[name, 0] == worker_id(worker) and worker_id(node) in (owners[name, 1], owners[name, 2]):
+            return
+    pytest.fail(f"the node runs no task of a connector that the worker without a broker owns: {owners}")
