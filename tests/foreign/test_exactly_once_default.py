@@ -149,6 +149,7 @@ def test_a_worker_without_a_broker_is_at_least_once_unless_it_is_enabled(broker,
 def test_a_node_runs_its_tasks_of_a_connector_whose_owner_has_no_transactions(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
     worker = workers(node.bootstrap, group=[]).start()
+    owners_of_shared = set()
     # The worker of task 0 owns the connector. Where that task goes depends on when the worker has joined.
     for count, name in enumerate("abcd", 1):
         for number in range(24):
@@ -157,6 +158,8 @@ def test_a_node_runs_its_tasks_of_a_connector_whose_owner_has_no_transactions(da
         assert worker.rest.create(name, connect.levada_source(scratch / f"{name}-*", name, **{"tasks.max": "3"})).status == 201
         owners = wait_until_spread([node, worker], 3 * count)
         wait_for(node, lambda: set(lines.numbers(values(node, name))) == set(range(24)), f"all tasks of {name} run")
-        if owners[name, 0] == worker_id(worker) and worker_id(node) in (owners[name, 1], owners[name, 2]):
-            return
-    pytest.fail(f"the node runs no task of a connector that the worker without a broker owns: {owners}")
+        if len({owners[name, task] for task in range(3)}) == 2:
+            owners_of_shared.add(owners[name, 0])
+        if len(owners_of_shared) == 2:
+            break
+    assert owners_of_shared == {worker_id(node), worker_id(worker)}, f"each owns a connector that has tasks on both: {owners}"
