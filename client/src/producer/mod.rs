@@ -1,12 +1,13 @@
 //! Producers: [`Producer`] of records, and beneath it [`BatchProducer`] of ready-built batches.
 //!
-//! Both are driven by their owner. Nothing runs in the background, so an owner that stops polling stops writing.
+//! Both are driven by their owner. Nothing is sent in the background, so an owner that stops polling stops writing.
 
 mod batches;
 mod gate;
 mod open_batches;
 mod options;
 mod partition;
+mod partition_watch;
 pub mod partitioner;
 mod producer_id;
 mod records;
@@ -18,4 +19,5 @@ pub use batches::{BatchProducer, Completion, Slot};
 pub(crate) use gate::gated;
 pub use gate::{Gate, OpenGate};
 pub use options::ProducerOptions;
+pub use partition_watch::{GrowthCheck, PartitionWatch};
 pub use records::{Delivery, Producer, ProducerRecord};

@@ -4,7 +4,7 @@
 //! [`Producer::take_deliveries`] says what became of each batch. Those of one partition are delivered in order.
 
 use super::{
-    BatchProducer, Gate, OpenGate, ProducerOptions,
+    BatchProducer, Gate, OpenGate, PartitionWatch, ProducerOptions,
     open_batches::{OpenBatch, Place, TopicState},
 };
 use crate::{
@@ -71,6 +71,7 @@ pub struct Producer {
     usual_bytes: usize,
     /// Topic and partition of each slot.
     slots: Vec<(Arc<str>, i32)>,
+    watch: PartitionWatch,
 }
 
 impl Producer {
@@ -83,6 +84,7 @@ impl Producer {
         options: ProducerOptions,
     ) -> Result<Self, ClientError> {
         let deadline = options.request_timeout;
+        let watch = PartitionWatch::new(transport.clone(), runtime.clone(), None);
         let batches = BatchProducer::connect(transport.clone(), gate, runtime, options.clone(), deadline).await?;
         Ok(Self {
             admin: Admin::new(transport.clone(), deadline),
@@ -99,6 +101,7 @@ impl Producer {
             spare: Vec::new(),
             usual_bytes: 0,
             slots: Vec::new(),
+            watch,
         })
     }
 
@@ -124,6 +127,11 @@ impl Producer {
             let found = self.load_topic(record.topic, self.options.create_topics).await?;
             found.ok_or_else(|| unknown_topic(record.topic))?;
         }
+        if let Some(partition) = record.partition
+            && self.partition_count(record.topic).is_some_and(|count| partition >= count)
+        {
+            self.refresh_topic(record.topic).await;
+        }
         if !self.has_room() {
             self.room().await?;
         }
@@ -135,8 +143,8 @@ impl Producer {
     /// Makes `topic` known; its partition count, or `None` when it does not exist. With `create` the broker may make it when its own
     /// rules say so (`auto.create.topics.enable`). What was submitted goes on meanwhile.
     pub async fn load_topic(&mut self, topic: &str, create: bool) -> Result<Option<i32>, ClientError> {
-        if let Some(known) = self.topic_index(topic).and_then(|index| self.topics.get(index)) {
-            return Ok(Some(known.places.len() as i32));
+        if let Some(count) = self.partition_count(topic) {
+            return Ok(Some(count));
         }
         let (transport, admin, deadline) = (self.transport.clone(), self.admin.clone(), self.options.request_timeout);
         let names = [topic];
@@ -157,10 +165,32 @@ impl Producer {
             slots.push(self.batches.open(&found, partition));
             self.slots.push((found.name.clone(), partition));
         }
+        self.watch.add(found.clone());
         let state = TopicState::new(found.name, self.options.batch_bytes, limit, slots, self.topics.len());
         self.usual_bytes = self.usual_bytes.max(state.batch_bytes);
         self.topics.push(state);
         Ok(Some(found.partitions))
+    }
+
+    /// Checks at once whether a loaded topic has new partitions. That also happens by itself, every ten seconds.
+    pub async fn refresh_topic(&mut self, topic: &str) {
+        let refresh = self.watch.refresh(topic);
+        self.beside(refresh).await;
+    }
+
+    fn partition_count(&mut self, topic: &str) -> Option<i32> {
+        self.topic_index(topic).and_then(|index| self.topics.get(index)).map(|known| known.places.len() as i32)
+    }
+
+    #[cold]
+    fn open_new_partitions(&mut self, topics: &[metadata::Topic]) {
+        for topic in topics {
+            let Some(state) = self.topics.iter_mut().find(|state| state.name == topic.name) else { continue };
+            for partition in state.places.len() as i32..topic.partitions {
+                state.places.push(Place { slot: self.batches.open(topic, partition), open: None });
+                self.slots.push((topic.name.clone(), partition));
+            }
+        }
     }
 
     /// Waits for `work` while what was submitted goes on: nobody else drives it.
@@ -193,6 +223,9 @@ impl Producer {
     {
         if let Some(transaction) = &self.batches.transaction {
             transaction.check_not_committing()?;
+        }
+        if let Some(topics) = self.watch.take_growth() {
+            self.open_new_partitions(&topics);
         }
         let headers = headers.into_iter();
         let topic = self.topic_index(record.topic).ok_or_else(|| unknown_topic(record.topic))?;

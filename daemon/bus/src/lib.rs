@@ -113,6 +113,9 @@ pub trait BusProducer: Send {
     /// log may make it when its own rules say so (`auto.create.topics.enable`).
     fn load_topic<'a>(&'a mut self, topic: &'a Arc<str>, create: bool) -> BoxFuture<'a, Result<Option<i32>>>;
 
+    /// Checks at once whether a loaded topic has new partitions. That also happens by itself, every ten seconds.
+    fn refresh_topic<'a>(&'a mut self, topic: &'a str) -> BoxFuture<'a, ()>;
+
     /// Copies one record into the open batch of its partition and never waits; the batch's name is the number of its
     /// first record. Full batches are submitted. [`BusError::UnknownTopic`] until [`BusProducer::load_topic`] found the
     /// topic.

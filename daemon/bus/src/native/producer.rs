@@ -76,6 +76,10 @@ impl BusProducer for NativeProducer {
         })
     }
 
+    fn refresh_topic<'a>(&'a mut self, topic: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(self.producer.refresh_topic(topic))
+    }
+
     fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
         let headers = record.headers.iter().map(|header| (header.key.as_bytes().as_ref(), header.value.as_deref()));
         let next = self.tracker.next();

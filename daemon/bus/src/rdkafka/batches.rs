@@ -136,6 +136,14 @@ impl Batches {
         self.topics.push(Topic { name, limit, sticky: self.topics.len() % places.len(), places });
     }
 
+    /// Raises the partition count of a topic that was added.
+    pub(super) fn grow_topic(&mut self, name: &str, partitions: i32) {
+        if let Some(index) = self.by_name.get(name) {
+            let places = &mut self.topics[*index].places;
+            places.resize_with(places.len().max(partitions as usize), Place::default);
+        }
+    }
+
     /// Copies a record into the open batch of its partition, and gives that batch's name.
     pub(super) fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
         let name = || record.topic.to_string();

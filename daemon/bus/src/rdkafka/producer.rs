@@ -15,17 +15,29 @@ use crate::{
     AckReport, BoxFuture, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, Result,
     native::{CALL_DEADLINE, error_map::bus_error},
 };
-use levada_client::{ClientError, metadata};
+use levada_client::{
+    ClientError, metadata,
+    producer::{GrowthCheck, PartitionWatch},
+};
 use rdkafka::{
     error::RDKafkaErrorCode as Code,
     message::{Header, OwnedHeaders},
     producer::{BaseRecord, Producer, PurgeConfig},
 };
-use std::sync::Arc;
-use tokio::task::AbortHandle;
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+use tokio::{runtime::Handle, task::AbortHandle};
 
 /// Kafka's default of `max.message.bytes`.
 const DEFAULT_LIMIT: usize = 1_048_588;
+
+/// Deadline of librdkafka's own look-up of a topic.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The client, once it has started.
+type StartedClient = Arc<OnceLock<Weak<ProducerClient>>>;
 
 /// See the module's documentation.
 pub(super) struct RdkafkaProducer {
@@ -34,6 +46,8 @@ pub(super) struct RdkafkaProducer {
     owner: OwnerToken,
     /// The client, and the task that purges it on a revocation.
     client: Option<(Arc<ProducerClient>, AbortHandle)>,
+    started: StartedClient,
+    watch: PartitionWatch,
     batches: Batches,
     max_memory: usize,
     transaction: Option<Transaction>,
@@ -58,7 +72,11 @@ impl RdkafkaProducer {
         options: ProducerOptions,
         owner: OwnerToken,
     ) -> Result<Self> {
+        let started = StartedClient::default();
+        let check = known_to_client(started.clone(), access.runtime.clone());
         let mut producer = Self {
+            watch: PartitionWatch::new(Arc::new(access.cluster.clone()), access.runtime.clone(), Some(check)),
+            started,
             access,
             properties: properties::producer(&options, tuning),
             owner,
@@ -85,6 +103,7 @@ impl RdkafkaProducer {
             owner.revoked().await;
             purge(&purged);
         });
+        self.started.get_or_init(|| Arc::downgrade(&client));
         self.client = Some((client.clone(), purger.abort_handle()));
         Ok(client)
     }
@@ -180,6 +199,7 @@ impl RdkafkaProducer {
         let limit = configs.iter().find_map(|(_, value)| value.parse().ok()).unwrap_or(DEFAULT_LIMIT);
         let own = properties::number(&self.properties, "message.max.bytes").map_or(limit, |bytes| bytes as usize);
         self.batches.add_topic(topic.clone(), found.partitions, limit.min(own));
+        self.watch.add(found.clone());
         Ok(Some(found.partitions))
     }
 
@@ -187,6 +207,22 @@ impl RdkafkaProducer {
         let missing = || Fault::from(Code::NotConfigured).of("the end of a transaction without transactional.id");
         self.transaction.as_mut().ok_or_else(missing)
     }
+}
+
+/// Has librdkafka look up a topic that has grown. It rejects records for partitions that its own metadata lacks.
+fn known_to_client(started: StartedClient, runtime: Handle) -> GrowthCheck {
+    Arc::new(move |topic: metadata::Topic| -> BoxFuture<'static, bool> {
+        let client = started.get().and_then(Weak::upgrade);
+        let is_known = runtime.spawn_blocking(move || {
+            client.is_none_or(|client| {
+                let found = client.client().fetch_metadata(Some(&topic.name), METADATA_TIMEOUT);
+                found.is_ok_and(|found| {
+                    found.topics().iter().any(|own| own.partitions().len() as i32 >= topic.partitions)
+                })
+            })
+        });
+        Box::pin(async move { is_known.await.unwrap_or(false) })
+    })
 }
 
 fn send(client: &ProducerClient, record: ProducerRecord<'_>, batch: u64) -> Result<(), Fault> {
@@ -215,7 +251,16 @@ impl BusProducer for RdkafkaProducer {
         })
     }
 
+    fn refresh_topic<'a>(&'a mut self, topic: &'a str) -> BoxFuture<'a, ()> {
+        self.watch.refresh(topic)
+    }
+
     fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
+        if let Some(topics) = self.watch.take_growth() {
+            for topic in topics {
+                self.batches.grow_topic(&topic.name, topic.partitions);
+            }
+        }
         let batch = self.batches.append(record)?;
         if self.batches.has_closed() {
             self.collect();

@@ -116,6 +116,7 @@ impl RecordSender {
             timestamp: Some(record.timestamp.unwrap_or(now)),
             headers,
         };
+        let mut is_refreshed = false;
         let batch = loop {
             match producer.append(outgoing) {
                 Ok(batch) => break batch,
@@ -132,6 +133,12 @@ impl RecordSender {
                     );
                     let error = ConnectorError::data(text).caused_by(error);
                     return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error);
+                }
+                Err(BusError::UnknownPartition { .. }) if !is_refreshed => {
+                    is_refreshed = true;
+                    if shared.wait_or_stop(producer.refresh_topic(topic)).is_none() {
+                        return Ok(Sent::Stopping);
+                    }
                 }
                 Err(error @ BusError::UnknownPartition { .. }) => {
                     let error = ConnectorError::data("the record can't be produced").caused_by(error);
