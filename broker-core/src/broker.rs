@@ -13,7 +13,8 @@ use crate::api::{
     Services, TopicCreator, TopicNames, TransactionsListener,
 };
 use crate::cluster::{
-    Cluster, ClusterOptions, Identity, IdentityError, JoinError, JoinSecret, Links, join, refresh_host, resolve_fork,
+    Cluster, ClusterOptions, Identity, IdentityError, JoinError, JoinSecret, Links, SecretError, fence_of, join,
+    record_fence, refresh_host, resolve_fork,
 };
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
@@ -57,9 +58,12 @@ pub enum StartError {
     /// The cluster does not let this node in.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// The join secret cannot be read or written.
-    #[error("join secret: {0}")]
-    Secret(std::io::Error),
+    /// The join secret cannot be used.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    /// A recovery has started a new generation of the cluster without this node.
+    #[error("{0}")]
+    Fenced(String),
     /// The configuration wants something else than what is on disk.
     #[error("{0}")]
     Conflict(String),
@@ -82,11 +86,28 @@ pub struct Broker {
 impl Broker {
     /// Open the log, take over leadership, and serve the configured listeners. A member of a cluster waits for its majority.
     pub fn start(env: Env, config: BrokerConfig) -> levada_client::BoxFuture<'static, Result<Self, StartError>> {
-        // Boxed: the body of an `async fn`, Raft included, would be compiled again in each crate that awaits it.
-        Box::pin(Self::bind_and_open(env, config))
+        Self::start_with_progress(env, config, watch::Sender::default())
     }
 
-    async fn bind_and_open(env: Env, config: BrokerConfig) -> Result<Self, StartError> {
+    /// [`Broker::start`], which tells `progress` what it is waiting for, in words for the operator.
+    pub fn start_with_progress(
+        env: Env,
+        config: BrokerConfig,
+        progress: watch::Sender<String>,
+    ) -> levada_client::BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed: the body of an `async fn`, Raft included, would be compiled again in each crate that awaits it.
+        Box::pin(Self::bind_and_open(env, config, progress))
+    }
+
+    async fn bind_and_open(
+        env: Env,
+        config: BrokerConfig,
+        progress: watch::Sender<String>,
+    ) -> Result<Self, StartError> {
+        let joins = config.join.is_some() && !LogManager::has_data(&env, &config.log_dir);
+        let step =
+            if joins { "this node waits for the cluster at node.join to admit it" } else { "this node opens its logs" };
+        progress.send_replace(step.to_owned());
         // Bound first: a taken port is told before anything is written. Clients that connect meanwhile wait.
         let bound = bind(&config).await?;
         let advertised: Vec<Endpoint> = bound.iter().map(|listener| listener.advertised.clone()).collect();
@@ -107,14 +128,18 @@ impl Broker {
         }
         let cluster = services.cluster.clone();
         let broker = Self::new(services, Some(server), listeners, stopping);
-        tokio::select! {
-            biased;
-            () = cluster.ready() => Ok(broker),
-            cause = cluster.misplaced() => {
-                broker.shutdown().await;
-                Err(StartError::Conflict(cause))
-            }
+        if !cluster.has_caught_up() {
+            progress.send_replace(cluster.wait_reason());
         }
+        let started = tokio::select! {
+            biased;
+            () = cluster.ready() => cluster.store_changed_secret().map_err(|error| SecretError::Io(error).into()),
+            cause = cluster.misplaced() => Err(StartError::Conflict(cause)),
+        };
+        if started.is_err() {
+            broker.shutdown().await;
+        }
+        started.map(|()| broker)
     }
 
     /// Like [`Broker::start`] without listeners: only callers inside the process reach it.
@@ -200,9 +225,15 @@ impl Broker {
         LogHealth::of(&self.inner.services)
     }
 
-    /// Begins a graceful shutdown: other nodes take over this node's partitions and groups, while it keeps serving requests.
-    /// Clients in this process should leave their groups after it. A classic group's coordinator holds a departure in memory until the
-    /// rebalance ends, so one that is about to move forgets it. Does nothing on a single node.
+    /// Moves the coordination of groups to other nodes, and keeps everything else. Call it before clients in this process leave their
+    /// groups in a shutdown: a classic group's coordinator holds a departure in memory until the rebalance ends, so one that is about to
+    /// move forgets it. Does nothing on a single node.
+    pub fn hand_over_groups(&self) -> levada_client::BoxFuture<'_, ()> {
+        Box::pin(self.inner.services.cluster.transfer_leadership(OFFSETS_TOPIC))
+    }
+
+    /// Begins a graceful shutdown: other nodes take over this node's partitions and groups, while it keeps serving requests. Does nothing
+    /// on a single node.
     pub async fn hand_over(&self) {
         self.inner.services.cluster.hand_over().await;
     }
@@ -241,7 +272,10 @@ pub(crate) async fn open(
 ) -> Result<Arc<Services>, StartError> {
     let (mut config, mut advertised) = (config, advertised);
     let incarnation = Uuid::from_bytes(env.rng.uuid_bytes());
-    let secret = JoinSecret::open(&env, &config.log_dir, config.join_secret.as_deref()).map_err(StartError::Secret)?;
+    if let Some(advice) = fence_of(&env, &config.log_dir) {
+        return Err(StartError::Fenced(advice));
+    }
+    let secret = JoinSecret::open(&env, &config)?;
     let links = Links::new("levada-node", secret.login());
     let node_tls = node_tls(&env, &config).map_err(StartError::Conflict)?;
     links.set_tls(node_tls.as_ref().map(|tls| tls.client()));
@@ -251,13 +285,19 @@ pub(crate) async fn open(
     options.cluster_id = identity.as_ref().map(|identity| identity.place.cluster_id.clone());
     check_memory(&config, &options);
     let logs = LogManager::open(env.clone(), options).await?;
-    links.set_cluster(logs.cluster_id());
-    secret.make().map_err(StartError::Secret)?;
+    let generation = identity.as_ref().map(|identity| identity.generation.clone()).unwrap_or_default();
+    links.set_cluster(logs.cluster_id(), &generation);
+    secret.ensure_stored().map_err(SecretError::Io)?;
     links.set_login(secret.login());
     let handle = match &identity {
         None => QuorumHandle::alone(open_quorum(&env, &config, &logs, advertised.clone()).await?),
         Some(identity) => {
             resolve_fork(&env, &config, &links).await?;
+            if links.is_superseded() {
+                let advice = record_fence(&env, &config.log_dir).await;
+                logs.shutdown().await;
+                return Err(StartError::Fenced(advice));
+            }
             let start = Start { broker_id: config.node_id, incarnation };
             let dir = config.log_dir.join(RAFT_DIR);
             let options = RaftOptions { start: Some(start), ..RaftOptions::new(identity.place.raft_id, dir) };
@@ -278,6 +318,7 @@ pub(crate) async fn open(
         advertised,
         incarnation,
         logs: logs.clone(),
+        former_nodes: identity.and_then(|identity| identity.former_nodes),
     });
     let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.clone());
     replicas.load_existing().await;

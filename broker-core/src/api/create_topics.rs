@@ -31,7 +31,7 @@ pub(super) async fn handle(
 ) -> CreateTopicsResponse {
     let doubled = doubled_names(&request.topics);
     let allowed = |name: &str| {
-        services.authorizer.allows(&ctx.principal, Operation::Create, Resource::CLUSTER)
+        services.authorizer.would_allow(&ctx.principal, Operation::Create, Resource::CLUSTER)
             || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(name))
     };
     let is_over_quota = !request.validate_only && throttle::refuses_mutations(services, ctx, 6);
@@ -72,7 +72,7 @@ pub(super) async fn handle(
                 Ok(id) => {
                     let mut made = success(services, &image, name, id, request.validate_only);
                     let topic = Resource::topic(&made.name);
-                    if !services.authorizer.allows(&ctx.principal, Operation::DescribeConfigs, topic) {
+                    if !services.authorizer.would_allow(&ctx.principal, Operation::DescribeConfigs, topic) {
                         made.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
                         made.configs = None;
                         (made.num_partitions, made.replication_factor) = (-1, -1);

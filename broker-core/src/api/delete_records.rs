@@ -13,12 +13,15 @@ use super::services::Services;
 use crate::replica::{PendingDeletion, ReplicaError, TopicRef};
 use crate::security::{Operation, Resource};
 
+/// The deletion on this node, under way.
+type Deletion = tokio::task::JoinHandle<Result<PendingDeletion, ReplicaError>>;
+
 pub(super) async fn handle(
     services: &Services,
     ctx: &RequestContext,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    // All deletions start before the first is awaited: followers learn of them with one fetch.
+    // All deletions start before the first is awaited: they share the write of a checkpoint, and followers learn of them with one fetch.
     let mut started = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let refused = refusal(services, ctx, &topic.name);
@@ -26,8 +29,8 @@ pub(super) async fn handle(
         for wanted in topic.partitions {
             let deletion = match refused {
                 Some(code) => Err(code),
-                None => match ctx.before_deadline(delete(services, &topic.name, &wanted)).await {
-                    Some(deleted) => deleted.map_err(|error| error.error_code()),
+                None => match ctx.before_deadline(start_deletion(services, &topic.name, &wanted)).await {
+                    Some(started) => started.map_err(|error| error.error_code()),
                     None => Err(ErrorCode::RequestTimedOut),
                 },
             };
@@ -40,10 +43,7 @@ pub(super) async fn handle(
         let mut partitions = Vec::with_capacity(deletions.len());
         for (partition_index, deletion) in deletions {
             let outcome = match deletion {
-                Ok(deletion) => match ctx.wait(deletion.replicated()).await {
-                    Ok(replicated) => replicated.map_err(|error| error.error_code()),
-                    Err(_) => Err(ErrorCode::RequestTimedOut),
-                },
+                Ok(deletion) => finish_deletion(ctx, deletion).await,
                 Err(code) => Err(code),
             };
             partitions.push(DeleteRecordsPartitionResult {
@@ -65,11 +65,20 @@ fn refusal(services: &Services, ctx: &RequestContext, topic: &str) -> Option<Err
     is_kept.then_some(ErrorCode::InvalidTopicException)
 }
 
-async fn delete(
+async fn start_deletion(
     services: &Services,
     topic: &str,
     wanted: &DeleteRecordsPartition,
-) -> Result<PendingDeletion, ReplicaError> {
+) -> Result<Deletion, ReplicaError> {
     let partition = services.replicas.partition(TopicRef::Name(topic), wanted.partition_index).await?;
-    partition.delete_records(wanted.offset).await
+    let offset = wanted.offset;
+    Ok(tokio::spawn(async move { partition.delete_records(offset).await }))
+}
+
+/// Returns the new log start offset.
+async fn finish_deletion(ctx: &RequestContext, deletion: Deletion) -> Result<i64, ErrorCode> {
+    let deleted = ctx.before_deadline(deletion).await.ok_or(ErrorCode::RequestTimedOut)?;
+    let pending = deleted.map_err(|_| ErrorCode::UnknownServerError)?.map_err(|error| error.error_code())?;
+    let replicated = ctx.wait(pending.replicated()).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+    replicated.map_err(|error| error.error_code())
 }

@@ -110,7 +110,7 @@ fn check(
     }
     let allows = |operation, resource| services.authorizer.allows(&ctx.principal, operation, resource);
     // Whether a topic exists is for those who may see it, or delete all.
-    let all = allows(Operation::Delete, Resource::CLUSTER);
+    let all = services.authorizer.would_allow(&ctx.principal, Operation::Delete, Resource::CLUSTER);
     if wish.name.as_deref().is_some_and(|name| !all && !allows(Operation::Describe, Resource::topic(name))) {
         return Err((ErrorCode::TopicAuthorizationFailed, None));
     }

@@ -41,7 +41,11 @@ pub(super) fn handle(
             response.next_cursor = Some(cursor);
             break;
         }
-        let visible = services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&name));
+        let visible = if request.topics.is_empty() {
+            services.authorizer.would_allow(&ctx.principal, Operation::Describe, Resource::topic(&name))
+        } else {
+            services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&name))
+        };
         let topic = match image.topic(&name) {
             Some(topic) if visible => describe(services, ctx, topic, from, left),
             _ if !request.topics.is_empty() => unknown(&name, visible),

@@ -227,9 +227,12 @@ impl Scope<'_> {
     }
 
     async fn list_groups(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
-        let all = self.services.authorizer.allows(&self.ctx.principal, Operation::Describe, Resource::CLUSTER);
+        let all = self.services.authorizer.would_allow(&self.ctx.principal, Operation::Describe, Resource::CLUSTER);
         let mut response = self.services.groups.list_groups(&self.caller(), request).await;
-        response.groups.retain(|group| all || self.allows(Operation::Describe, &group.group_id));
+        let is_visible = |group: &str| {
+            self.services.authorizer.would_allow(&self.ctx.principal, Operation::Describe, Resource::group(group))
+        };
+        response.groups.retain(|group| all || is_visible(&group.group_id));
         response
     }
 

@@ -40,7 +40,7 @@ pub(super) async fn handle(
             Err(error) => refuse(error.error_code()),
         };
     }
-    let allowed = services.authorizer.allows(&ctx.principal, Operation::IdempotentWrite, Resource::CLUSTER)
+    let allowed = services.authorizer.would_allow(&ctx.principal, Operation::IdempotentWrite, Resource::CLUSTER)
         || services.authorizer.allows_any(&ctx.principal, Operation::Write, ResourceType::Topic);
     if !allowed {
         return refuse(ErrorCode::ClusterAuthorizationFailed);

@@ -88,7 +88,7 @@ fn brokers(services: &Services, ctx: &RequestContext, image: &MetadataImage) -> 
 fn all_topics(services: &Services, ctx: &RequestContext, with_operations: bool) -> Vec<MetadataResponseTopic> {
     let image = services.quorum.image();
     let visible = |topic: &&Arc<TopicImage>| {
-        services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name))
+        services.authorizer.would_allow(&ctx.principal, Operation::Describe, Resource::topic(&topic.name))
     };
     image.topics().filter(visible).map(|topic| describe(services, ctx, topic, with_operations)).collect()
 }
@@ -132,7 +132,7 @@ async fn one_topic(
         let topic_authorized_operations = operations(services, ctx, &name, with_operations);
         return MetadataResponseTopic { topic_authorized_operations, ..refuse(Some(name), Uuid::nil(), code) };
     }
-    let allowed = services.authorizer.allows(&ctx.principal, Operation::Create, Resource::CLUSTER)
+    let allowed = services.authorizer.would_allow(&ctx.principal, Operation::Create, Resource::CLUSTER)
         || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(&name));
     if !allowed {
         return refuse(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);

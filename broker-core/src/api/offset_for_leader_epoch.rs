@@ -19,7 +19,7 @@ pub(super) async fn handle(
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
-    let is_broker = services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER);
+    let is_broker = services.authorizer.would_allow(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER);
     for topic in request.topics {
         let allowed =
             is_broker || services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.topic));

@@ -417,3 +417,42 @@ async fn lists_leave_out_what_may_not_be_seen() {
     let answer = ask(&services, pages.into()).await;
     assert!(answer.contains("\"t\"") && !answer.contains("secret"), "{answer}");
 }
+
+fn produce_request(topic_id: Uuid, index: i32, records: Option<bytes::Bytes>) -> RequestKind {
+    let partition_data = vec![produce::PartitionProduceData { index, records }];
+    let topic_data = vec![produce::TopicProduceData { topic_id, partition_data, ..Default::default() }];
+    ProduceRequest { acks: 1, timeout_ms: 1000, topic_data, ..Default::default() }.into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_permission_hides_whether_a_partition_exists() {
+    let services = services().await;
+    let id = services.topics.ensure("t").await.unwrap().id;
+    let partitions = vec![fetch::FetchPartition { partition: 7, ..Default::default() }];
+    let topics = vec![fetch::FetchTopic { topic_id: id, partitions, ..Default::default() }];
+    for request in [produce_request(id, 7, None), FetchRequest { topics, ..Default::default() }.into()] {
+        let response = ask(&services, request).await;
+        assert!(has(&response, TOPIC), "{response}");
+    }
+    let by_name = crate::replica::TopicRef::Name("missing");
+    let denied = services.authorize_topic(&Principal::user("alice"), Operation::Read, by_name);
+    assert_eq!(denied, Err(levada_wire::ErrorCode::TopicAuthorizationFailed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transactional_batch_needs_its_transactional_id() {
+    let services = services().await;
+    let id = services.topics.ensure("t").await.unwrap().id;
+    set(&services, &[(ResourceType::Topic, Operation::Write)], true).await;
+    let batch = |is_transactional| {
+        let mut builder = levada_wire::records::RecordBatchBuilder::new(Vec::new());
+        builder.set_producer(1, 0, 0);
+        builder.set_transactional(is_transactional);
+        builder.append(0, None, Some(b"v"), []).unwrap();
+        builder.finish()
+    };
+    for records in [batch(true), [batch(false), batch(true)].concat()] {
+        let response = ask(&services, produce_request(id, 0, Some(records.into()))).await;
+        assert!(has(&response, TRANSACTIONAL_ID), "{response}");
+    }
+}

@@ -9,6 +9,7 @@ use levada_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
+use levada_wire::records::BatchHeader;
 
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
@@ -92,12 +93,28 @@ fn refuse_all(services: &Services, ctx: &RequestContext, request: &ProduceReques
     if !matches!(request.acks, -1..=1) {
         return Some(ErrorCode::InvalidRequiredAcks);
     }
-    match &request.transactional_id {
-        Some(id) if !services.authorizer.allows(&ctx.principal, Operation::Write, Resource::transactional_id(id)) => {
-            Some(ErrorCode::TransactionalIdAuthorizationFailed)
+    let is_allowed = match &request.transactional_id {
+        Some(id) => services.authorizer.allows(&ctx.principal, Operation::Write, Resource::transactional_id(id)),
+        // Without the id nothing shows that the transaction is the caller's.
+        None => {
+            let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+            !partitions.filter_map(|data| data.records.as_deref()).any(has_transactional_batch)
         }
-        _ => None,
+    };
+    (!is_allowed).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
+}
+
+/// Validation rejects what cannot be parsed here.
+fn has_transactional_batch(mut records: &[u8]) -> bool {
+    while !records.is_empty()
+        && let Ok(header) = BatchHeader::parse(records)
+    {
+        if header.is_transactional() {
+            return true;
+        }
+        records = records.get(header.size()..).unwrap_or_default();
     }
+    false
 }
 
 async fn append(
@@ -109,13 +126,11 @@ async fn append(
     acks: i16,
     frame: &mut FrameRoom,
 ) -> Result<PendingAppend, Refusal> {
+    services.authorize_topic(&ctx.principal, Operation::Write, topic).map_err(Refusal::plain)?;
     if ctx.client_address.is_some() && !services.cluster.takes_writes().await {
         return Err(ReplicaError::NotLeader.into());
     }
     let partition = services.replicas.partition(topic, data.index).await?;
-    if !services.authorizer.allows(&ctx.principal, Operation::Write, Resource::topic(partition.topic())) {
-        return Err(Refusal::plain(ErrorCode::TopicAuthorizationFailed));
-    }
     if crate::quorum::is_internal_topic(partition.topic()) {
         let text = "this topic is written by the broker alone";
         return Err(Refusal::told(ErrorCode::InvalidTopicException, text));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use levada_env::Env;
 use levada_tls::ClientTls;
+use levada_wire::ErrorCode;
 
 use super::fetch::FetchSessionCache;
 use super::metrics::Metrics;
@@ -17,8 +18,8 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::transaction::TransactionCoordinator;
 use crate::log::LogManager;
 use crate::quorum::{MetadataQuorum, ProducerIdAllocator};
-use crate::replica::ReplicaManager;
-use crate::security::{Authorizer, Logins, QuotaManager};
+use crate::replica::{ReplicaManager, TopicRef};
+use crate::security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
 
 /// Everything below the APIs.
 pub struct Services {
@@ -60,4 +61,24 @@ pub struct Services {
     pub producer_ids: Arc<ProducerIdAllocator>,
     /// Counters.
     pub metrics: Arc<Metrics>,
+}
+
+impl Services {
+    /// Checks the permission for a topic. Call it before looking for a partition, whose errors would tell what exists and who leads it.
+    pub(super) fn authorize_topic(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        topic: TopicRef<'_>,
+    ) -> Result<(), ErrorCode> {
+        if !self.authorizer.has_acls() {
+            return Ok(());
+        }
+        let allows = |name: &str| self.authorizer.allows(principal, operation, Resource::topic(name));
+        let is_allowed = match topic {
+            TopicRef::Name(name) => allows(name),
+            TopicRef::Id(id) => allows(&self.quorum.image().topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?.name),
+        };
+        if is_allowed { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
+    }
 }

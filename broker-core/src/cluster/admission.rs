@@ -58,7 +58,9 @@ impl Cluster {
             cluster.place(&raft, &newcomer).await
         });
         match placed.await {
-            Ok(Ok(place)) => NodeAnswer::Joined { place, secret: self.secret.text() },
+            Ok(Ok(place)) => {
+                NodeAnswer::Joined { place, secret: self.secret.text(), generation: self.links.generation() }
+            }
             Ok(Err(refusal)) => refusal.into(),
             Err(_) => NodeAnswer::not_now("joining was interrupted"),
         }

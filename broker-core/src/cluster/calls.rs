@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::discovery::Announcement;
 use super::elections::{PositionsRequest, PositionsResponse};
 use super::fork_check::CommittedHistory;
+use super::generation::Generation;
 use super::lease::Grant;
 use super::status::ClusterStatus;
 use crate::config::listeners::Endpoint;
@@ -13,7 +14,7 @@ use crate::quorum::raft::{NodeId, PeerAnswer, PeerRequest};
 /// A request of one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NodeCall {
-    /// The cluster that the asking node belongs to; `None` for one that belongs to none yet, and for tools.
+    /// The cluster that the asking node belongs to, with its [`Generation`]; `None` for one that belongs to none yet, and for tools.
     pub cluster_id: Option<String>,
     /// What it wants.
     pub request: NodeRequest,
@@ -41,6 +42,8 @@ pub enum NodeRequest {
     Announce(Announcement),
     /// Which entries of the metadata log the node has committed.
     CommittedHistory,
+    /// Only carries the name of the caller's cluster, which stops a node of an earlier generation.
+    Fence,
     /// Let this node in.
     Join(Newcomer),
     /// The controller's question whether a node is there. As long as it waits for the answer, both know that the connection lives.
@@ -97,7 +100,12 @@ pub enum NodeAnswer {
         place: Place,
         /// The join secret, with which it is one of the cluster's nodes from now on.
         secret: Option<String>,
+        /// The cluster's generation.
+        #[serde(default)]
+        generation: Generation,
     },
+    /// To any request from an earlier generation of the responding node's cluster.
+    Superseded,
     /// To the others.
     Done,
     /// It does not happen. The text is for the operator.

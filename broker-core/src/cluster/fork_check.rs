@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub struct CommittedHistory {
     history: History,
     /// A controller with a majority is in contact with the node.
-    has_quorum: bool,
+    pub(super) has_quorum: bool,
     /// The node's term, if it leads the consensus.
     leads_in_term: Option<u64>,
 }

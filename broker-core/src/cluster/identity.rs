@@ -12,6 +12,7 @@ use levada_env::{Disk, IoClass};
 use serde::{Deserialize, Serialize};
 
 use super::calls::Place;
+use super::generation::{FormerNodes, Generation};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::log::RAFT_DIR;
@@ -28,6 +29,12 @@ pub struct Identity {
     pub place: Place,
     /// The host by which others reach this node where its listener is on all interfaces.
     pub host: Option<String>,
+    /// The generation of the cluster.
+    #[serde(default, skip_serializing_if = "Generation::is_first")]
+    pub(crate) generation: Generation,
+    /// Set on the node that was recovered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former_nodes: Option<FormerNodes>,
 }
 
 /// The identity can't be read or written. The text is for the operator.
@@ -56,7 +63,12 @@ pub enum IdentityError {
 impl Identity {
     /// A place in a cluster.
     pub fn new(place: Place, host: Option<String>) -> Self {
-        Self { version: VERSION, place, host }
+        Self { version: VERSION, place, host, generation: Generation::default(), former_nodes: None }
+    }
+
+    /// The same place in another generation of the cluster.
+    pub(super) fn in_generation(self, generation: Generation) -> Self {
+        Self { generation, ..self }
     }
 
     /// Has others told the host that they reach this node by, where its listener is on all interfaces.
@@ -114,7 +126,7 @@ pub(super) fn needs_host(config: &BrokerConfig, listener: &Endpoint) -> bool {
     !is_given && matches!(listener.host.as_str(), "" | "0.0.0.0" | "::")
 }
 
-async fn on_disk<T: Send + 'static>(
+pub(super) async fn on_disk<T: Send + 'static>(
     env: &Env,
     path: &Path,
     work: impl FnOnce(&dyn Disk, &Path) -> io::Result<T> + Send + 'static,

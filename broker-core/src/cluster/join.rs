@@ -8,6 +8,7 @@ use levada_env::{Env, Instant};
 use uuid::Uuid;
 
 use super::calls::{Listener, Newcomer, NodeAnswer, NodeRequest, Nodes, Place};
+use super::generation::Generation;
 use super::identity::{Identity, IdentityError, needs_host};
 use super::links::Links;
 use super::secret::JoinSecret;
@@ -22,6 +23,12 @@ const QUESTION: Duration = Duration::from_secs(20);
 
 /// Time for a connection.
 const CONNECT: Duration = Duration::from_secs(5);
+
+/// How long a member without `--join` waits for its IP address, which an interface that is still coming up does not have.
+const NETWORK_GRACE: Duration = Duration::from_secs(5);
+
+/// Time between two checks for that address.
+const NETWORK_POLL: Duration = Duration::from_millis(200);
 
 /// Why a node does not join. The text is for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -96,12 +103,12 @@ pub(crate) async fn join(
         rack: config.rack.clone(),
         listeners: advertised.iter().map(Listener::from).collect(),
     };
-    let (place, told) = ask(env, links, address, || NodeRequest::Join(newcomer.clone()), joined).await?;
+    let (place, told, generation) = ask(env, links, address, || NodeRequest::Join(newcomer.clone()), joined).await?;
     tracing::info!(cluster_id = place.cluster_id, node = place.broker_id, "this node has a place in the cluster");
-    let identity = Identity::new(place, Some(host));
+    let identity = Identity::new(place, Some(host)).in_generation(generation);
     Identity::clear(env, &config.log_dir).await?;
     env.disk.create_dir_all(&config.log_dir).map_err(JoinError::Secret)?;
-    if let Some(text) = told {
+    if let Some(text) = secret.text().or(told) {
         secret.keep(&text).map_err(JoinError::Secret)?;
         links.set_login(secret.login());
     }
@@ -117,18 +124,43 @@ pub(crate) async fn refresh_host(
     mut identity: Identity,
 ) -> Result<Identity, JoinError> {
     let host = identity.host.as_deref().and_then(|host| host.parse().ok());
-    if !host.is_some_and(is_foreign) || !config.listeners.iter().any(|listener| needs_host(config, listener)) {
+    let Some(host) = host.filter(|_| config.listeners.iter().any(|listener| needs_host(config, listener))) else {
+        return Ok(identity);
+    };
+    let current = current_host(env, host, config.join.as_deref(), is_foreign).await;
+    if current == Some(host) {
         return Ok(identity);
     }
-    identity.host = match &config.join {
-        Some(address) => Some(connect(env, address).await?.to_string()),
-        None => None,
-    };
-    tracing::info!(before = ?host, now = identity.host, "this machine's IP address has changed");
+    identity.host = current.map(|ip| ip.to_string());
+    tracing::warn!(before = %host, now = identity.host.as_deref().unwrap_or("the host name"), "this machine's IP address has changed");
     if identity.host.is_some() {
         identity.write(env, &config.log_dir).await?;
     }
     Ok(identity)
+}
+
+/// The `stored` address as soon as the machine has it, or the one by which it reaches `join`. `None` if neither happens in time: a
+/// member must be able to start while the node at `join` is down.
+async fn current_host(
+    env: &Env,
+    stored: IpAddr,
+    join: Option<&str>,
+    mut is_foreign: impl FnMut(IpAddr) -> bool,
+) -> Option<IpAddr> {
+    let end = env.clock.now() + if join.is_some() { PATIENCE } else { NETWORK_GRACE };
+    while is_foreign(stored) {
+        if let Some(join) = join
+            && let Ok(Ok(stream)) = timeout(CONNECT, TcpStream::connect(join)).await
+            && let Ok(local) = stream.local_addr()
+        {
+            return Some(local.ip());
+        }
+        if env.clock.now() >= end {
+            return None;
+        }
+        sleep(NETWORK_POLL).await;
+    }
+    Some(stored)
 }
 
 /// Whether no interface of this machine has the address.
@@ -140,8 +172,8 @@ fn nodes(answer: NodeAnswer) -> Option<Nodes> {
     if let NodeAnswer::Nodes(nodes) = answer { Some(nodes) } else { None }
 }
 
-fn joined(answer: NodeAnswer) -> Option<(Place, Option<String>)> {
-    if let NodeAnswer::Joined { place, secret } = answer { Some((place, secret)) } else { None }
+fn joined(answer: NodeAnswer) -> Option<(Place, Option<String>, Generation)> {
+    if let NodeAnswer::Joined { place, secret, generation } = answer { Some((place, secret, generation)) } else { None }
 }
 
 /// The address by which this machine reaches the cluster.
@@ -233,6 +265,14 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_keeps_its_address_if_the_network_comes_up_late() {
+        let (env, stored) = (levada_env::sim::SimEnv::new(1).env(), IpAddr::from([127, 0, 0, 2]));
+        let mut checks = 0..10;
+        assert_eq!(current_host(&env, stored, None, |_| checks.next().is_some()).await, Some(stored));
+        assert_eq!(current_host(&env, stored, None, |_| true).await, None);
+    }
 
     #[tokio::test]
     async fn a_member_stops_advertising_an_address_that_its_machine_has_lost() {

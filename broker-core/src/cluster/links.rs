@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use levada_client::{SaslCredentials, TcpOptions, TcpTransport, Transport, TransportError};
@@ -15,8 +16,10 @@ use levada_wire::messages::envelope::EnvelopeRequest;
 use levada_wire::{ErrorCode, ResponseKind};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
+use tokio::sync::Notify;
 
 use super::calls::{NodeAnswer, NodeCall, NodeRequest};
+use super::generation::Generation;
 use crate::quorum::raft::{Member, PeerAnswer, PeerError, PeerRequest, Peers};
 use crate::quorum::{BoxFuture, ImageListener, MetadataImage};
 use crate::replica::LinkError;
@@ -49,7 +52,11 @@ impl Lane {
 
 struct Inner {
     client_id: String,
-    cluster_id: Mutex<Option<String>>,
+    /// Id and generation of this node's cluster.
+    cluster: Mutex<Option<(String, Generation)>>,
+    /// A later generation of the cluster exists.
+    is_superseded: AtomicBool,
+    superseded: Notify,
     login: Mutex<Option<SaslCredentials>>,
     tls: Mutex<Option<Arc<ClientConfig>>>,
     /// Where each node is, by the newest metadata.
@@ -68,7 +75,9 @@ impl Links {
     pub fn new(client_id: &str, login: Option<SaslCredentials>) -> Self {
         let inner = Inner {
             client_id: client_id.to_owned(),
-            cluster_id: Mutex::default(),
+            cluster: Mutex::default(),
+            is_superseded: AtomicBool::new(false),
+            superseded: Notify::new(),
             login: Mutex::new(login),
             tls: Mutex::default(),
             addresses: Mutex::default(),
@@ -79,8 +88,34 @@ impl Links {
     }
 
     /// The cluster that this node belongs to.
-    pub(crate) fn set_cluster(&self, id: &str) {
-        *self.0.cluster_id.lock() = Some(id.to_owned());
+    pub(crate) fn set_cluster(&self, id: &str, generation: &Generation) {
+        *self.0.cluster.lock() = Some((id.to_owned(), generation.clone()));
+    }
+
+    /// The generation of that cluster.
+    pub(super) fn generation(&self) -> Generation {
+        self.0.cluster.lock().as_ref().map(|(_, generation)| generation.clone()).unwrap_or_default()
+    }
+
+    /// What this node calls its cluster in calls to others.
+    pub(super) fn cluster_name(&self) -> Option<String> {
+        self.0.cluster.lock().as_ref().map(|(id, generation)| generation.name(id))
+    }
+
+    /// Notes that a later generation of the cluster exists.
+    pub(super) fn set_superseded(&self) {
+        self.0.is_superseded.store(true, Ordering::Release);
+        self.0.superseded.notify_one();
+    }
+
+    /// Whether a later generation of the cluster is known to exist.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.0.is_superseded.load(Ordering::Acquire)
+    }
+
+    /// Resolves when [`Self::is_superseded`] is true. For one waiter.
+    pub(super) async fn superseded(&self) {
+        self.0.superseded.notified().await;
     }
 
     /// How this node logs in from now on, on new connections.
@@ -136,7 +171,7 @@ impl Links {
         limit: Duration,
     ) -> Result<NodeAnswer, PeerError> {
         let failed = |cause: String| PeerError { address: address.to_owned(), cause };
-        let call = NodeCall { cluster_id: self.0.cluster_id.lock().clone(), request };
+        let call = NodeCall { cluster_id: self.cluster_name(), request };
         let request_data = serde_json::to_vec(&call).map_err(|error| failed(error.to_string()))?.into();
         let request = EnvelopeRequest { request_data, request_principal: None, client_host_address: Bytes::new() };
         let transport = self.transport(address, lane);
@@ -152,14 +187,17 @@ impl Links {
         if let Some(code) = ErrorCode::from_code(answer.error_code).filter(|code| *code != ErrorCode::None) {
             return Err(failed(code.message().to_owned()));
         }
-        serde_json::from_slice(&answer.response_data.unwrap_or_default()).map_err(|error| failed(error.to_string()))
+        let response = serde_json::from_slice(&answer.response_data.unwrap_or_default());
+        if matches!(response, Ok(NodeAnswer::Superseded)) {
+            self.set_superseded();
+        }
+        response.map_err(|error| failed(error.to_string()))
     }
 
     /// Tells whoever listens at the address of a node, and does not know the join secret, which cluster misses that node.
     pub(super) async fn introduce(&self, address: &str) {
         let stranger = Self::new("levada-node", None);
-        let cluster_id = self.0.cluster_id.lock().clone().unwrap_or_default();
-        stranger.set_cluster(&cluster_id);
+        stranger.0.cluster.lock().clone_from(&self.0.cluster.lock());
         stranger.set_tls(self.0.tls.lock().clone());
         // The answer says nothing new.
         let _ = stranger.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;

@@ -4,7 +4,8 @@
 //! other in ([`admission`]). From then on each node keeps itself registered ([`registration`]), and the one that leads the consensus is the
 //! controller ([`controller`]): it watches over the others, elects leaders and gives topics their replicas. What it decides is in
 //! [`crate::quorum::cluster`]; this module does the waiting and asking. Each node also notices by itself when another one dies
-//! ([`failure_detector`]), and elects leaders for its partitions that have none ([`elections`]).
+//! ([`failure_detector`]), and elects leaders for its partitions that have none ([`elections`]). If the majority is lost for good,
+//! [`recovery`] starts a new [`generation`] of the cluster from one node.
 
 mod admission;
 mod calls;
@@ -15,6 +16,7 @@ mod elections;
 mod failure_detector;
 mod fork_check;
 mod founding;
+mod generation;
 mod identity;
 mod isr_changes;
 mod join;
@@ -24,6 +26,7 @@ mod links;
 mod liveness;
 mod metrics;
 mod node;
+mod recovery;
 mod registration;
 mod rules;
 mod secret;
@@ -34,6 +37,8 @@ mod voters;
 pub use calls::{NodeAnswer, NodeCall, NodeRequest};
 pub(crate) use elections::Survey;
 pub(crate) use fork_check::resolve_fork;
+pub use generation::Generation;
+pub(crate) use generation::{fence_of, record_fence};
 pub use identity::Identity;
 pub(crate) use identity::IdentityError;
 pub(crate) use join::{JoinError, join, refresh_host};
@@ -41,7 +46,8 @@ pub use links::Links;
 pub use metrics::ClusterMetrics;
 pub use node::Cluster;
 pub(crate) use node::ClusterOptions;
+pub use recovery::{PartitionAtRisk, Recovery, RecoveryError, RecoveryReport, Risk};
 pub(crate) use rules::ConfiguredRules;
-pub use secret::JoinSecret;
+pub use secret::{JoinSecret, SecretError};
 pub use status::{ClusterStatus, NodeStatus};
 pub(crate) use status::{QuorumMember, QuorumView};

@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::calls::{NodeAnswer, NodeCall, NodeRequest, Nodes};
 use super::disk_health::DiskHealth;
 use super::failure_detector::{Doubts, LastAnswers};
+use super::generation::{FormerNodes, supersedes};
 use super::isr_changes::IsrChanges;
 use super::lease::Lease;
 use super::links::Links;
@@ -24,7 +25,7 @@ use super::rules::ConfiguredRules;
 use super::secret::JoinSecret;
 use super::startup_guard::StartupGuard;
 use super::voters::awaits_vote;
-use super::{controller, discovery, disk_health, elections, failure_detector, registration};
+use super::{controller, discovery, disk_health, elections, failure_detector, generation, registration};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::log::LogManager;
@@ -61,6 +62,8 @@ pub struct ClusterOptions {
     pub incarnation: Uuid,
     /// This node's logs.
     pub logs: Arc<LogManager>,
+    /// The nodes to fence, if this one was recovered.
+    pub(crate) former_nodes: Option<FormerNodes>,
 }
 
 /// See the module.
@@ -93,12 +96,14 @@ pub struct Cluster {
     /// Why this node must not go on.
     pub(super) misplaced: watch::Sender<Option<String>>,
     isr_changes: IsrChanges,
+    former_nodes: Option<FormerNodes>,
 }
 
 impl Cluster {
     /// The part of a node that is alone or has a place in a cluster.
     pub fn new(options: ClusterOptions) -> Arc<Self> {
-        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, logs } = options;
+        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, logs, former_nodes } =
+            options;
         links.learn(&quorum.image());
         quorum.subscribe(Arc::new(links.clone()));
         let rules = ConfiguredRules(config.clone());
@@ -108,6 +113,7 @@ impl Cluster {
         quorum.subscribe(counters.clone());
         Arc::new(Self {
             counters,
+            former_nodes,
             isr_changes: IsrChanges::start(quorum.clone(), rules.clone()),
             lease: Lease::new(&env),
             startup_guard: StartupGuard::new(
@@ -147,6 +153,7 @@ impl Cluster {
         tokio::spawn(disk_health::run(self.clone(), stop.clone()));
         tokio::spawn(elections::run(self.clone(), stop.clone()));
         tokio::spawn(failure_detector::run(self.clone(), stop.clone()));
+        tokio::spawn(generation::run(self.clone(), self.former_nodes.clone(), stop.clone()));
     }
 
     /// If another node has just stopped answering, waits until other nodes lead in its place or it answers again: at most a second.
@@ -192,13 +199,25 @@ impl Cluster {
             self.has_its_vote().await;
         };
         while levada_env::time::timeout(Duration::from_secs(5), takes_part()).await.is_err() {
-            let nodes =
+            let voters =
                 self.quorum.raft().map_or(0, |raft| raft.members().iter().filter(|member| member.votes).count());
-            tracing::warn!(
-                voters = nodes,
-                "this node waits for its cluster: more than half of the nodes that vote on the metadata must run and be reachable"
-            );
+            tracing::warn!(voters, "{}", self.wait_reason());
         }
+    }
+
+    /// Why [`Self::ready`] may be waiting, and what to do.
+    pub(crate) fn wait_reason(&self) -> String {
+        let advice = if self.secret.is_changed() {
+            "node.join.secret has changed, so they must accept the new value"
+        } else {
+            "If they are permanently lost, see `levada cluster recover --help`"
+        };
+        format!("this node waits for its cluster: more than half of the voters must run and be reachable. {advice}")
+    }
+
+    /// See [`JoinSecret::store_change`].
+    pub(crate) fn store_changed_secret(&self) -> std::io::Result<()> {
+        self.secret.store_change()
     }
 
     /// How this node logs in to the others.
@@ -213,31 +232,48 @@ impl Cluster {
 
     /// Whether clients may write here. A node that found no data first gives its former cluster a moment to claim it.
     pub(crate) async fn takes_writes(&self) -> bool {
-        self.startup_guard.passed().await
+        self.startup_guard.passed().await && !self.links.is_superseded()
     }
 
     /// Answers another node, or a tool on this machine (`is_node` is false).
     pub async fn answer(self: &Arc<Self>, request: &Bytes, is_node: bool) -> Bytes {
-        let answer = match serde_json::from_slice::<NodeCall>(request) {
+        let mut answer = match serde_json::from_slice::<NodeCall>(request) {
             Ok(NodeCall {
                 request: NodeRequest::Consensus { .. } | NodeRequest::Watch { .. } | NodeRequest::Announce(_),
                 ..
             }) if !is_node => NodeAnswer::refused("only nodes with the cluster's join secret may ask for that"),
-            Ok(call) => self.act(call).await,
+            Ok(call) => self.act(call, is_node).await,
             Err(error) => NodeAnswer::refused(format!("node {} {OTHER_RELEASE}: {error}", self.config.node_id)),
         };
+        if let NodeAnswer::Joined { secret, .. } = &mut answer
+            && self.secret.has_secondary()
+        {
+            // During a rotation, whoever holds one secret must not learn the other.
+            *secret = self.secret.text().filter(|_| !is_node);
+        }
         serde_json::to_vec(&answer).unwrap_or_default().into()
     }
 
-    async fn act(self: &Arc<Self>, call: NodeCall) -> NodeAnswer {
+    async fn act(self: &Arc<Self>, call: NodeCall, is_node: bool) -> NodeAnswer {
         let image = self.quorum.image();
-        // A node that has just joined or started may have no metadata yet.
-        let ours = if image.cluster_id.is_empty() { self.logs.cluster_id() } else { &image.cluster_id };
-        let is_foreign = |theirs: &String| theirs != ours;
-        if let Some(theirs) = call.cluster_id.filter(is_foreign) {
-            return self.meet_foreigner(&theirs, &image);
+        let ours = self.links.cluster_name().unwrap_or_default();
+        if let Some(theirs) = call.cluster_id.filter(|theirs| *theirs != ours) {
+            return if supersedes(&ours, &theirs) {
+                NodeAnswer::Superseded
+            } else if supersedes(&theirs, &ours) {
+                if is_node {
+                    self.links.set_superseded();
+                }
+                NodeAnswer::refused("this node belongs to an earlier generation of the cluster")
+            } else if matches!(call.request, NodeRequest::Fence) {
+                // The caller does not claim this address: one of its nodes had it once.
+                NodeAnswer::Done
+            } else {
+                self.meet_foreigner(&theirs, &image)
+            };
         }
         match call.request {
+            NodeRequest::Fence => NodeAnswer::Done,
             NodeRequest::Consensus { to, request } => match self.quorum.raft() {
                 Some(raft) if raft.id() != to => {
                     NodeAnswer::refused("that member is gone: this node has lost its disk since")
@@ -313,9 +349,21 @@ impl Cluster {
         }
     }
 
+    /// The consensus, if there is one in which handing over makes sense.
+    fn successors(&self) -> Option<Arc<RaftQuorum>> {
+        self.quorum.raft().filter(|_| !self.links.is_superseded())
+    }
+
+    /// Lets other nodes lead this node's partitions of `topic`. It stays in their ISRs.
+    pub(crate) async fn transfer_leadership(&self, topic: &str) {
+        if let Some(raft) = self.successors().filter(|_| self.holds_lease()) {
+            registration::transfer(self, &raft, topic).await;
+        }
+    }
+
     /// Hands over what this node leads, as far as others can take it, and leaves the in-sync sets. It keeps serving the rest.
     pub async fn hand_over(&self) {
-        if let Some(raft) = self.quorum.raft() {
+        if let Some(raft) = self.successors() {
             self.leaving.store(true, Ordering::Release);
             registration::hand_over(self, &raft).await;
         }
@@ -323,7 +371,7 @@ impl Cluster {
 
     /// [`Self::hand_over`], after which the node is fenced. To be called before requests are refused.
     pub async fn leave(&self) {
-        if let Some(raft) = self.quorum.raft() {
+        if let Some(raft) = self.successors() {
             self.leaving.store(true, Ordering::Release);
             registration::leave(self, &raft).await;
         }

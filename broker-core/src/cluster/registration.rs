@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::disk_health::DiskHealth;
 use super::node::{Cluster, Committed};
-use crate::quorum::cluster::{Registration, TopicRules, change_states, register, withdraw};
+use crate::quorum::cluster::{Registration, TopicRules, change_states, register, transfer_leadership, withdraw};
 use crate::quorum::raft::{NodeId, RaftQuorum};
 use crate::quorum::{BrokerState, MetadataImage, QuorumError, change};
 use crate::replica::incomplete_replicas;
@@ -25,6 +25,9 @@ const HAND_OVER: Duration = Duration::from_secs(4);
 
 /// Longest part of that wait for the other leaders to drop this node from their eligible replicas.
 const RELEASE: Duration = Duration::from_millis(1500);
+
+/// Longest wait for [`transfer`], which only shortens a pause.
+const TRANSFER: Duration = Duration::from_secs(1);
 
 /// What the node has to tell the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,6 +167,13 @@ async fn step_down(cluster: &Cluster, raft: &Arc<RaftQuorum>) -> Result<(), Quor
         async { while holds_up_commits(cluster, &raft.committed_image()) && progress.changed().await.is_ok() {} };
     let _ = timeout(RELEASE, released).await;
     Ok(())
+}
+
+/// Lets others lead this node's partitions of one topic. If that fails, [`hand_over`] moves them.
+pub(super) async fn transfer(cluster: &Cluster, raft: &Arc<RaftQuorum>, topic: &str) {
+    let decide =
+        |image: &MetadataImage| Ok::<_, QuorumError>((transfer_leadership(image, topic, cluster.config.node_id), ()));
+    let _ = timeout(TRANSFER, change(&Committed(raft.clone()), decide)).await;
 }
 
 /// Lets others lead what this node leads. If that fails, [`leave`] tries again and reports it.

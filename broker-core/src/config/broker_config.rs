@@ -120,8 +120,10 @@ pub struct BrokerConfig {
     pub worker_topics: BTreeSet<String>,
     /// `host:port` of a node whose cluster this one belongs to, or is to join. No key of the broker's either.
     pub join: Option<String>,
-    /// The join secret of that cluster, where this node is not told it.
+    /// The join secret, which replaces a stored one.
     pub join_secret: Option<String>,
+    /// Another join secret that is accepted from other nodes, during a rotation.
+    pub secondary_join_secret: Option<String>,
     /// Refuse to start without data. No key of the broker's either.
     pub require_data: bool,
     values: BTreeMap<String, String>,
@@ -214,6 +216,7 @@ impl BrokerConfig {
             worker_topics: BTreeSet::new(),
             join: None,
             join_secret: None,
+            secondary_join_secret: None,
             require_data: false,
             values: values.clone(),
         }

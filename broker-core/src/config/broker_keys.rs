@@ -425,7 +425,7 @@ const LOG_KEYS: &[KeyDef] = &[
         "num.partitions",
         KeyType::Int,
         Some("1"),
-        Allowed::Range(1, INT_MAX),
+        Allowed::Range(1, 10_000),
         "Partitions of topics that do not say.",
     ),
     fixed(
@@ -453,7 +453,7 @@ const LOG_KEYS: &[KeyDef] = &[
         "offsets.topic.num.partitions",
         KeyType::Int,
         Some("50"),
-        Allowed::Range(1, INT_MAX),
+        Allowed::Range(1, 10_000),
         "Partitions of __consumer_offsets; their files are made on first use.",
     ),
     fixed(

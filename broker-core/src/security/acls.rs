@@ -3,13 +3,16 @@
 //! Super users and nodes may do everything. Else a deny that matches refuses, then an allow that matches allows. A resource that no ACL
 //! is about, of anybody, is open or closed by `allow.everyone.if.no.acl.found`.
 //!
-//! Every record that is read or written is asked about here: answers allocate nothing.
+//! Every record that is read or written is asked about here: only logging a denial allocates.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use levada_env::Instant;
+
 use super::authorizer::{Authorizer, Operation, Resource, ResourceType};
+use super::log_limit::LogLimit;
 use super::principal::Principal;
 use crate::quorum::{AclBinding, AclSet, MetadataQuorum};
 
@@ -20,18 +23,32 @@ pub(crate) const ALLOW: i8 = 3;
 /// `operation` of a binding about all of them.
 pub(super) const ALL: i8 = 2;
 
+/// Characters of a resource's name in the log; the caller chooses the name.
+const LOGGED_NAME_LENGTH: usize = 255;
+
 /// Asks the newest metadata.
 pub struct AclAuthorizer {
     quorum: Arc<dyn MetadataQuorum>,
     /// As `User:alice`.
     super_users: BTreeSet<String>,
     open_without_acls: bool,
+    denials: LogLimit,
 }
 
 impl AclAuthorizer {
     /// With the users of `super.users`, and `allow.everyone.if.no.acl.found`.
     pub fn new(quorum: Arc<dyn MetadataQuorum>, super_users: BTreeSet<String>, open_without_acls: bool) -> Self {
-        Self { quorum, super_users, open_without_acls }
+        Self { quorum, super_users, open_without_acls, denials: LogLimit::default() }
+    }
+
+    /// Logs at a limited rate for each user, operation and type of resource.
+    #[cold]
+    fn log_denial(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) {
+        let kind = format!("{principal} {operation:?} {:?}", resource.kind);
+        let Some(suppressed) = self.denials.admit(kind, Instant::now()) else { return };
+        let name: String = resource.name.chars().take(LOGGED_NAME_LENGTH).collect();
+        let host = principal.host.map(|host| host.to_string());
+        tracing::info!(%principal, host, ?operation, resource_type = ?resource.kind, resource = name, suppressed, "permission denied");
     }
 
     fn is_super(&self, principal: &Principal) -> bool {
@@ -41,15 +58,25 @@ impl AclAuthorizer {
 
 impl Authorizer for AclAuthorizer {
     fn allows(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
+        let is_allowed = self.would_allow(principal, operation, resource);
+        if !is_allowed {
+            self.log_denial(principal, operation, resource);
+        }
+        is_allowed
+    }
+
+    fn would_allow(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_super(principal)
             || decide(self.quorum.image().acls(), principal, operation, resource).unwrap_or(self.open_without_acls)
     }
 
     fn allows_any(&self, principal: &Principal, operation: Operation, kind: ResourceType) -> bool {
-        self.is_super(principal) || {
-            let image = self.quorum.image();
-            decide_any(image.acls(), principal, operation, kind).unwrap_or(self.open_without_acls)
+        let is_allowed = self.is_super(principal)
+            || decide_any(self.quorum.image().acls(), principal, operation, kind).unwrap_or(self.open_without_acls);
+        if !is_allowed {
+            self.log_denial(principal, operation, Resource { kind, name: "*" });
         }
+        is_allowed
     }
 
     fn has_acls(&self) -> bool {

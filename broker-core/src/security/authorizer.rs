@@ -102,8 +102,13 @@ impl Operation {
 
 /// Decides; must not block.
 pub trait Authorizer: Send + Sync {
-    /// May `principal` do `operation` on `resource`?
+    /// May `principal` do `operation` on `resource`? A denial is logged.
     fn allows(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool;
+
+    /// [`Self::allows`] without the log, where a denial fails no request: in listings, and for the first of two alternative permissions.
+    fn would_allow(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
+        self.allows(principal, operation, resource)
+    }
 
     /// May `principal` do `operation` on some resource of this type?
     fn allows_any(&self, principal: &Principal, operation: Operation, kind: ResourceType) -> bool {
@@ -117,12 +122,12 @@ pub trait Authorizer: Send + Sync {
 
     /// The bit field of all operations `principal` may do on `resource`; none on a cluster that it may not see.
     fn authorized_operations(&self, principal: &Principal, resource: Resource<'_>) -> i32 {
-        if resource.kind == ResourceType::Cluster && !self.allows(principal, Operation::Describe, resource) {
+        if resource.kind == ResourceType::Cluster && !self.would_allow(principal, Operation::Describe, resource) {
             return 0;
         }
         Operation::all_for(resource.kind)
             .iter()
-            .filter(|operation| self.allows(principal, **operation, resource))
+            .filter(|operation| self.would_allow(principal, **operation, resource))
             .fold(0, |bits, operation| bits | (1 << (*operation as i32)))
     }
 }

@@ -2,6 +2,7 @@
 
 mod acls;
 mod authorizer;
+mod log_limit;
 mod principal;
 mod quotas;
 pub mod sasl;
@@ -23,6 +24,7 @@ use crate::quorum::MetadataQuorum;
 pub use acls::AclAuthorizer;
 pub(crate) use authorizer::AllowAll;
 pub use authorizer::{Authorizer, Operation, Resource, ResourceType};
+pub(crate) use log_limit::LogLimit;
 pub(crate) use principal::is_reserved;
 pub use principal::{NODE_USER, Principal};
 pub(crate) use quotas::{Quota, QuotaKind, QuotaManager};

@@ -16,13 +16,13 @@ use tokio::task::JoinSet;
 use super::budget::MemoryBudget;
 use super::connection::{Connection, Ended};
 use super::frame_reader::ReadError;
-use super::log_limit::LogLimit;
 use super::stream::Stream;
 use super::tls::TlsListener;
 use crate::api::{Cancellation, Mute, RequestContext, Services};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 use crate::log::DescriptorShares;
+use crate::security::LogLimit;
 use crate::security::{LOOK_EVERY, Principal};
 
 /// How long to wait when the system has no descriptor for a new connection.

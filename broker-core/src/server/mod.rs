@@ -4,7 +4,6 @@ mod budget;
 mod connection;
 mod frame_reader;
 mod listener;
-mod log_limit;
 mod output;
 mod pending;
 #[cfg(test)]

@@ -18,10 +18,10 @@ use crate::support::{
     records_of,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A node that joins the one at `port`, with a port of its own that stays the same after a restart.
-async fn node(dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
+pub(crate) async fn node(dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
     node_in(Env::real(), dir, port, join).await
 }
 
@@ -34,15 +34,15 @@ async fn node_in(env: Env, dir: tempfile::TempDir, port: u16, join: Option<u16>)
     Ok(TestBroker { broker, transport, dir })
 }
 
-fn port(node: &TestBroker) -> u16 {
+pub(crate) fn port(node: &TestBroker) -> u16 {
     node.broker.listeners()[0].port
 }
 
-async fn first() -> TestBroker {
+pub(crate) async fn first() -> TestBroker {
     node(tempfile::tempdir().unwrap(), 0, None).await.unwrap()
 }
 
-async fn joined(first: &TestBroker) -> TestBroker {
+pub(crate) async fn joined(first: &TestBroker) -> TestBroker {
     node(tempfile::tempdir().unwrap(), 0, Some(port(first))).await.unwrap()
 }
 
@@ -62,7 +62,7 @@ async fn status(node: &TestBroker) -> ClusterStatus {
     }
 }
 
-async fn wait_for(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub(crate) async fn wait_for(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let all = async {
         while !is_so().await {
             sleep(Duration::from_millis(50)).await;
@@ -71,7 +71,7 @@ async fn wait_for(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     assert!(timeout(PATIENCE, all).await.is_ok(), "{what}");
 }
 
-async fn wait_for_voters(node: &TestBroker, count: usize) {
+pub(crate) async fn wait_for_voters(node: &TestBroker, count: usize) {
     let voters = async || status(node).await.nodes.iter().filter(|node| node.role != "observer").count();
     wait_for("as many vote as should", async || voters().await == count).await;
 }
@@ -193,12 +193,12 @@ async fn a_node_that_lost_its_data_and_starts_alone_hears_of_its_cluster() {
     }
 }
 
-fn partition(node: &TestBroker) -> PartitionImage {
+pub(crate) fn partition(node: &TestBroker) -> PartitionImage {
     node.broker.image().topic("t").unwrap().partitions[0].clone()
 }
 
 /// Writes one record to `t` at a node that leads it or soon will.
-async fn write(node: &TestBroker, topic: Uuid, value: &str) {
+pub(crate) async fn write(node: &TestBroker, topic: Uuid, value: &str) {
     let is_written = async || produce(&*node.transport, topic, 0, batch(&[value])).await.error_code == 0;
     wait_for("the node takes a record", is_written).await;
 }

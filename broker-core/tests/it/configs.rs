@@ -138,3 +138,25 @@ async fn a_dynamic_broker_value_reaches_topics_at_once() {
     assert_eq!(alter(&t, BROKER, "1", "no.such.key", 0, Some("1")).await, ErrorCode::InvalidConfig.code());
     t.broker.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_broker_serves_with_every_number_at_its_maximum() {
+    // With one node, these cannot be met.
+    let is_left_out = |name: &str| name.contains("replication.factor") || name.contains("min.") || name == "node.id";
+    let maxima: Vec<(&str, String)> = levada_broker::BrokerConfig::keys()
+        .iter()
+        .filter(|key| !is_left_out(key.name))
+        .filter_map(|key| match key.allowed {
+            levada_broker::config::key::Allowed::Range(_, max) => Some((key.name, max.to_string())),
+            _ => None,
+        })
+        .collect();
+    let pairs: Vec<(&str, &str)> = maxima.iter().map(|(name, max)| (*name, max.as_str())).collect();
+    let t = TestBroker::with(&pairs).await;
+    let id = t.create("t", 1, &[("cleanup.policy", "delete")]).await;
+    let response = t.connect().await.ask(produce_request(id, 0, -1, batch(&["a"])), 13).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    let t = t.restart(&pairs).await;
+    assert_eq!(read_all(&*t.transport, id, 0).await, [(0, "a".to_owned())]);
+    t.broker.shutdown().await;
+}

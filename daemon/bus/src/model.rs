@@ -118,7 +118,7 @@ pub struct ConsumerOptions {
     pub max_poll_records: usize,
     /// `session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`.
+    /// `heartbeat.interval.ms`. A rebalance lasts until every member has sent one, and the partitions of a task that moves wait for it.
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: how long the others wait for this member in a rebalance.
     pub rebalance_timeout: Duration,
@@ -137,7 +137,7 @@ impl Default for ConsumerOptions {
             fetch_bytes: 1024 * 1024,
             max_poll_records: 10_000,
             session_timeout: Duration::from_secs(45),
-            heartbeat_interval: Duration::from_secs(3),
+            heartbeat_interval: Duration::from_millis(500),
             rebalance_timeout: Duration::from_secs(300),
         }
     }

@@ -27,8 +27,7 @@ pub struct LogHealth {
 /// `GET /health` and `GET /health/ready`.
 pub(crate) async fn ready(State(rest): State<RestState>) -> Response {
     if !rest.herder.view().is_ready() {
-        let text = "Worker is still starting up.";
-        return answer(StatusCode::SERVICE_UNAVAILABLE, "starting", text);
+        return starting("Worker is still starting up.");
     }
     let LogHealth { failed, refusing } = (rest.log_health)();
     if let Some(cause) = failed.or(refusing) {
@@ -53,8 +52,16 @@ pub(crate) async fn ready(State(rest): State<RestState>) -> Response {
 pub(crate) async fn live(State(rest): State<RestState>) -> Response {
     match (rest.log_health)().failed {
         Some(cause) => answer(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", &format!("A restart is needed: {cause}")),
-        None => answer(StatusCode::OK, "alive", "Process is running."),
+        None => alive(),
     }
+}
+
+pub(crate) fn alive() -> Response {
+    answer(StatusCode::OK, "alive", "Process is running.")
+}
+
+pub(crate) fn starting(message: &str) -> Response {
+    answer(StatusCode::SERVICE_UNAVAILABLE, "starting", message)
 }
 
 fn answer(status: StatusCode, name: &str, message: &str) -> Response {

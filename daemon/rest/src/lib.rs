@@ -23,6 +23,7 @@ mod router;
 mod routes;
 mod server;
 mod snapshot;
+mod startup;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ pub use forward::Peers;
 pub use health::LogHealth;
 pub use router::{registry_router, router};
 pub use server::{RestServer, ServerOptions, ServerStop};
+pub use startup::Startup;
 pub use tls::RestTls;
 
 use crate::admin::{LagHistory, LogAdmin};

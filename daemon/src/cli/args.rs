@@ -273,6 +273,7 @@ pub(super) struct ServeArgs {
   levada cluster --context prod -o yaml
   levada cluster drain 3
   levada cluster secret --data-dir /var/lib/levada
+  levada cluster recover --data-dir /var/lib/levada
 
 Run it on any node with the node's configuration, or name a node. drain and remove need the join secret, also with --url or a context.")]
 #[command(mut_args(|flag| flag.global(true)))]
@@ -303,6 +304,19 @@ pub(super) enum ClusterCommand {
     Drain(DrainArgs),
     /// Forget a node that has stopped and holds no partitions
     Remove(RemoveArgs),
+    /// After the majority is permanently lost: make this data directory's stopped node the only node of its cluster
+    ///
+    /// It shows what may be lost, and asks first. Run it on one node only: the survivor with the newest data, or a restored backup. All
+    /// other nodes are fenced, and must join again with empty data directories.
+    Recover(RecoverArgs),
+}
+
+/// `levada cluster recover`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct RecoverArgs {
+    /// Do not ask
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// `levada cluster drain`.

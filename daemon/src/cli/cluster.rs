@@ -5,7 +5,7 @@
 use super::{
     CliError,
     args::{ClusterArgs, ClusterCommand},
-    config,
+    cluster_recover, config,
     endpoint::Endpoint,
     output::{Output, print, say},
     remote::{Rest, Target, block_on},
@@ -25,6 +25,15 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
     let (request, done) = match &arguments.command {
         Some(ClusterCommand::Secret) => return print_secret(arguments),
+        Some(ClusterCommand::Recover(recover)) => {
+            if arguments.node.is_some() || arguments.access.names_target() {
+                return Err(CliError::config(
+                    "recover works on a data directory of this machine: name it with --data-dir, and name no node",
+                ));
+            }
+            let settings = config::settings(&arguments.inputs)?;
+            return cluster_recover::run(&settings, log_dir(&settings), recover.yes, arguments.access.output);
+        }
         None => (NodeRequest::Status, String::new()),
         Some(ClusterCommand::Drain(drain)) => {
             let done = if drain.undo {
@@ -100,7 +109,7 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer
         None
     };
     let settings = config::settings(&arguments.inputs)?;
-    let given = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);
+    let given = settings.get(keys::node::JOIN_SECRET).map(|secret| secret.trim().to_owned());
     // Who may not read the secret may still ask on the node's own machine, where its listeners are on loopback.
     let secret = given.or_else(|| JoinSecret::read(&Env::real(), &log_dir(&settings)).ok().flatten());
     let hint = if secret.is_none() { "; from another machine, set LEVADA_NODE_JOIN_SECRET" } else { "" };

@@ -4,6 +4,7 @@
 mod acls;
 mod args;
 mod cluster;
+mod cluster_recover;
 mod complete;
 mod completions;
 mod config;

@@ -26,10 +26,12 @@ impl RestAddress {
         Self::parse(listener).map_err(|mend| NodeError::Config(format!("worker.listeners = `{listener}` {mend}")))
     }
 
-    /// Reads `worker.schema.registry.listen`; `None` where the registry has no port of its own.
-    pub(super) fn of_registry(settings: &Settings) -> Result<Option<Self>, NodeError> {
+    /// Reads `worker.schema.registry.listen`; `None` where the registry has no port of its own. Without a scheme it has that of
+    /// the `rest` listener, because both take the same credentials.
+    pub(super) fn of_registry(settings: &Settings, rest: &Self) -> Result<Option<Self>, NodeError> {
         let Some(listener) = settings.get(keys::worker::SCHEMA_REGISTRY_LISTEN) else { return Ok(None) };
-        let address = if listener.contains("://") { listener.to_owned() } else { format!("http://{listener}") };
+        let address =
+            if listener.contains("://") { listener.to_owned() } else { format!("{}://{listener}", rest.scheme()) };
         let wrong = |mend| NodeError::Config(format!("worker.schema.registry.listen = `{listener}` {mend}"));
         Self::parse(&address).map(Some).map_err(wrong)
     }
@@ -82,6 +84,18 @@ mod tests {
         ] {
             assert!(RestAddress::parse(wrong).unwrap_err().contains(mend), "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_registry_follows_the_tls_of_the_rest_listener() {
+        let is_https = |rest: &str, registry: &str| {
+            let settings = Settings::default().with(keys::worker::SCHEMA_REGISTRY_LISTEN, registry);
+            RestAddress::of_registry(&settings, &RestAddress::parse(rest).unwrap()).unwrap().unwrap().is_https
+        };
+        assert!(is_https("https://127.0.0.1:1", "127.0.0.1:2"));
+        assert!(
+            !is_https("http://127.0.0.1:1", "127.0.0.1:2") && !is_https("https://127.0.0.1:1", "http://127.0.0.1:2")
+        );
     }
 
     #[test]

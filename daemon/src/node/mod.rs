@@ -20,7 +20,7 @@ mod worker;
 use crate::config::{Key, Settings, Table, keys};
 use address::RestAddress;
 pub(crate) use doctor::Doctor;
-use levada_broker::{Broker, BrokerConfig, StartError};
+use levada_broker::{Broker, BrokerConfig, StartError, cluster::SecretError};
 use levada_connect::{
     herder::{Herder, HerderHandle, Workload},
     history::History,
@@ -30,13 +30,14 @@ use levada_connect::{
 };
 use levada_env::Env;
 use levada_rest::{
-    LogHealth, RestServer, RestState, ServerOptions, ServerStop,
+    LogHealth, RestServer, RestState, ServerOptions, ServerStop, Startup,
     admin::{InternalTopics, LagHistory, LogAdmin, LogAdminOptions},
 };
 use levada_telemetry::LogControl;
 use log::Log;
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use tokio::sync::watch;
 
 /// The version of Kafka Connect whose interface this is; tools read it from `GET /`.
 const CONNECT_VERSION: &str = "4.3.1";
@@ -68,7 +69,7 @@ impl Node {
     pub async fn start(env: Env, settings: Settings, logs: LogControl) -> Result<Self, NodeError> {
         let address = RestAddress::from_settings(&settings)?;
         let registry = Arc::new(plugins::registry(&env, &settings).await?);
-        // Bound before the log is opened, so that a taken port is told at once; connections wait until it serves.
+        // Bound before the log is opened, so that a taken port is told at once.
         let server = RestServer::bind(address.socket, server_options(&settings))
             .map_err(|cause| environment(&format!("the REST address {} can't be used", address.socket), &cause))?;
         let server = server.with_tls(security::rest_tls(&env, &settings, &address)?);
@@ -78,7 +79,7 @@ impl Node {
         if external.is_some() {
             config.listeners.clear();
         }
-        let own = RestAddress::of_registry(&settings)?;
+        let own = RestAddress::of_registry(&settings, &address)?;
         let addresses: Vec<&RestAddress> = own.iter().chain([&address]).collect();
         for word in security::open_listeners(&config, &addresses, users.is_some()) {
             tracing::warn!("{word}");
@@ -94,10 +95,13 @@ impl Node {
         };
         let bound = server.local_addr().map_err(|cause| environment("the REST address is unknown", &cause))?;
         let advertised = address.advertised(bound, &settings);
+        let progress = watch::Sender::new("it connects to Kafka".to_owned());
+        let (startup, router) = Startup::new(progress.subscribe(), settings.get(keys::worker::REST_REQUEST_TIMEOUT_MS));
+        let rest = server.serve(router);
 
         let log = match external {
             Some(servers) => external::connect(&env, &settings, &servers).await?,
-            None => Log::embedded(&env, start_broker(&env, &settings, config).await?, &settings),
+            None => Log::embedded(&env, start_broker(&env, &settings, config, progress).await?, &settings),
         };
         let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
@@ -167,7 +171,7 @@ impl Node {
             headers: Arc::new(worker::headers(&settings)?),
         };
         let registry = own.map(|server| server.serve(levada_rest::registry_router(state.clone())));
-        let rest = server.serve(levada_rest::router(state));
+        startup.finish(levada_rest::router(state));
         tracing::info!(
             data_dir = settings.get(keys::node::DATA_DIR),
             "ready: Kafka on {}, REST on {}://{advertised}",
@@ -191,9 +195,12 @@ impl Node {
         if let Some(registry) = self.registry {
             registry.stop().await;
         }
-        // Tasks first: if several nodes stop at once, their last commits need the ISRs that the hand-over shrinks.
+        // Before sinks and the worker leave their groups: a coordinator that is about to move would forget that.
+        if let Some(broker) = &self.broker {
+            broker.hand_over_groups().await;
+        }
+        // Tasks before partitions: if several nodes stop at once, their last commits need the ISRs that the hand-over shrinks.
         self.herder.shutdown().await;
-        // Before the worker leaves its group: a coordinator that is about to move would forget the leave.
         if let Some(broker) = &self.broker {
             broker.hand_over().await;
         }
@@ -221,7 +228,12 @@ fn log_health(broker: Option<Broker>, herder: HerderHandle) -> Arc<dyn Fn() -> L
     })
 }
 
-async fn start_broker(env: &Env, settings: &Settings, mut config: BrokerConfig) -> Result<Broker, NodeError> {
+async fn start_broker(
+    env: &Env,
+    settings: &Settings,
+    mut config: BrokerConfig,
+    progress: watch::Sender<String>,
+) -> Result<Broker, NodeError> {
     let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));
     let log_dir = data_dir.join("log");
     let require_data = settings.get(keys::node::REQUIRE_DATA);
@@ -233,8 +245,11 @@ async fn start_broker(env: &Env, settings: &Settings, mut config: BrokerConfig) 
     config.require_data = require_data;
     config.join = settings.get(keys::node::JOIN).map(str::to_owned);
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);
-    Broker::start(env.clone(), config).await.map_err(|error| match error {
-        StartError::Conflict(_) => NodeError::Config(one_line(&error.to_string())),
+    config.secondary_join_secret = settings.get(keys::node::JOIN_SECONDARY_SECRET).map(str::to_owned);
+    Broker::start_with_progress(env.clone(), config, progress).await.map_err(|error| match error {
+        StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) => {
+            NodeError::Config(one_line(&error.to_string()))
+        }
         _ => NodeError::Environment(one_line(&error.to_string())),
     })
 }

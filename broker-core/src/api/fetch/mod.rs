@@ -25,7 +25,7 @@ use super::throttle;
 use super::{Answer, Begun, new_leader};
 use crate::log::{FileRange, PartitionLog};
 use crate::replica::{FetchSignal, FollowerId, Reader, Watch};
-use crate::security::{Operation, QuotaKind, Resource};
+use crate::security::QuotaKind;
 
 pub(super) use self::session::SessionError;
 pub(crate) use self::session_cache::FetchSessionCache;
@@ -155,10 +155,5 @@ impl Fetch {
             None if self.read_committed => Reader::Stable,
             None => Reader::Consumer,
         }
-    }
-
-    fn may_read(&self, topic: &str) -> bool {
-        self.follower.is_some()
-            || self.services.authorizer.allows(&self.ctx.principal, Operation::Read, Resource::topic(topic))
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_wire::messages::fetch::{AbortedTransaction, LeaderIdAndEpoch, PartitionData};
-use levada_wire::{ErrorCode, External, RecordSet};
+use levada_wire::{External, RecordSet};
 
 use super::response::{diverging, empty, gap};
 use super::session::{PartitionKey, TopicKey, Wanted};
@@ -13,6 +13,7 @@ use crate::api::new_leader;
 use crate::api::response_memory::HeldMemory;
 use crate::log::{LogError, LogRead, PartitionLog, ReadData};
 use crate::replica::{GrowthMark, Partition, ReadWish, Reader, ReplicaError, TopicRef};
+use crate::security::Operation;
 
 /// What a slice takes beside its bytes.
 const SLICE_OVERHEAD: usize = 64;
@@ -100,17 +101,19 @@ impl Fetch {
         first: bool,
     ) -> Result<(PartitionData, usize, Option<Watched>), ReplicaError> {
         let topic = topic_ref(wanted);
+        let mut data = empty(wanted);
+        if self.follower.is_none()
+            && let Err(code) = self.services.authorize_topic(&self.ctx.principal, Operation::Read, topic)
+        {
+            data.error_code = code.code();
+            return Ok((data, 0, None));
+        }
         let replicas = &self.services.replicas;
         let partition = match self.rack.as_str() {
             // Who does not say where he is gets on with the leader alone.
             "" => replicas.partition(topic, wanted.key.1).await?,
             _ => replicas.readable(topic, wanted.key.1).await?,
         };
-        let mut data = empty(wanted);
-        if !self.may_read(partition.topic()) {
-            data.error_code = ErrorCode::TopicAuthorizationFailed.code();
-            return Ok((data, 0, None));
-        }
         partition.check_epoch(wanted.leader_epoch)?;
         self.services.metrics.fetch_reads.add(1);
         let reader = self.reader();

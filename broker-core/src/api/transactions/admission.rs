@@ -72,7 +72,7 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
             let name = partition.topic();
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
             if partition.log().has_transaction(producer.id, producer.epoch)
-                || !services.authorizer.allows(&ctx.principal, Operation::Write, Resource::topic(name))
+                || !services.authorizer.would_allow(&ctx.principal, Operation::Write, Resource::topic(name))
             {
                 continue;
             }

@@ -208,8 +208,9 @@ pub(in crate::api) async fn handle(
     ctx: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let may = |operation| services.authorizer.allows(&ctx.principal, operation, Resource::CLUSTER);
-    let allowed = ctx.is_node() || may(Operation::ClusterAction) || may(Operation::Alter);
+    let allowed = ctx.is_node()
+        || services.authorizer.would_allow(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER)
+        || services.authorizer.allows(&ctx.principal, Operation::Alter, Resource::CLUSTER);
     let mut markers = Vec::with_capacity(request.markers.len());
     for wanted in request.markers {
         let mut partitions = Partitions::new();

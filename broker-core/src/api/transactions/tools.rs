@@ -18,7 +18,7 @@ use crate::api::services::Services;
 use crate::coordinator::transaction::{Transaction, TransactionState};
 use crate::log::LogError;
 use crate::replica::TopicRef;
-use crate::security::Operation;
+use crate::security::{Operation, Resource};
 
 /// Tells the state of transactional ids, and which partitions their open transactions have written to.
 pub(in crate::api) async fn describe(
@@ -35,12 +35,16 @@ pub(in crate::api) async fn describe(
         };
         states.push(match described {
             Ok(transaction) => {
-                described_state(id, transaction, |topic| allows_topic(services, ctx, Operation::Describe, topic))
+                described_state(id, transaction, |topic| is_visible(services, ctx, Resource::topic(topic)))
             }
             Err(code) => Described { error_code: code.code(), transactional_id: id, ..Described::default() },
         });
     }
     DescribeTransactionsResponse { transaction_states: states, ..Default::default() }
+}
+
+fn is_visible(services: &Services, ctx: &RequestContext, resource: Resource<'_>) -> bool {
+    services.authorizer.would_allow(&ctx.principal, Operation::Describe, resource)
 }
 
 fn described_state(id: String, transaction: Transaction, may_see: impl Fn(&str) -> bool) -> Described {
@@ -87,10 +91,9 @@ pub(in crate::api) fn list(
             && (request.duration_filter < 0 || (is_open && age > request.duration_filter))
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     };
-    let wanted = listed
-        .transactions
-        .into_iter()
-        .filter(|(id, transaction)| is_wanted(id, transaction) && allows_id(services, ctx, Operation::Describe, id));
+    let wanted = listed.transactions.into_iter().filter(|(id, transaction)| {
+        is_wanted(id, transaction) && is_visible(services, ctx, Resource::transactional_id(id))
+    });
     let transaction_states = wanted.map(|(transactional_id, transaction)| ListedState {
         transactional_id,
         producer_id: transaction.producer.id,

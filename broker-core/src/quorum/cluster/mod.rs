@@ -14,6 +14,7 @@ mod log_election;
 #[cfg(test)]
 mod log_election_tests;
 mod reassignment;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub(crate) use log_election::{
     ElectionMode, LogPosition, ReplicaReport, Reports, elect_by_logs, may_be_electable, reclaim,
 };
 pub(crate) use reassignment::{ReassignmentError, reassign};
+pub(crate) use takeover::{take_over_all, transfer_leadership};
 
 /// What topics want of the controller.
 pub trait TopicRules {

@@ -16,6 +16,7 @@ mod quorum;
 mod runtime;
 mod snapshot;
 mod state_machine;
+mod survivor;
 #[cfg(test)]
 mod tests;
 
@@ -29,3 +30,4 @@ pub(crate) use quorum::{MemberState, RaftError, RaftOptions, RaftQuorum};
 #[cfg(test)]
 pub(crate) use runtime::SeedGuard;
 pub(crate) use state_machine::Start;
+pub(crate) use survivor::Survivor;

@@ -6,4 +6,9 @@ use levada_client::scram::ScramCredential;
 pub trait Credentials: Send + Sync {
     /// The SCRAM-SHA-256 credential of a node's user name ([`crate::security::NODE_USER`]).
     fn scram(&self, user: &str) -> Option<ScramCredential>;
+
+    /// Another credential that is accepted for that user during a rotation. It has the same salt and iterations.
+    fn secondary(&self) -> Option<ScramCredential> {
+        None
+    }
 }

@@ -182,11 +182,12 @@ impl Logins {
     }
 
     fn scram(&self, mechanism: ScramMechanism, exchange: &mut ScramExchange, users: bool, token: &[u8]) -> Step {
-        let find = |user: &str| {
+        let find = |user: &str| -> Vec<ScramCredential> {
             if user == NODE_USER {
-                self.nodes.scram(user).filter(|credential| credential.mechanism == mechanism)
+                let accepted = self.nodes.scram(user).into_iter().chain(self.nodes.secondary());
+                accepted.filter(|credential| credential.mechanism == mechanism).collect()
             } else {
-                self.quorum.image().scram_credential(user, mechanism).filter(|_| users).cloned()
+                self.quorum.image().scram_credential(user, mechanism).filter(|_| users).into_iter().cloned().collect()
             }
         };
         let mut nonce = [0; 18];

@@ -19,8 +19,8 @@ pub(super) struct ScramExchange {
 
 struct Awaited {
     user: String,
-    /// None for a user who does not exist.
-    credential: Option<ScramCredential>,
+    /// Any of them is accepted; they share a salt. Empty for a user who does not exist.
+    credentials: Vec<ScramCredential>,
     /// Base64 of the first message's header, which the last one repeats.
     channel: String,
     client_nonce: String,
@@ -60,7 +60,7 @@ impl ScramExchange {
         token: &[u8],
         nonce: &[u8],
         salt_key: &[u8],
-        find: impl FnOnce(&str) -> Option<ScramCredential>,
+        find: impl FnOnce(&str) -> Vec<ScramCredential>,
     ) -> Result<Progress, Failure> {
         let text = std::str::from_utf8(token).map_err(|_| "the SCRAM message is not UTF-8")?;
         match self.proof_awaited.take() {
@@ -75,7 +75,7 @@ impl ScramExchange {
         text: &str,
         nonce: &[u8],
         salt_key: &[u8],
-        find: impl FnOnce(&str) -> Option<ScramCredential>,
+        find: impl FnOnce(&str) -> Vec<ScramCredential>,
     ) -> Result<Progress, Failure> {
         let odd = "the first SCRAM message cannot be read";
         let rest = text.strip_prefix("n,").ok_or("the client wants channel binding, or sent no SCRAM message")?;
@@ -86,8 +86,8 @@ impl ScramExchange {
         if !authorization.is_empty() && attribute(Some(authorization), 'a').and_then(unescape).as_ref() != Some(&user) {
             return Err(Failure { user: Some(user), reason: "the client asks to act as somebody else" });
         }
-        let credential = find(&user);
-        let (salt, iterations) = match &credential {
+        let credentials = find(&user);
+        let (salt, iterations) = match credentials.first() {
             Some(credential) => (credential.salt.clone(), credential.iterations),
             None => {
                 let mut salt = mechanism.sign(salt_key, user.as_bytes());
@@ -100,14 +100,14 @@ impl ScramExchange {
         let answer = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
         let channel = BASE64_STANDARD.encode(format!("n,{authorization},"));
         let said = format!("{bare},{answer}");
-        self.proof_awaited = Some(Awaited { user, credential, channel, client_nonce, nonce, said });
+        self.proof_awaited = Some(Awaited { user, credentials, channel, client_nonce, nonce, said });
         Ok(Progress::Answer(answer.into_bytes()))
     }
 }
 
 impl Awaited {
     fn check(self, text: &str) -> Result<Progress, Failure> {
-        let Self { user, credential, channel, client_nonce, nonce, said } = self;
+        let Self { user, credentials, channel, client_nonce, nonce, said } = self;
         // librdkafka before 2.8 puts the client's nonce in front once more.
         let is_ours = |given: &str| given == nonce || given.strip_prefix(&*client_nonce) == Some(&*nonce);
         let checked = || {
@@ -118,11 +118,12 @@ impl Awaited {
             if attribute(fields.next(), 'c') != Some(&*channel) || !attribute(fields.next(), 'r').is_some_and(is_ours) {
                 return Err("the last SCRAM message belongs to another login");
             }
-            let credential = credential.ok_or("there is no such user with this mechanism")?;
-            let auth_message = format!("{said},{without_proof}");
-            if !credential.proves(&auth_message, &proof) {
-                return Err("wrong password");
+            if credentials.is_empty() {
+                return Err("there is no such user with this mechanism");
             }
+            let auth_message = format!("{said},{without_proof}");
+            let proven = credentials.iter().find(|credential| credential.proves(&auth_message, &proof));
+            let credential = proven.ok_or("wrong password")?;
             Ok(format!("v={}", BASE64_STANDARD.encode(credential.server_signature(&auth_message))).into_bytes())
         };
         match checked() {
@@ -154,10 +155,12 @@ mod tests {
 
     const SALT_KEY: &[u8] = b"key";
 
-    fn pencil(user: &str) -> Option<ScramCredential> {
+    fn pencil(user: &str) -> Vec<ScramCredential> {
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         (user == "user")
             .then(|| ScramCredential::of_password(ScramMechanism::Sha256, "pencil", &salt, USUAL_ITERATIONS))
+            .into_iter()
+            .collect()
     }
 
     fn step(exchange: &mut ScramExchange, token: &str) -> Result<Progress, Failure> {
@@ -178,7 +181,7 @@ mod tests {
                     r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let awaited = || Awaited {
             user: "user".to_owned(),
-            credential: pencil("user"),
+            credentials: pencil("user"),
             channel: "biws".to_owned(),
             client_nonce: "rOprNGfwEbeRWgbNEkqO".to_owned(),
             nonce: "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0".to_owned(),

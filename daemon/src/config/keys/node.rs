@@ -23,13 +23,16 @@ keys! {
     /// mounted.
     REQUIRE_DATA: bool = "require.data", Kind::Boolean, default "false";
 
-    /// Kafka address, as HOST:PORT, of any node of the cluster that this node is to join. It matters at the first start
-    /// only.
+    /// Kafka address, as HOST:PORT, of any node of the cluster that this node is to join. At later starts it helps to
+    /// find nodes that have moved.
     JOIN: Option<Text> = "join", Kind::Text;
 
     /// What `levada cluster secret` prints on a node of that cluster. Needed where its listeners can be reached from
-    /// other machines.
+    /// other machines. A new value must have at least 16 characters, and replaces the stored one.
     JOIN_SECRET: Option<Text> = "join.secret", Kind::Text;
+
+    /// Another join secret that this node accepts from others, for a rotation without downtime.
+    JOIN_SECONDARY_SECRET: Option<Text> = "join.secondary.secret", Kind::Text;
 
     /// Longest orderly stop; after it the process ends as it is.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";

@@ -42,7 +42,7 @@ keys! {
     SSL_PREFIX: Prefix = "ssl.", Kind::Prefix;
 
     /// Address of a listener of the schema registry alone, as HOST:PORT; without it the registry answers below
-    /// /registry of the REST API.
+    /// /registry of the REST API. It uses TLS if the REST listener does, unless it begins with http://.
     SCHEMA_REGISTRY_LISTEN: Option<Text> = "schema.registry.listen", Kind::Text;
 
     /// Whether the built-in schema registry runs. Unset: only with the broker of this process.
@@ -207,7 +207,7 @@ keys! {
     SESSION_TIMEOUT_MS: Duration = "session.timeout.ms", MILLIS, default "6000";
 
     /// Time between heartbeats of a worker; at most a third of the session.
-    HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "1500";
+    HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "500";
 
     /// Longest wait for all workers to join a rebalance.
     REBALANCE_TIMEOUT_MS: Duration = "rebalance.timeout.ms", MILLIS, default "60000";

@@ -13,7 +13,11 @@ impl GroupCoordinator {
         self.find_described(group).await.unwrap_or_else(|error| DescribedGroup {
             group_id: group.to_owned(),
             error_code: error.code(),
-            error_message: Some(error.to_string()),
+            // Apache Kafka's tools print this message.
+            error_message: Some(match error {
+                GroupError::GroupIdNotFound => format!("Group {group} not found."),
+                _ => error.to_string(),
+            }),
             ..DescribedGroup::default()
         })
     }

@@ -88,7 +88,7 @@ fn missing(group: &str, version: i16) -> DescribedGroup {
     if version < NOT_FOUND {
         return dead;
     }
-    let error_message = Some(format!("group {group} not found"));
+    let error_message = Some(format!("Group {group} not found."));
     DescribedGroup { error_code: ErrorCode::GroupIdNotFound as i16, error_message, ..dead }
 }
 

@@ -13,7 +13,7 @@ const KINDS: usize = 64;
 
 /// The limit on each kind of line.
 #[derive(Debug, Default)]
-pub(super) struct LogLimit(Mutex<BTreeMap<String, Limited>>);
+pub(crate) struct LogLimit(Mutex<BTreeMap<String, Limited>>);
 
 #[derive(Debug)]
 struct Limited {

@@ -1,0 +1,87 @@
+//! `levada cluster recover`: makes a stopped node the only voter of its cluster, after showing what may be lost.
+
+use super::{
+    CliError,
+    output::{Format, Output, say},
+    remote::block_on,
+};
+use crate::{config::Settings, node::own_tls};
+use levada_broker::cluster::{Recovery, RecoveryError, RecoveryReport, Risk};
+use levada_env::Env;
+use std::{
+    fmt::Write as _,
+    io::{self, IsTerminal, Write as _},
+    path::PathBuf,
+};
+
+/// Partitions that the text names one by one.
+const LISTED: usize = 50;
+
+pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, format: Format) -> Result<(), CliError> {
+    let env = Env::real();
+    let tls = own_tls(&env, settings).map_err(|error| CliError::config(error.to_string()))?;
+    let failed = |error: RecoveryError| CliError::runtime(error.to_string());
+    block_on(async {
+        let recovery = Recovery::prepare(env, log_dir, tls).await.map_err(failed)?;
+        let report = recovery.report();
+        let names = report.at_risk.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
+        let output = Output { data: serde_json::json!(report), names, text: render(&report) };
+        if let Err(error) = output.print(format).and_then(|()| if is_confirmed { Ok(()) } else { confirm() }) {
+            recovery.cancel().await;
+            return Err(error);
+        }
+        recovery.commit().await.map_err(failed)?;
+        say(&format!(
+            "node {} is now the only node of its cluster. Start it, then add nodes with empty data directories and --join",
+            report.node_id
+        ));
+        Ok(())
+    })
+}
+
+fn confirm() -> Result<(), CliError> {
+    if !io::stdin().is_terminal() {
+        return Err(CliError::config("nothing was changed; pass --yes to recover this node"));
+    }
+    eprint!("Recover this node? This cannot be undone. [y/N] ");
+    let _ = io::stderr().flush();
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply).map_err(|cause| CliError::runtime(format!("standard input: {cause}")))?;
+    match reply.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CliError::runtime("nothing was changed")),
+    }
+}
+
+fn render(report: &RecoveryReport) -> String {
+    let RecoveryReport { cluster_id, node_id, removed_nodes, partitions, at_risk, unknown_topics } = report;
+    // Writing to a String can't fail.
+    let mut text = format!(
+        "Node {node_id} becomes the only node of cluster {cluster_id}, and leads all {partitions} partition(s).\n"
+    );
+    for (id, address) in removed_nodes {
+        let _ = writeln!(text, "Node {id} at {address} is removed, and can never rejoin with its data.");
+    }
+    text.push_str(
+        "\nMay be lost:\n  everything that the cluster accepted after this node lost contact with it, or after this backup was taken:\n    \
+         records, consumer and connector offsets, topics, connectors, schemas, users and ACLs\n",
+    );
+    for at in at_risk.iter().take(LISTED) {
+        let loss = match at.risk {
+            Risk::NoReplica => "all records; this node has no replica".to_owned(),
+            Risk::Damaged => "the records that are missing or damaged in this replica".to_owned(),
+            Risk::OutOfSync => format!("records from offset {} on; this replica was not in sync", at.log_end_offset),
+        };
+        let _ = writeln!(text, "  {}-{}: {loss}", at.topic, at.partition);
+    }
+    if at_risk.len() > LISTED {
+        let _ = writeln!(text, "  records of {} more partition(s); -o json lists all", at_risk.len() - LISTED);
+    }
+    for topic in unknown_topics {
+        let _ = writeln!(text, "  topic {topic}: this node's metadata lacks it, so its directories will be set aside");
+    }
+    if at_risk.is_empty() {
+        text.push_str("\nEvery partition has a replica here that was in sync, as far as this node knows.\n");
+    }
+    text
+}
