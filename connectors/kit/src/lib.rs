@@ -6,6 +6,7 @@
 //! - `template`: file names from `{{topic}}` and similar variables, by the rules of Aiven's connectors.
 
 pub mod jdbc;
+pub mod local_files;
 #[cfg(feature = "storage")]
 pub mod partition;
 #[cfg(feature = "storage")]

@@ -1,0 +1,221 @@
+//! Keeps connectors away from the node's own files, and inside `file.allowed.paths` (invariant 12).
+//!
+//! The node installs one [`FilePolicy`] at its start, and checks the paths that a configuration names. A connector calls [`open`]
+//! or [`check`] for each path that it finds or builds later, since links and directories change while it runs.
+
+use std::{
+    fs::{self, File, Metadata, OpenOptions},
+    io,
+    os::{fd::AsRawFd, unix::fs::MetadataExt},
+    path::{Component, Path, PathBuf},
+    sync::{Arc, PoisonError, RwLock},
+};
+
+/// Linux's own limit of symbolic links in one path.
+const MAX_LINKS: usize = 40;
+/// Files below `/proc` that show a process's secrets.
+const PROCESS_SECRETS: [&str; 3] = ["environ", "cmdline", "mem"];
+
+static POLICY: RwLock<Option<Arc<FilePolicy>>> = RwLock::new(None);
+
+/// Which local files connectors may use.
+#[derive(Clone, Debug, Default)]
+pub struct FilePolicy {
+    /// Files and directories of the node. They need not exist.
+    pub protected: Vec<PathBuf>,
+    /// Directories from which the node loads `*.so` files. Other files in them are not protected.
+    pub library_directories: Vec<PathBuf>,
+    /// If not empty, the only files and directories that connectors may use.
+    pub allowed: Vec<PathBuf>,
+}
+
+/// Applies `policy` to all built-in connectors of this process.
+pub fn install(policy: FilePolicy) {
+    *POLICY.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(policy));
+}
+
+fn installed() -> Option<Arc<FilePolicy>> {
+    POLICY.read().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// Checks that a connector may read, write, move or list `path`, which need not exist. Costs a few system calls for each component.
+///
+/// # Errors
+/// `PermissionDenied`, with the reason and without the path.
+pub fn check(path: &Path) -> io::Result<()> {
+    installed().map_or(Ok(()), |policy| policy.check(path))
+}
+
+/// Opens `path` if [`check`] allows it. `options` must not truncate.
+///
+/// # Errors
+/// Those of [`check`] and of [`OpenOptions::open`].
+pub fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
+    let Some(policy) = installed() else { return options.open(path) };
+    policy.check(path)?;
+    let file = options.open(path)?;
+    // A link may have changed between the check and the open. The kernel knows which file this is.
+    if let Ok(opened) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
+        && file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.nlink() > 0)
+    {
+        policy.check(&opened)?;
+    }
+    Ok(file)
+}
+
+impl FilePolicy {
+    /// Like [`check`], with this policy.
+    ///
+    /// # Errors
+    /// `PermissionDenied`, with the reason and without the path.
+    pub fn check(&self, path: &Path) -> io::Result<()> {
+        let real = resolve(path);
+        let reason = if self.protects(&real) {
+            "it is one of the node's own files (state, configuration, secrets or program), which connectors may not use; choose another path"
+        } else if !self.allowed.is_empty() && !self.allowed.iter().any(|allowed| real.starts_with(resolve(allowed))) {
+            "it is outside worker.file.allowed.paths; choose a path below one of those, or add this one to that key"
+        } else {
+            return Ok(());
+        };
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, reason))
+    }
+
+    fn protects(&self, real: &Path) -> bool {
+        if real.starts_with("/proc") && PROCESS_SECRETS.iter().any(|name| real.ends_with(name)) {
+            return true;
+        }
+        if real.extension().is_some_and(|extension| extension == "so")
+            && self.library_directories.iter().any(|directory| real.starts_with(resolve(directory)))
+        {
+            return true;
+        }
+        let lineage: Vec<Metadata> = real.ancestors().filter_map(|path| fs::metadata(path).ok()).collect();
+        let hard_link = lineage.first().filter(|file| file.is_file() && file.nlink() > 1);
+        self.protected.iter().any(|own| match fs::metadata(own) {
+            // By identity, which also covers bind mounts and hard links.
+            Ok(metadata) => {
+                lineage.iter().any(|known| is_same(known, &metadata))
+                    || hard_link.is_some_and(|file| file.dev() == metadata.dev() && contains(own, file))
+            }
+            Err(_) => real.starts_with(resolve(own)),
+        })
+    }
+}
+
+fn is_same(one: &Metadata, other: &Metadata) -> bool {
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
+}
+
+/// Whether `file` has a name below `directory`.
+fn contains(directory: &Path, file: &Metadata) -> bool {
+    let mut pending = vec![directory.to_owned()];
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_dir() => pending.push(entry.path()),
+                Ok(metadata) if is_same(&metadata, file) => return true,
+                _ => {}
+            }
+        }
+    }
+    false
+}
+
+/// The absolute path without links. Unlike `canonicalize` it accepts missing components, and follows a link to a missing file:
+/// a sink would create that file.
+fn resolve(path: &Path) -> PathBuf {
+    let mut rest = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let (mut real, mut links) = (PathBuf::new(), 0);
+    loop {
+        let mut components = rest.components();
+        let Some(first) = components.next() else { return real };
+        let mut next = components.as_path().to_owned();
+        match first {
+            Component::CurDir => {}
+            Component::ParentDir => drop(real.pop()),
+            Component::RootDir | Component::Prefix(_) => real = PathBuf::from("/"),
+            Component::Normal(name) => {
+                real.push(name);
+                if links < MAX_LINKS
+                    && let Ok(target) = fs::read_link(&real)
+                {
+                    links += 1;
+                    real.pop();
+                    next = target.join(next);
+                }
+            }
+        }
+        rest = next;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::symlink;
+
+    fn node() -> (tempfile::TempDir, FilePolicy) {
+        let home = tempfile::tempdir().unwrap();
+        let at = |name: &str| home.path().join(name);
+        fs::create_dir_all(at("data/log/topic-0")).unwrap();
+        fs::create_dir_all(at("data/in")).unwrap();
+        for file in ["data/log/topic-0/0.log", "users", "data/in/a.csv"] {
+            fs::write(at(file), "x").unwrap();
+        }
+        let protected = vec![at("data/log"), at("users"), at("levada.toml")];
+        let policy = FilePolicy { protected, library_directories: vec![at("plugins")], allowed: Vec::new() };
+        (home, policy)
+    }
+
+    #[test]
+    fn rejects_own_files_under_any_name() {
+        let (home, policy) = node();
+        let at = |name: &str| home.path().join(name);
+        symlink("../log", at("data/in/directory")).unwrap();
+        symlink(at("data/log/missing"), at("dangling")).unwrap();
+        symlink("dangling", at("chain")).unwrap();
+        fs::hard_link(at("data/log/topic-0/0.log"), at("segment")).unwrap();
+        fs::hard_link(at("users"), at("data/in/users")).unwrap();
+        let direct = ["data/log", "data/log/new/file", "users", "levada.toml", "plugins/a/b.so", "data/none/../log/x"];
+        let linked =
+            ["data/in/directory/x", "data/in/directory/../log", "dangling", "chain", "segment", "data/in/users"];
+        for path in direct.into_iter().chain(linked).chain(["/proc/self/environ"]) {
+            assert!(policy.check(&at(path)).is_err_and(|error| error.to_string().contains("own files")), "{path}");
+        }
+    }
+
+    #[test]
+    fn accepts_other_paths_below_the_data_directory() {
+        let (home, policy) = node();
+        let at = |name: &str| home.path().join(name);
+        symlink("loop", at("loop")).unwrap();
+        fs::hard_link(at("data/in/a.csv"), at("b.csv")).unwrap();
+        for path in ["data", "data/logs/a", "data/in/a.csv", "b.csv", "plugins/out.txt", "loop", "/dev/null"] {
+            assert!(policy.check(&at(path)).is_ok(), "{path}");
+        }
+    }
+
+    #[test]
+    fn links_do_not_leave_the_allowed_paths() {
+        let (home, policy) = node();
+        let at = |name: &str| home.path().join(name);
+        let policy = FilePolicy { allowed: vec![at("data")], ..policy };
+        symlink(at("elsewhere"), at("data/in/out")).unwrap();
+        assert!(policy.check(&at("data/in/new")).is_ok());
+        assert!(policy.check(&at("data/log/x")).is_err());
+        for path in ["data/in/out", "data/../x", "data2"] {
+            let error = policy.check(&at(path)).unwrap_err();
+            assert!(error.to_string().contains("file.allowed.paths"), "{path}");
+        }
+    }
+
+    #[test]
+    fn open_creates_nothing_in_a_protected_directory() {
+        let (home, policy) = node();
+        install(policy);
+        let create = |name: &str| open(&home.path().join(name), File::options().create(true).append(true));
+        assert_eq!(create("data/log/new").unwrap_err().kind(), io::ErrorKind::PermissionDenied);
+        assert!(!home.path().join("data/log/new").exists());
+        assert!(create("data/new").is_ok());
+    }
+}
