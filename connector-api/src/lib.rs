@@ -18,6 +18,7 @@ mod connector;
 mod error;
 pub mod java_text;
 mod offset;
+mod output;
 mod problem;
 mod progress;
 mod record;
@@ -38,6 +39,7 @@ pub use levada_connector_derive::ConfigEnum;
 /// Writes [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
 pub use levada_connector_derive::ConnectorConfig;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
+pub use output::{OutputRecord, OutputTopic};
 pub use problem::{Problem, Severity};
 pub use progress::{Done, Gauge, ItemProgress, Progress};
 pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, TimestampType};

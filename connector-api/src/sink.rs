@@ -1,7 +1,8 @@
 //! Sinks: from topics to the outside world.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, Problem, Progress, Result, SinkRecord,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, Problem,
+    Progress, Result, SinkRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -112,6 +113,12 @@ pub trait SinkTaskContext: Send + Sync {
     /// Reports what keeps the task from its work although none of its calls fails. The list stands in the connector's
     /// health until the next call replaces it; an empty one says that all is well.
     fn set_problems(&self, _problems: Vec<Problem>) {}
+
+    /// Writes records to a topic of the worker's cluster, and waits until they are acknowledged. After a retriable error some
+    /// of them may have been written.
+    fn publish(&self, topic: &OutputTopic, _records: &[OutputRecord]) -> Result<()> {
+        Err(ConnectorError::fatal(format!("this runtime cannot write a sink's records to topic {}", topic.name)))
+    }
 }
 
 /// Writes the records of the partitions it is given. Lives on a thread of its own.

@@ -148,6 +148,28 @@ pub trait SourceTaskContext: Send + Sync {
     fn take_signals(&self) -> Vec<TaskSignal> {
         Vec::new()
     }
+
+    /// The size above which a record for `topic` is certain to fail the task; `None` if it is unknown. It asks the cluster,
+    /// so do not call it for each record.
+    fn max_record_bytes(&self, _topic: &str) -> Option<usize> {
+        None
+    }
+
+    /// All committed offsets of the connector; empty if the runtime cannot list them.
+    fn stored_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        Ok(Vec::new())
+    }
+
+    /// Stores an offset at once, or deletes it with `None`. For migrating [`SourceTaskContext::stored_offsets`] in `start`: the
+    /// offset must not be ahead of the acknowledged records (invariant 7).
+    fn store_offset(&self, _partition: &SourcePartition, _offset: Option<&SourceOffset>) -> Result<()> {
+        Err(ConnectorError::fatal("this runtime cannot migrate offsets"))
+    }
+
+    /// The value of a key before config providers replaced its placeholders; `None` if it has none.
+    fn unresolved_value(&self, _key: &str) -> Option<String> {
+        None
+    }
 }
 
 /// A topic whose records are signals for a task.

@@ -1,8 +1,8 @@
 //! The runtime's side of a task, for tests.
 
 use crate::{
-    ConnectorError, Problem, Progress, Result, SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition,
-    SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalTopic, SinkRecord, SinkTaskContext,
+    SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
 };
 use std::{
     collections::BTreeMap,
@@ -76,9 +76,21 @@ pub struct SourceContext {
     problems: Mutex<Vec<Problem>>,
     signals: Mutex<Vec<TaskSignal>>,
     accepted: Mutex<Option<SignalTopic>>,
+    max_record_bytes: Mutex<Option<usize>>,
+    unresolved: Mutex<BTreeMap<String, String>>,
 }
 
 impl SourceContext {
+    /// Sets the largest record that topics accept.
+    pub fn set_max_record_bytes(&self, bytes: usize) {
+        *lock(&self.max_record_bytes) = Some(bytes);
+    }
+
+    /// Sets the value that a key had before its placeholders were replaced.
+    pub fn set_unresolved_value(&self, key: &str, value: &str) {
+        lock(&self.unresolved).insert(key.to_owned(), value.to_owned());
+    }
+
     /// Signals the task.
     pub fn signal(&self, signal: TaskSignal) {
         lock(&self.signals).push(signal);
@@ -157,6 +169,27 @@ impl SourceTaskContext for SourceContext {
         std::mem::take(&mut lock(&self.signals))
     }
 
+    fn max_record_bytes(&self, _topic: &str) -> Option<usize> {
+        *lock(&self.max_record_bytes)
+    }
+
+    fn stored_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        let stored = lock(&self.offsets.0);
+        Ok(stored.iter().filter_map(|(key, offset)| Some((serde_json::from_str(key).ok()?, offset.clone()))).collect())
+    }
+
+    fn store_offset(&self, partition: &SourcePartition, offset: Option<&SourceOffset>) -> Result<()> {
+        match offset {
+            Some(offset) => self.offsets.set(partition, offset.clone()),
+            None => drop(lock(&self.offsets.0).remove(&key(partition))),
+        }
+        Ok(())
+    }
+
+    fn unresolved_value(&self, key: &str) -> Option<String> {
+        lock(&self.unresolved).get(key).cloned()
+    }
+
     fn warn(&self, text: &str) {
         lock(&self.warnings).push(text.to_owned());
     }
@@ -175,9 +208,15 @@ pub struct SinkContext {
     topic_id: Mutex<Option<String>>,
     progress: Mutex<Option<Progress>>,
     problems: Mutex<Vec<Problem>>,
+    published: Mutex<Vec<(String, OutputRecord)>>,
 }
 
 impl SinkContext {
+    /// The records that the task published, each with its topic.
+    pub fn published(&self) -> Vec<(String, OutputRecord)> {
+        lock(&self.published).clone()
+    }
+
     /// From now on records that the task reports count as handled, as with `errors.tolerance=all`.
     pub fn tolerate_errors(&self) {
         self.tolerant.store(true, Ordering::SeqCst);
@@ -256,6 +295,11 @@ impl SinkTaskContext for SinkContext {
         if self.lossy.load(Ordering::SeqCst) && !lock(&self.reported).is_empty() {
             return Err(ConnectorError::fatal("the dead letter queue refuses records"));
         }
+        Ok(())
+    }
+
+    fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {
+        lock(&self.published).extend(records.iter().map(|record| (topic.name.clone(), record.clone())));
         Ok(())
     }
 

@@ -59,6 +59,19 @@ impl OffsetStore for Nothing {
         Box::pin(async { Ok(vec![None; partitions.len()]) })
     }
 
+    fn list<'a>(&'a self, _: &'a str) -> BoxFuture<'a, levada_bus::Result<Vec<(SourcePartition, SourceOffset)>>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn replace<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a [levada_connector_api::OffsetChange],
+        _: &'a OwnerToken,
+    ) -> BoxFuture<'a, levada_bus::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn records<'a>(
         &'a self,
         _: &'a str,

@@ -1,11 +1,12 @@
 //! What a sink task sees of the runtime.
 
-use super::{dead_letters::Failed, record::SharedDeadLetters};
+use super::{dead_letters::Failed, outputs::Outputs, record::SharedDeadLetters};
 use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure};
 use bytes::Bytes;
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{
-    ConnectorError, ErrorKind, Problem, Progress, RawHeader, Result, SinkRecord, SinkTaskContext, TopicPartition,
+    ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
+    SinkTaskContext, TopicPartition,
 };
 use levada_converters::{Converter, HeaderConverter};
 use parking_lot::Mutex;
@@ -29,6 +30,7 @@ pub(super) struct Context {
     seeks: Mutex<Vec<(TopicPartition, i64)>>,
     /// Ids of the topics that the task reads, by name.
     topic_ids: Mutex<HashMap<Arc<str>, String>>,
+    outputs: Mutex<Outputs>,
 }
 
 /// What a reported record meets.
@@ -55,6 +57,7 @@ impl Context {
             reports,
             seeks: Mutex::default(),
             topic_ids: Mutex::default(),
+            outputs: Mutex::default(),
         }
     }
 
@@ -156,6 +159,11 @@ impl SinkTaskContext for Context {
         letters.settle(shared, self.reports.timeout).map_err(unreported)?;
         // A task whose partitions are another's is told that they are settled when they are not.
         if letters.is_settled() { Ok(()) } else { Err(ConnectorError::cancelled()) }
+    }
+
+    fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {
+        // Well within the deadline of the task's own call.
+        self.outputs.lock().publish(&self.shared, topic, records, self.reports.timeout / 4)
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {

@@ -9,6 +9,7 @@ mod context;
 mod dead_letters;
 mod offsets;
 mod options;
+mod outputs;
 mod record;
 mod runner;
 

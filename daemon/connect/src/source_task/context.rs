@@ -1,9 +1,9 @@
 //! What a source task sees of the runtime.
 
-use super::{OffsetStore, signals};
+use super::{OffsetStore, record_limit::RecordLimit, signals};
 use crate::task::Shared;
 use levada_connector_api::{
-    ConnectorError, Problem, Progress, Result, SignalCheck, SignalTopic, SourceOffset, SourcePartition,
+    Config, ConnectorError, Problem, Progress, Result, SignalCheck, SignalTopic, SourceOffset, SourcePartition,
     SourceTaskContext, TaskSignal,
 };
 use std::{
@@ -24,6 +24,20 @@ pub(super) struct Context {
     pub(super) tells: AtomicBool,
     /// Whether the task writes in transactions.
     pub(super) exactly_once: bool,
+    pub(super) record_limit: Option<RecordLimit>,
+    pub(super) unresolved: Config,
+}
+
+impl Context {
+    /// Waits for a call to the offset store.
+    fn wait_for<T>(&self, action: &str, call: impl Future<Output = levada_bus::Result<T>>) -> Result<T> {
+        self.shared.wait_or_stop(call).ok_or_else(ConnectorError::cancelled)?.map_err(|error| {
+            let message = format!("could not {action} the committed source offsets");
+            let failed =
+                if error.is_retriable() { ConnectorError::retriable(message) } else { ConnectorError::fatal(message) };
+            failed.caused_by(error)
+        })
+    }
 }
 
 impl SourceTaskContext for Context {
@@ -36,17 +50,24 @@ impl SourceTaskContext for Context {
     }
 
     fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
-        let read = self.offsets.read(&self.shared.id.connector, partitions);
-        match self.shared.wait_or_stop(read) {
-            None => Err(ConnectorError::cancelled()),
-            Some(Ok(offsets)) => Ok(offsets),
-            Some(Err(error)) if error.is_retriable() => {
-                Err(ConnectorError::retriable("could not read the committed source offsets").caused_by(error))
-            }
-            Some(Err(error)) => {
-                Err(ConnectorError::fatal("could not read the committed source offsets").caused_by(error))
-            }
-        }
+        self.wait_for("read", self.offsets.read(&self.shared.id.connector, partitions))
+    }
+
+    fn stored_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.wait_for("read", self.offsets.list(&self.shared.id.connector))
+    }
+
+    fn store_offset(&self, partition: &SourcePartition, offset: Option<&SourceOffset>) -> Result<()> {
+        let changes = [(partition.clone(), offset.cloned())];
+        self.wait_for("migrate", self.offsets.replace(&self.shared.id.connector, &changes, &self.shared.owner))
+    }
+
+    fn max_record_bytes(&self, topic: &str) -> Option<usize> {
+        self.record_limit.as_ref()?.get(&self.shared, topic)
+    }
+
+    fn unresolved_value(&self, key: &str) -> Option<String> {
+        self.unresolved.get(key).cloned()
     }
 
     fn tell_acknowledged(&self) -> bool {

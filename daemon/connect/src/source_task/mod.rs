@@ -11,6 +11,7 @@ mod context;
 mod options;
 mod producer;
 mod record;
+mod record_limit;
 mod runner;
 mod signals;
 mod topics;
@@ -47,6 +48,20 @@ pub trait OffsetStore: Send + Sync {
         &'a self,
         connector: &'a str,
         offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
+        owner: &'a OwnerToken,
+    ) -> BoxFuture<'a, levada_bus::Result<()>>;
+
+    /// All committed offsets of `connector`.
+    fn list<'a>(
+        &'a self,
+        connector: &'a str,
+    ) -> BoxFuture<'a, levada_bus::Result<Vec<(SourcePartition, SourceOffset)>>>;
+
+    /// Sets or deletes offsets outside of any transaction of the task, fenced as [`OffsetStore::write`] is.
+    fn replace<'a>(
+        &'a self,
+        connector: &'a str,
+        changes: &'a [levada_connector_api::OffsetChange],
         owner: &'a OwnerToken,
     ) -> BoxFuture<'a, levada_bus::Result<()>>;
 

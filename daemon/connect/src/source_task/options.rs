@@ -25,6 +25,8 @@ pub struct SourceTaskOptions {
     pub topic_creation: Option<TopicCreation>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
     pub ignored: Vec<String>,
+    /// The task's keys that have placeholders of config providers, with the placeholders in place.
+    pub unresolved: Config,
 }
 
 impl SourceTaskOptions {

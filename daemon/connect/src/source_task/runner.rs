@@ -61,6 +61,8 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
         wakes: AtomicBool::new(false),
         tells: AtomicBool::new(false),
         exactly_once,
+        record_limit: super::record_limit::RecordLimit::of(&spec),
+        unresolved: std::mem::take(&mut spec.options.unresolved),
     });
     let started = {
         let _call = shared.calling("start");

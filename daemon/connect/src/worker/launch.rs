@@ -65,6 +65,8 @@ impl ConnectWorker {
     }
 
     async fn launch(&self, mut launch: TaskLaunch) -> Result<Arc<dyn RunningTask>, Failure> {
+        let mut unresolved = launch.config.clone();
+        unresolved.retain(|_, value| self.options.providers.has_placeholder(value));
         launch.connector = self.options.clients.under(self.resolve(launch.connector).await?.config);
         launch.config = self.resolve(launch.config).await?.config;
         let factory = launch.plugin.factory.clone();
@@ -79,7 +81,7 @@ impl ConnectWorker {
             })
         };
         let handle = match self.calls.call("task", make).await? {
-            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch)?,
+            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, unresolved)?,
             NewTask::Sink(task) => self.sink(task, &launch)?,
         };
         Ok(Arc::new(handle))
@@ -90,12 +92,14 @@ impl ConnectWorker {
         task: Box<dyn SourceTask>,
         transactions: &Transactions,
         launch: &TaskLaunch,
+        unresolved: Config,
     ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
         let creation = self.options.policy.topic_creation;
         let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
         let runtime = self.runtime_of(launch, &options.ignored);
+        options.unresolved = unresolved;
         match transactions {
             Transactions::Preferred | Transactions::Required => {
                 options.producer.transactional_id = Some(self.options.transactional_id(&launch.id));
@@ -264,6 +268,22 @@ impl source_task::OffsetStore for Offsets {
         partitions: &'a [SourcePartition],
     ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>> {
         Box::pin(self.store.get(connector, partitions))
+    }
+
+    fn list<'a>(
+        &'a self,
+        connector: &'a str,
+    ) -> BoxFuture<'a, levada_bus::Result<Vec<(SourcePartition, SourceOffset)>>> {
+        Box::pin(self.store.all(connector))
+    }
+
+    fn replace<'a>(
+        &'a self,
+        connector: &'a str,
+        changes: &'a [OffsetChange],
+        owner: &'a OwnerToken,
+    ) -> BoxFuture<'a, levada_bus::Result<()>> {
+        Box::pin(self.store.put(connector, changes, Some(owner)))
     }
 
     fn records<'a>(
