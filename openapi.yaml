@@ -394,6 +394,17 @@ paths:
                     methods: {type: array, items: {enum: [GET, PUT, POST, PATCH, DELETE]}}
                   additionalProperties: false
 
+  /v1/plugins/{plugin}/schema:
+    parameters: [{$ref: "#/components/parameters/plugin"}]
+    get:
+      operationId: getPluginSchema
+      summary: The configuration of a connector, converter, transform or predicate as a JSON Schema (draft 2020-12)
+      parameters:
+        - {name: file, in: query, description: "Describe a connector file, with `name` and `config`", schema: {type: boolean, default: false}}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: object, required: [$schema, properties]}}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+
   /v1/plugins:
     get:
       operationId: listPluginOrigins
@@ -477,6 +488,7 @@ paths:
                     records_per_second: {type: [number, "null"], description: over the last 10 s}
                     lag: {type: [integer, "null"], description: Records that a sink's group has not committed}
                     dead_letters: {type: [string, "null"], description: topic of the connector's dead letters}
+                    unsent_dead_letters: {type: [integer, "null"], description: Records in that queue that have not been resent}
                   additionalProperties: false
 
   /v1/connectors/{connector}/health:
@@ -498,6 +510,7 @@ paths:
                   causes: {type: array, items: {type: string}}
                   findings: {type: array, items: {type: string}, description: What people should know of although it is no cause}
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
+                  unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
                   tasks:
                     type: array
                     items:
@@ -815,7 +828,8 @@ paths:
       summary: Send dead letters again to where they came from, each once
       description: |
         Every consumer of the topic gets these records again, not only this connector. A letter that was sent is never sent a second time,
-        whoever asks and whatever crashes in between.
+        whoever asks and whatever crashes in between. For sinks that upsert or delete, and for CDC and compacted topics, a record whose key has
+        a later record is skipped.
       requestBody:
         required: true
         content:
@@ -840,6 +854,7 @@ paths:
                 dry_run: {type: boolean, description: only say what would be sent}
                 rate: {type: integer, minimum: 1, description: most records per second}
                 topic: {type: string, description: "where to, instead of where each came from"}
+                include_superseded: {type: boolean, description: "Also resend records whose key has a later record, although they overwrite it"}
               additionalProperties: false
       responses:
         "200": {$ref: "#/components/responses/Resend"}
@@ -1367,6 +1382,19 @@ components:
               letters: {type: integer, description: letters that the request covers}
               already_sent: {type: integer, description: "those that were sent before, and are not sent again"}
               without_origin: {type: integer, description: those that don't say where they came from; they need a `topic`}
+              superseded: {type: integer, description: "Records skipped because their key has a later record, or may have had one that expired"}
+              snapshots:
+                type: array
+                description: Incremental snapshots that bring the rows of skipped change events up to date; known once the request has ended
+                items:
+                  type: object
+                  required: [connector, table, rows, request]
+                  properties:
+                    connector: {type: string, description: The CDC source}
+                    table: {type: string}
+                    rows: {type: [integer, "null"], description: Null for the whole table}
+                    request: {type: object, description: "The body for POST /v1/connectors/{connector}/snapshot"}
+                  additionalProperties: false
               sent: {type: integer, description: records written; in a dry run those that would be}
               topics: {type: object, additionalProperties: {type: integer}, description: the same by topic}
               error: {type: [string, "null"]}

@@ -92,6 +92,8 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     config = connect.file_source(path, topic)
     for get in ("/", "/health", "/health/live", "/health/ready", "/metrics", "/admin/loggers", "/admin/loggers/root", "/v1/routes", "/v1/plugins", "/v1/connectors", "/connectors", "/connector-plugins", "/connector-plugins?connectorsOnly=false"):
         assert worker.get(get).status == 200
+    assert worker.get("/v1/plugins/FileStreamSource/schema?file=true").status == 200
+    assert worker.get("/v1/plugins/none/schema").status == 404
     assert worker.create(name, config).status == 201
     assert worker.create(name, config).status == 409
     assert worker.create(unique("bad"), {"connector.class": "none"}).status == 400

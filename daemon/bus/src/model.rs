@@ -197,8 +197,10 @@ pub struct GroupPosition {
     pub committed: Option<i64>,
     /// The first offset that there is.
     pub start: i64,
-    /// The offset behind the last record.
+    /// The offset after the last record that the consumer may read.
     pub end: i64,
+    /// The offset after the last record. It is beyond `end` while a transaction is open.
+    pub high_watermark: i64,
 }
 
 /// Consecutive records of one partition.

@@ -6,16 +6,16 @@ use super::{
     dto,
     error::RestError,
     extract::{JsonBody, Params, Query},
-    monitoring,
     v1::{ConnectorDeadLetters, ResendBody},
 };
-use crate::admin::{Choice, DeadLetterQuery, LetterChange, Resend, ResendRequest};
+use crate::admin::{CdcSource, Choice, DeadLetterQuery, KeyOrder, LetterChange, Resend, ResendRequest, queue_of};
 use axum::{
     Json,
     extract::State,
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use levada_connect::herder::View;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -33,13 +33,34 @@ fn queue(rest: &RestState, name: &str) -> Result<String> {
         let mend = "set errors.tolerance=all and errors.deadletterqueue.topic.name in its configuration";
         RestError::not_found(format!("Connector {name} has no dead letter queue; {mend}"))
     };
-    monitoring::queue_of(&rest.herder, name).ok_or_else(missing)
+    queue_of(rest.herder.view(), name).ok_or_else(missing)
 }
 
 /// The other connectors that write to the same queue. The letters of a connector that has left the queue, or was deleted, count for all that remain.
 fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
-    let shares = |other: &String| other != name && monitoring::queue_of(&rest.herder, other).as_deref() == Some(queue);
+    let shares = |other: &String| other != name && queue_of(rest.herder.view(), other).as_deref() == Some(queue);
     rest.herder.view().names().into_iter().filter(shares).collect()
+}
+
+/// Reads from the configurations where an old record would overwrite a newer one. The keys are those of the JDBC sinks and of Debezium.
+fn key_order(view: &View, sink: &str) -> KeyOrder {
+    let setting = |keys: &[&str]| keys.iter().find_map(|key| view.setting(sink, key)).unwrap_or_default();
+    let is = |keys: &[&str], wanted: &str| setting(keys).trim().eq_ignore_ascii_case(wanted);
+    let only_inserts = ["", "insert", "multi"].iter().any(|mode| is(&["insert.mode"], mode));
+    let mut value_key = Vec::new();
+    if is(&["pk.mode", "primary.key.mode"], "record_value") && !only_inserts {
+        let fields = setting(&["pk.fields", "primary.key.fields"]);
+        value_key.extend(fields.split(',').map(str::trim).filter(|field| !field.is_empty()).map(str::to_owned));
+    }
+    let cdc_source = |name: String| {
+        let prefix = view.setting(&name, "database.hostname").and(view.setting(&name, "topic.prefix"))?;
+        Some(CdcSource { topics: view.topics(&name), name, prefix })
+    };
+    KeyOrder {
+        sink_overwrites: !only_inserts || is(&["delete.enabled"], "true"),
+        value_key,
+        cdc_sources: view.names().into_iter().filter_map(cdc_source).collect(),
+    }
 }
 
 /// `GET /v1/connectors/{connector}/dead-letters`.
@@ -85,7 +106,15 @@ pub(crate) async fn resend(
         return Err(RestError::bad_request("\"rate\" must be at least 1 record per second; leave it out for no limit"));
     }
     let sharers = sharers(&rest, name, &queue);
-    let request = ResendRequest { choice, sharers, dry_run: body.dry_run, rate: body.rate, topic: body.topic };
+    let request = ResendRequest {
+        choice,
+        sharers,
+        dry_run: body.dry_run,
+        rate: body.rate,
+        topic: body.topic,
+        include_superseded: body.include_superseded,
+        order: key_order(rest.herder.view(), name),
+    };
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };
     let resend = rest.admin.resend(name, &queue, request).await?;
     if !dry_run {

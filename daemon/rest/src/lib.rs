@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod auth;
 mod body;
+mod config_schema;
 mod connectors;
 mod csrf;
 mod dead_letters;
@@ -40,7 +41,7 @@ pub use router::{registry_router, router};
 pub use server::{RestServer, ServerOptions, ServerStop};
 pub use tls::RestTls;
 
-use crate::admin::{LagHistory, LogAdmin};
+use crate::admin::{LagHistory, LogAdmin, UnsentCounts};
 use levada_connect::{herder::HerderHandle, history::History, schemas::SchemaRegistry, validate::Converters};
 use levada_env::time::Duration;
 use levada_telemetry::LogControl;
@@ -64,6 +65,8 @@ pub struct RestState {
     pub admin: LogAdmin,
     /// How groups fared in the last hour.
     pub lags: Arc<LagHistory>,
+    /// Dead letter records that have not been resent.
+    pub unsent: Arc<UnsentCounts>,
     /// Converters, for the list of plugins.
     pub converters: Arc<dyn Converters>,
     /// Log levels.

@@ -7,10 +7,11 @@ use super::{
     extract::{Params, Query},
     v1::{ConnectorLogs, ConnectorMetrics, ConnectorSummary, LogLine},
 };
+use crate::admin::queue_of;
 use axum::{Json, extract::State};
 use levada_connect::{
-    herder::HerderHandle,
     history::{self, INTERVAL},
+    validate,
 };
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -33,22 +34,24 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
             health: health.state.name().to_owned(),
             since: latest.since,
             causes: health.causes,
-            findings: health.findings,
+            findings: [health.findings, unknown_keys(&rest, &name)].concat(),
             tasks: status.map_or(0, |status| status.tasks.len()),
             records_per_second: latest.records_per_second.map(rounded),
             lag: view.positions(&name).map(|positions| positions.lag()),
-            dead_letters: queue_of(&rest.herder, &name),
+            dead_letters: queue_of(view, &name),
+            unsent_dead_letters: rest.unsent.of(&name),
             name,
         }
     };
     Json(view.names().into_iter().map(of).collect())
 }
 
-/// The topic of a connector's dead letters.
-pub(super) fn queue_of(herder: &HerderHandle, name: &str) -> Option<String> {
-    let topic = herder.view().setting(name, "errors.deadletterqueue.topic.name")?;
-    let topic = topic.trim();
-    (!topic.is_empty()).then(|| topic.to_owned())
+/// Warnings about the keys of a stored configuration that nothing reads.
+pub(super) fn unknown_keys(rest: &RestState, name: &str) -> Vec<String> {
+    let view = rest.herder.view();
+    let Some(config) = view.describe(name).map(|connector| connector.config) else { return Vec::new() };
+    let plugin = config.get("connector.class").and_then(|class| view.registry().find(class.trim()));
+    plugin.map(|plugin| validate::unknown_keys(plugin, &*rest.converters, &config)).unwrap_or_default()
 }
 
 /// One digit behind the point is enough for people.

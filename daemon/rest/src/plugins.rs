@@ -1,7 +1,7 @@
 //! Plugins: what there is, what keys it has, and whether a configuration fits.
 
 use super::{
-    RestState, auth, dto,
+    RestState, auth, config_schema, dto,
     error::RestError,
     extract::{JsonBody, Params, Query},
     v1::{FindingList, LoadedPlugin, PluginCatalog, RejectedLibrary, SupersededPlugin},
@@ -11,7 +11,7 @@ use levada_connect::{
     plugin::{Origin, Plugin},
     validate::{self, RawConfig},
 };
-use levada_connector_api::ConnectorKind;
+use levada_connector_api::{ConfigDef, ConnectorKind};
 use levada_transforms::predicate;
 use serde_json::{Value, json};
 
@@ -51,12 +51,27 @@ pub(crate) async fn config(State(rest): State<RestState>, params: Params, query:
         has_version(&plugin.info.class, &plugin.info.version, asked)?;
         return Ok(Json(json!(validate::plugin_definitions(plugin))));
     }
+    let def = built_in_keys(&rest, name)?;
+    has_version(name, env!("CARGO_PKG_VERSION"), asked)?;
+    Ok(Json(json!(def.info())))
+}
+
+/// `GET /v1/plugins/{plugin}/schema`.
+pub(crate) async fn schema(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Value>> {
+    let name = params.get(0);
+    let Some(plugin) = rest.herder.view().registry().find(name) else {
+        return Ok(Json(config_schema::of_config(&built_in_keys(&rest, name)?, name)));
+    };
+    let schema = config_schema::of_config(&validate::all_keys(plugin), &plugin.info.class);
+    Ok(Json(if query.flag("file", false) { config_schema::of_file(schema) } else { schema }))
+}
+
+/// The keys of a converter, transform or predicate.
+fn built_in_keys(rest: &RestState, name: &str) -> Result<ConfigDef> {
     let converter = rest.converters.converter(name).or_else(|| rest.converters.header_converter(name));
     let transform = || levada_transforms::find(name).map(|class| class.config_def());
     let def = converter.or_else(transform).or_else(|| predicate::find(name).map(|class| class.config_def()));
-    let def = def.ok_or_else(|| RestError::not_found(format!("Unknown plugin {name}.")))?;
-    has_version(name, env!("CARGO_PKG_VERSION"), asked)?;
-    Ok(Json(json!(def.info())))
+    def.ok_or_else(|| RestError::not_found(format!("Unknown plugin {name}.")))
 }
 
 /// Whether the one version there is of a plugin is the one that is asked for (KIP-891): as it is, in brackets, or

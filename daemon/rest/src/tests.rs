@@ -95,6 +95,7 @@ impl Api {
         let state = RestState {
             history: History::new(clock.clone()),
             lags: LagHistory::new(),
+            unsent: Arc::default(),
             peers: Arc::default(),
             admin: LogAdmin::new(crate::admin::LogAdminOptions {
                 transports: Arc::new(|_| Arc::new(NoLog)),

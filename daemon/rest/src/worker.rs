@@ -6,6 +6,7 @@ use super::{
     dto,
     error::RestError,
     extract::{JsonBody, Params, Query},
+    monitoring,
     v1::{ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorProgress, TaskHealth, TaskProgress},
 };
 use crate::ui;
@@ -102,7 +103,8 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         name: name.to_owned(),
         health: health.state.name().to_owned(),
         causes: health.causes,
-        findings: health.findings,
+        findings: [health.findings, monitoring::unknown_keys(&rest, name)].concat(),
+        unsent_dead_letters: rest.unsent.of(name),
         lag: positions.map(|positions| positions.lag()),
         tasks,
     }))

@@ -11,9 +11,10 @@ use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_env::time::{self, Duration};
 use levada_rest::{
-    admin::{DeadLetters, Part, Resend},
+    admin::{DeadLetters, Part, Resend, SnapshotOffer},
     v1::{ConnectorSummary, DeadLetterEdit, Payload, ResendBody},
 };
+use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::{fmt::Write, path::PathBuf};
@@ -30,9 +31,10 @@ const ID_LENGTH: usize = 16;
   levada dlq show orders --error 3f2a
   levada dlq send orders --error 3f2a --dry-run
   levada dlq send orders --all --rate 100
-  levada dlq send orders 0@17 --value-file mended.json
+  levada dlq send orders --all --snapshot
+  levada dlq send orders 0@17 --value-file fixed.json
 
-A letter that was sent again is not sent a second time.")]
+Each record is resent at most once. Records that would overwrite newer data are skipped.")]
 pub(super) struct DlqArgs {
     /// What to do
     #[command(subcommand)]
@@ -101,6 +103,14 @@ pub(super) struct SendArgs {
     #[arg(long)]
     pub dry_run: bool,
 
+    /// Also resend records whose key has a later record, although they overwrite it
+    #[arg(long)]
+    pub include_superseded: bool,
+
+    /// For skipped change events, have their CDC source read the current rows in an incremental snapshot
+    #[arg(long, conflicts_with = "include_superseded")]
+    pub snapshot: bool,
+
     /// Most letters in a second
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
@@ -161,10 +171,11 @@ fn resend(connector: &str) -> [&str; 5] {
 
 async fn queues(rest: &Rest) -> Result<Output, CliError> {
     let all: Vec<ConnectorSummary> = decode(&rest.get(&["v1", "connectors"]).await?)?;
-    let (mut table, mut data) = (Table::new(["NAME", "TOPIC"]), Vec::new());
-    for (name, topic) in all.into_iter().filter_map(|connector| Some((connector.name, connector.dead_letters?))) {
-        data.push(json!({ "name": name, "topic": topic }));
-        table.row([name.into(), topic.into()]);
+    let (mut table, mut data) = (Table::new(["NAME", "TOPIC", "UNSENT"]), Vec::new());
+    for ConnectorSummary { name, dead_letters, unsent_dead_letters: unsent, .. } in all {
+        let Some(topic) = dead_letters else { continue };
+        data.push(json!({ "name": name, "topic": topic, "unsent": unsent }));
+        table.row([name.into(), topic.into(), Cell::number(unsent.map(|count| count as i64))]);
     }
     if data.is_empty() {
         say("no connector has a dead letter queue: errors.deadletterqueue.topic.name gives it one");
@@ -273,13 +284,27 @@ async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Output, CliError> {
     if let Some(error) = arguments.error.as_ref().filter(|_| progress.state != "stopped" && progress.letters == 0) {
         return Err(no_such_error(&arguments.connector, error));
     }
+    for SnapshotOffer { connector, table, rows, request } in &progress.snapshots {
+        let rows = rows.map_or_else(|| "all rows".to_owned(), |rows| counted(rows as u64, "row", "rows"));
+        let what = clean(&format!("{rows} of {table} through {connector}"));
+        if arguments.snapshot && !arguments.dry_run {
+            rest.call(Method::POST, &["v1", "connectors", connector, "snapshot"], &[], Some(request)).await?;
+            say(&format!("an incremental snapshot reads {what}"));
+        } else {
+            say(&format!("--snapshot would read {what} again"));
+        }
+    }
+    if arguments.snapshot && progress.snapshots.is_empty() {
+        say("no snapshot is needed: no skipped record is from a CDC source of this cluster");
+    }
     Ok(summary(&progress, response, arguments.dry_run))
 }
 
 async fn resend_body(rest: &Rest, arguments: &SendArgs) -> Result<ResendBody, CliError> {
     let (key, value) = replacements(arguments)?;
     let (dry_run, rate, topic) = (arguments.dry_run, arguments.rate, arguments.topic.clone());
-    let mut body = ResendBody { dry_run, rate, topic, ..ResendBody::default() };
+    let mut body =
+        ResendBody { dry_run, rate, topic, include_superseded: arguments.include_superseded, ..ResendBody::default() };
     if let Some(error) = &arguments.error {
         body.error = Some(error_id(rest, &arguments.connector, error).await?);
     } else if arguments.all {
@@ -317,6 +342,10 @@ fn summary(resend: &Resend, response: Json, dry_run: bool) -> Output {
     };
     for (count, why) in [
         (resend.already_sent, "were sent before and are left out"),
+        (
+            resend.superseded,
+            "skipped, because a later record has the same key or may have expired: --include-superseded overwrites it",
+        ),
         (resend.without_origin, "do not say which topic they came from: --topic names one"),
     ] {
         if count > 0 {

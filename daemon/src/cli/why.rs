@@ -48,7 +48,7 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
         let mut all = Vec::new();
         let connectors = overview(&rest).await?;
         let count = connectors.len();
-        for found in connectors.into_iter().filter(|found| is_ill(&found.health)) {
+        for found in connectors.into_iter().filter(|found| is_ill(&found.health) || found.unsent_note().is_some()) {
             all.push(diagnose(&rest, found).await);
         }
         let mut text: Vec<String> = all.iter().map(|one| one.text(painted())).collect();
@@ -73,12 +73,15 @@ fn is_ill(health: &str) -> bool {
 async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
     // Asks the servers that the configuration names, too. Where that can't be done, the causes alone must do.
     let response = match found.health.as_str() {
-        "HEALTHY" | "PAUSED" => None,
+        "PAUSED" => None,
         _ => rest.get(&["v1", "connectors", &found.name, "findings"]).await.ok(),
     };
     let findings = response.and_then(|response| decode::<FindingList>(&response).ok()).unwrap_or_default().findings;
     let check: Vec<_> = findings
         .into_iter()
+        // A configuration that runs may still have errors, by rules that are newer than it.
+        .filter(|finding| found.health != "HEALTHY" || finding.severity == "error")
+        .filter(|finding| !found.findings.contains(&finding.message))
         .map(|finding| (finding.severity, finding.key.unwrap_or_default(), finding.message))
         .collect();
     let advice = advice(&found, check.iter().any(|(severity, ..)| severity == "error"));
@@ -111,6 +114,9 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
                 steps.push(format!("If it still hangs, restart it: levada connectors restart {name}"));
             }
         }
+    }
+    if found.unsent_note().is_some() {
+        steps.push(format!("See why its dead letter records failed: levada dlq list {name}"));
     }
     steps
 }
@@ -148,7 +154,7 @@ impl Diagnosis {
             }
         };
         part("Cause:", &mut found.causes.iter().cloned());
-        part("To know:", &mut found.findings.iter().cloned());
+        part("To know:", &mut found.findings.iter().cloned().chain(found.unsent_note()));
         part(
             "Configuration:",
             &mut check.iter().map(|(severity, key, message)| match key.as_str() {

@@ -2,6 +2,7 @@
 
 use levada_broker::{Broker, cluster::ClusterMetrics};
 use levada_connect::{herder::HerderHandle, task::AbandonedThreads};
+use levada_rest::admin::UnsentCounts;
 use levada_telemetry::{process::ProcessStats, prometheus::MetricsText};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,12 +11,14 @@ pub(super) fn page(
     broker: Option<Broker>,
     herder: HerderHandle,
     abandoned: Arc<AbandonedThreads>,
+    unsent: Arc<UnsentCounts>,
 ) -> Arc<dyn Fn() -> String + Send + Sync> {
     Arc::new(move || {
         let mut page = MetricsText::default();
         ProcessStats::now().write(&mut page);
         page.gauge("levada_build_info", "1, with the version.", &[("version", env!("CARGO_PKG_VERSION"))], 1);
         levada_connect::metrics::write(herder.view(), abandoned.count(), &mut page);
+        unsent.write(&mut page);
         if let Some(broker) = &broker {
             write_broker(broker, &mut page);
         }

@@ -31,7 +31,7 @@ use levada_connect::{
 use levada_env::Env;
 use levada_rest::{
     LogHealth, RestServer, RestState, ServerOptions, ServerStop,
-    admin::{InternalTopics, LagHistory, LogAdmin, LogAdminOptions},
+    admin::{InternalTopics, LagHistory, LogAdmin, LogAdminOptions, UnsentCounts},
 };
 use levada_telemetry::LogControl;
 use log::Log;
@@ -143,10 +143,12 @@ impl Node {
         }
 
         let log_health = log_health(broker.clone(), herder.clone());
-        let page = metrics::page(broker.clone(), herder.clone(), abandoned);
+        let unsent = UnsentCounts::follow(admin.clone(), herder.clone());
+        let page = metrics::page(broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));
         let state = RestState {
             history: History::follow(herder.clone(), env.clock.clone()),
             lags: LagHistory::follow(admin.clone(), env.clock.clone()),
+            unsent,
             admin,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),

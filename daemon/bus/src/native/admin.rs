@@ -90,10 +90,22 @@ impl BusAdmin for NativeBus {
             let committed: HashMap<_, _> =
                 committed.into_iter().map(|found| ((found.topic, found.partition), found.offset)).collect();
             let starts = self.admin.list_offsets(&plain, EARLIEST, false).await.map_err(failed)?;
-            let ends = self.admin.list_offsets(&plain, LATEST, consumer.read_committed).await.map_err(failed)?;
-            let positions = plain.into_iter().zip(starts.into_iter().zip(ends)).map(|(key, (start, end))| {
+            // The high watermark first: a transaction that holds the end below it has then been open since before this call.
+            let watermarks = self.admin.list_offsets(&plain, LATEST, false).await.map_err(failed)?;
+            let mut ends = watermarks.clone();
+            if consumer.read_committed {
+                ends = self.admin.list_offsets(&plain, LATEST, true).await.map_err(failed)?;
+            }
+            let offsets = starts.into_iter().zip(ends).zip(watermarks);
+            let positions = plain.into_iter().zip(offsets).map(|(key, ((start, end), high_watermark))| {
                 let committed = committed.get(&key).copied();
-                GroupPosition { partition: TopicPartition { topic: key.0, partition: key.1 }, committed, start, end }
+                GroupPosition {
+                    partition: TopicPartition { topic: key.0, partition: key.1 },
+                    committed,
+                    start,
+                    end,
+                    high_watermark,
+                }
             });
             Ok(GroupPositions { partitions: positions.collect(), missing })
         })

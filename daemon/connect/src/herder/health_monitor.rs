@@ -54,7 +54,13 @@ async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &
         match time::timeout(LOOK_TIME, own.as_deref().unwrap_or(bus).group_positions(&consumer)).await {
             Ok(Ok(found)) => {
                 let from_start = consumer.offset_reset == OffsetReset::Earliest;
-                let found = SinkPositions { partitions: found.partitions, missing: found.missing, from_start };
+                let mut found = SinkPositions {
+                    partitions: found.partitions,
+                    missing: found.missing,
+                    from_start,
+                    ..SinkPositions::default()
+                };
+                found.track_transactions(view.positions(&name).as_deref(), Instant::now());
                 view.positions.write().insert(name, Arc::new(found));
             }
             Ok(Err(error)) => tracing::debug!(connector = name, %error, "the group's position is not known"),

@@ -31,7 +31,7 @@ pub use handle::HerderHandle;
 pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
 pub(crate) use positions::SinkPositions;
 pub(crate) use reports::TaskReports;
-pub(crate) use view::View;
+pub use view::View;
 pub(crate) use workload::Assignment;
 pub use workload::Workload;
 

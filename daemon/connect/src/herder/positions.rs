@@ -1,9 +1,19 @@
 //! Where the groups of sinks are: looked up now and then by [`super::health_monitor`], whoever consumes, and read by REST and metrics.
 
-use crate::task::TaskHealth;
+use crate::{
+    health::{Health, HealthState},
+    task::TaskHealth,
+};
 use levada_bus::GroupPosition;
 use levada_connector_api::TopicPartition;
-use std::collections::BTreeSet;
+use levada_env::{Instant, time::Duration};
+use levada_telemetry::plural::counted;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A transaction that holds a sink back for this long is a finding.
+const SLOW_TRANSACTION: Duration = Duration::from_secs(5);
+/// From this age on it is a stall. An exactly-once source keeps a transaction open for up to 15 s by default.
+const STUCK_TRANSACTION: Duration = Duration::from_secs(18);
 
 /// What the last look at a sink's group found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,9 +24,53 @@ pub struct SinkPositions {
     pub missing: Vec<String>,
     /// Whether partitions without a committed offset are read from their start.
     pub from_start: bool,
+    /// Partitions in which a transaction is open: its first offset, and when that was first seen.
+    pub(super) open_transactions: BTreeMap<TopicPartition, (i64, Instant)>,
+    /// When the positions were read. A transaction ages only while it is seen to be open.
+    pub(super) read_at: Option<Instant>,
 }
 
 impl SinkPositions {
+    /// Notes which partitions end at an open transaction, and since when according to the `previous` positions.
+    pub(super) fn track_transactions(&mut self, previous: Option<&Self>, now: Instant) {
+        self.read_at = Some(now);
+        for position in self.partitions.iter().filter(|position| position.end < position.high_watermark) {
+            let known = previous.and_then(|previous| previous.open_transactions.get(&position.partition));
+            let since = known.filter(|(first, _)| *first == position.end).map_or(now, |(_, since)| *since);
+            self.open_transactions.insert(position.partition.clone(), (position.end, since));
+        }
+    }
+
+    /// Adds the oldest open transaction that holds the sink back to its health (invariant 11).
+    pub(super) fn report_transaction(&self, health: &mut Health) {
+        let opened = self
+            .partitions
+            .iter()
+            .filter_map(|position| Some((position, self.open_transactions.get(&position.partition)?.1)));
+        let oldest = opened.min_by_key(|(_, since)| *since);
+        let Some(((position, since), read_at)) = oldest.zip(self.read_at) else { return };
+        let age = read_at - since;
+        if age < SLOW_TRANSACTION || matches!(health.state, HealthState::Paused | HealthState::Stopped) {
+            return;
+        }
+        let TopicPartition { topic, partition } = &position.partition;
+        let waiting = counted((position.high_watermark - position.end) as u64, "record waits", "records wait");
+        let line = format!(
+            "{waiting} behind a transaction that has been open for at least {} s in topic {topic}, partition {partition}, at offset {}; \
+             its producer must commit or abort it, or its transaction.timeout.ms must expire",
+            age.as_secs(),
+            position.end
+        );
+        if age < STUCK_TRANSACTION {
+            health.findings.push(line);
+            return;
+        }
+        health.causes.push(line);
+        if health.state == HealthState::Healthy {
+            health.state = HealthState::Stalled;
+        }
+    }
+
     /// Records of a partition that are not committed.
     pub(crate) fn lag_of(&self, position: &GroupPosition) -> u64 {
         let next = position.committed.unwrap_or(if self.from_start { position.start } else { position.end });
@@ -64,7 +118,25 @@ mod tests {
 
     fn position(partition: i32, committed: Option<i64>) -> GroupPosition {
         let partition = TopicPartition { topic: "t".into(), partition };
-        GroupPosition { partition, committed, start: 10, end: 50 }
+        GroupPosition { partition, committed, start: 10, end: 50, high_watermark: 50 }
+    }
+
+    #[test]
+    fn a_transaction_that_stays_open_is_a_finding_and_then_a_stall() {
+        let (start, mut previous) = (Instant::now(), None);
+        let mut poll = |seconds, end| {
+            let partitions = vec![GroupPosition { end, high_watermark: 60, ..position(0, None) }];
+            let mut positions = SinkPositions { partitions, ..SinkPositions::default() };
+            positions.track_transactions(previous.as_ref(), start + Duration::from_secs(seconds));
+            let mut health = Health { state: HealthState::Healthy, causes: Vec::new(), findings: Vec::new() };
+            previous.insert(positions).report_transaction(&mut health);
+            (health.state, health.findings.len(), health.causes.len())
+        };
+        assert_eq!(poll(0, 50), (HealthState::Healthy, 0, 0));
+        assert_eq!(poll(6, 50), (HealthState::Healthy, 1, 0));
+        assert_eq!(poll(21, 50), (HealthState::Stalled, 0, 1));
+        assert_eq!(poll(24, 55), (HealthState::Healthy, 0, 0), "another transaction");
+        assert_eq!(poll(99, 60), (HealthState::Healthy, 0, 0));
     }
 
     #[test]

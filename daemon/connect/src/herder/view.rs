@@ -164,7 +164,10 @@ impl View {
         let tasks = running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = tasks.map(|(id, task)| (id.task, task.health())).collect();
         let mut health = health::derive(status, &tasks, self.operation(name));
-        health.findings.extend(self.positions(name).iter().flat_map(|positions| positions.findings()));
+        if let Some(positions) = self.positions(name) {
+            health.findings.extend(positions.findings());
+            positions.report_transaction(&mut health);
+        }
         (tasks, health)
     }
 

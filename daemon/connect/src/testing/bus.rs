@@ -173,7 +173,8 @@ impl BusAdmin for MemoryBus {
         let position = |(name, topic): (&String, &Topic)| {
             let partition = TopicPartition { topic: name.as_str().into(), partition: 0 };
             let committed = committed.and_then(|group| group.get(&partition)).copied();
-            GroupPosition { partition, committed, start: 0, end: topic.records.len() as i64 }
+            let end = topic.records.len() as i64;
+            GroupPosition { partition, committed, start: 0, end, high_watermark: end }
         };
         let partitions = topics.iter().filter(|(name, _)| consumer.topics.contains(name)).map(position).collect();
         let missing = consumer.topics.iter().filter(|name| !topics.contains_key(*name)).cloned().collect();

@@ -10,11 +10,13 @@ mod findings;
 mod items;
 mod rules;
 mod transforms;
+mod unknown;
 
 pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
+pub use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Resolved},
@@ -178,7 +180,7 @@ pub fn validate(
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
-    let mut warnings = warnings(base, own, config);
+    let mut warnings = unknown_keys(plugin, converters, config);
     warnings.append(&mut slips);
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
@@ -215,7 +217,12 @@ pub(crate) fn base_def(kind: ConnectorKind) -> &'static ConfigDef {
 
 /// A plugin's definitions followed by the common ones it does not have, as `/connector-plugins/X/config` lists them.
 pub fn plugin_definitions(plugin: &Plugin) -> Vec<Json> {
-    plugin.info.config_def.clone().merged(base_def(plugin.info.kind).clone()).info()
+    all_keys(plugin).info()
+}
+
+/// The same as a definition.
+pub fn all_keys(plugin: &Plugin) -> ConfigDef {
+    plugin.info.config_def.clone().merged(base_def(plugin.info.kind).clone())
 }
 
 /// Whether a change of this key means that running tasks must be made anew even when their own configs are the same:
@@ -248,10 +255,4 @@ fn class_of(raw: &RawConfig) -> Result<String, ValidateError> {
 fn unknown_class(registry: &Registry, class: &str) -> ValidateError {
     let available: Vec<&str> = registry.plugins().iter().map(|plugin| plugin.info.class.as_str()).collect();
     ValidateError::UnknownClass { class: class.to_owned(), available: available.join(", ") }
-}
-
-fn warnings(base: &ConfigDef, own: &ConfigDef, config: &Config) -> Vec<String> {
-    let all = own.clone().merged(base.clone());
-    let elsewhere = |key: &str| base.key(key).is_some() || is_worker_key(key) || key.starts_with("config.");
-    all.unknown_keys(config, elsewhere).iter().map(ToString::to_string).collect()
 }

@@ -16,8 +16,8 @@ mod topics;
 
 pub(crate) use acls::{Acl, ScramUser};
 pub use cluster::{ClusterView, Disk, NodeView, StatusSource};
-pub(crate) use dead_letters::{Choice, DeadLetterQuery, LetterChange, ResendRequest};
-pub use dead_letters::{DeadLetters, Origin, Resend};
+pub(crate) use dead_letters::{CdcSource, Choice, DeadLetterQuery, KeyOrder, LetterChange, ResendRequest, queue_of};
+pub use dead_letters::{DeadLetters, Origin, Resend, SnapshotOffer, UnsentCounts};
 pub use error::{AdminError, check};
 pub(crate) use groups::{GroupEntry, GroupView, MoveTo, MovedOffset};
 pub use internal_topics::InternalTopics;

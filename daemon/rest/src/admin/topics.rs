@@ -178,7 +178,7 @@ impl LogAdmin {
         Ok(TopicView { name: name.to_owned(), id, internal, partitions, configs: configs? })
     }
 
-    async fn topic_configs(&self, name: &str) -> Result<Vec<TopicConfig>> {
+    pub(super) async fn topic_configs(&self, name: &str) -> Result<Vec<TopicConfig>> {
         let resource =
             DescribeConfigsResource { resource_type: TOPIC, resource_name: name.to_owned(), configuration_keys: None };
         let request =

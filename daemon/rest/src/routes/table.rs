@@ -45,6 +45,7 @@ pub(crate) static API: &[Route] = routes! {
     PUT    "/admin/loggers/{logger}" => worker::set_logger, Admin, Local;
     GET    "/v1/routes" => list, Read, Local;
     GET    "/v1/plugins" => plugins::origins, Read, Local;
+    GET    "/v1/plugins/{plugin}/schema" => plugins::schema, Read, Local;
     PUT    "/v1/connector-plugins/{plugin}/config/validate" => plugins::findings, Admin, Local;
     GET    "/v1/connectors" => monitoring::connectors, Read, Overview;
     GET    "/v1/connectors/{connector}/health" => worker::connector_health, Read, Owner;

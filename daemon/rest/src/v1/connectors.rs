@@ -26,6 +26,8 @@ pub struct ConnectorSummary {
     pub lag: Option<u64>,
     /// The topic of its dead letter queue.
     pub dead_letters: Option<String>,
+    /// Records in that queue that have not been resent.
+    pub unsent_dead_letters: Option<u64>,
     /// The connector's name.
     pub name: String,
 }
@@ -44,6 +46,8 @@ pub struct ConnectorHealth {
     pub findings: Vec<String>,
     /// Records that a sink has yet to write.
     pub lag: Option<u64>,
+    /// Records in its dead letter queue that have not been resent.
+    pub unsent_dead_letters: Option<u64>,
     /// The tasks that run on this worker.
     pub tasks: Vec<TaskHealth>,
 }

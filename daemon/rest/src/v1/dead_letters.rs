@@ -30,6 +30,9 @@ pub struct ResendBody<Record = DeadLetterEdit> {
     pub rate: Option<u32>,
     /// The destination, instead of each record's original topic.
     pub topic: Option<String>,
+    /// Also resends records whose key has a later record, although they overwrite it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_superseded: bool,
 }
 
 /// A dead letter record to resend, optionally with a new key or value.

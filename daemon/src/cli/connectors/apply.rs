@@ -3,11 +3,14 @@
 use super::{ApplyArgs, ConfigArgs, CreateArgs, Files, Saving, Wanted, diff::difference, file, wait};
 use crate::cli::{
     CliError, config as configuration,
-    output::{Cell, Format, Output, Table, Tone, painted, print, say},
+    output::{Cell, Format, Output, Table, Tone, clean, painted, print, say},
     remote::{Rest, decode},
 };
 use levada_connect::validate::RawConfig;
-use levada_rest::{parse_config, v1::FindingList};
+use levada_rest::{
+    parse_config,
+    v1::{ConnectorHealth, FindingList},
+};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::io::{self, IsTerminal, Read, Write};
@@ -24,6 +27,7 @@ pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> 
         }
         rest.call(Method::POST, &["connectors"], &[], Some(&body)).await?;
         say(&format!("{name} is created"));
+        warn_of_unknown_keys(rest, &name).await;
         made.push(name);
     }
     let rests = create.state.as_ref().is_some_and(|state| !state.eq_ignore_ascii_case("running"));
@@ -121,7 +125,17 @@ async fn save(
     }
     rest.put(&["connectors", name, "config"], Some(&json!(new))).await?;
     say(&format!("{name} is {}", if old.is_some() { "changed" } else { "created" }));
+    warn_of_unknown_keys(rest, name).await;
     Ok(true)
+}
+
+/// Connect's API accepts unknown keys without a word. A worker of Apache Kafka does not report them either.
+async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
+    let response = rest.get(&["v1", "connectors", name, "health"]).await.unwrap_or_default();
+    let findings = decode::<ConnectorHealth>(&response).unwrap_or_default().findings;
+    for finding in findings.iter().filter(|finding| finding.starts_with("unknown configuration key")) {
+        say(&format!("warning: {}", clean(finding)));
+    }
 }
 
 /// Asks the node what it makes of a configuration; errors end the command.

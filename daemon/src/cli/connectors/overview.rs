@@ -5,6 +5,7 @@ use crate::cli::{
     remote::{Rest, RestFailure, decode},
 };
 use levada_rest::v1::{ConnectorHealth, ConnectorSummary};
+use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -28,6 +29,8 @@ pub(in crate::cli) struct Overview {
     pub(in crate::cli) records_per_second: Option<f64>,
     /// Records that a sink has still to write.
     pub(in crate::cli) lag: Option<i64>,
+    /// Records in its dead letter queue that have not been resent.
+    pub(in crate::cli) unsent_dead_letters: Option<u64>,
     pub(in crate::cli) tasks: Vec<Task>,
 }
 
@@ -45,6 +48,12 @@ impl Overview {
     /// How many tasks run.
     pub(in crate::cli) fn running(&self) -> usize {
         self.tasks.iter().filter(|task| task.state == "RUNNING").count()
+    }
+
+    /// A line about dead letter records that have not been resent, if there are any.
+    pub(in crate::cli) fn unsent_note(&self) -> Option<String> {
+        let count = self.unsent_dead_letters.filter(|count| *count > 0)?;
+        Some(format!("{} not been resent", counted(count, "dead letter record has", "dead letter records have")))
     }
 }
 
@@ -85,10 +94,16 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
         answer => answer?,
     };
     let health = health(rest, &["v1", "connectors", name, "health"]).await?;
-    let summary =
-        health.as_ref().map(decode).transpose()?.map(|ConnectorHealth { health, causes, findings, lag, .. }| {
-            ConnectorSummary { health, causes, findings, lag, ..ConnectorSummary::default() }
-        });
+    let summary = health.as_ref().map(decode).transpose()?.map(
+        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, .. }| ConnectorSummary {
+            health,
+            causes,
+            findings,
+            lag,
+            unsent_dead_letters,
+            ..ConnectorSummary::default()
+        },
+    );
     Ok(read(name.to_owned(), &status, &info["config"], summary))
 }
 
@@ -119,10 +134,24 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         health: derived(&state, &tasks).to_owned(),
         ..ConnectorSummary::default()
     });
-    let ConnectorSummary { health, since, causes, findings, records_per_second, lag, .. } = summary;
+    let ConnectorSummary { health, since, causes, findings, records_per_second, lag, unsent_dead_letters, .. } =
+        summary;
     let (kind, lag) = (text(status, "type"), lag.map(|lag| lag as i64));
     let class = text(config, "connector.class");
-    Overview { name, kind, health, since, causes, findings, state, class, records_per_second, lag, tasks }
+    Overview {
+        name,
+        kind,
+        health,
+        since,
+        causes,
+        findings,
+        state,
+        class,
+        records_per_second,
+        lag,
+        unsent_dead_letters,
+        tasks,
+    }
 }
 
 /// The health of a connector of another worker, by its states.

@@ -23,7 +23,7 @@ pub(super) async fn list(rest: &Rest, wanted: &[String], format: Format) -> Resu
     }
     let mut all = overview(rest).await?;
     all.retain(|one| wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(&one.health)));
-    let mut table = Table::new(["NAME", "TYPE", "HEALTH", "TASKS", "CAUSE"]);
+    let mut table = Table::new(["NAME", "TYPE", "HEALTH", "TASKS", "DLQ", "CAUSE"]);
     for one in &all {
         let tasks = format!("{}/{}", one.running(), one.tasks.len());
         let cause = one.causes.first().cloned().unwrap_or_default();
@@ -32,6 +32,7 @@ pub(super) async fn list(rest: &Rest, wanted: &[String], format: Format) -> Resu
             one.kind.as_str().into(),
             Cell::state(&one.health),
             tasks.into(),
+            Cell::number(one.unsent_dead_letters.map(|count| count as i64)),
             cause.into(),
         ]);
     }
@@ -76,7 +77,7 @@ fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> St
     let topics: Vec<&str> = topics.as_array().into_iter().flatten().filter_map(Json::as_str).collect();
     // Writing to a String can't fail.
     let _ = writeln!(text, "Name:    {}\nType:    {}\nHealth:  {health}", clean(&found.name), found.kind);
-    for line in found.causes.iter().chain(&found.findings) {
+    for line in found.causes.iter().chain(&found.findings).chain(&found.unsent_note()) {
         let _ = writeln!(text, "         {}", clean(line));
     }
     if !topics.is_empty() {

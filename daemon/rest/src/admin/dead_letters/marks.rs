@@ -4,7 +4,10 @@
 //! mark reads on to it before it sends anything.
 
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+};
 
 /// What the topic holds for a batch; nothing after it was given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +90,13 @@ impl Marks {
     /// Whether a letter was sent.
     pub(super) fn is_sent(&self, queue: Queue<'_>, partition: i32, offset: i64) -> bool {
         self.claim(queue, partition, offset).is_some_and(|claim| claim.sent)
+    }
+
+    /// How many records with these offsets were resent.
+    pub(super) fn count_sent(&self, queue: Queue<'_>, partition: i32, offsets: Range<i64>) -> u64 {
+        let claims = [queue.name, queue.id].into_iter().filter_map(|key| self.claims.get(key));
+        let within = claims.flat_map(|claims| claims.range((partition, offsets.start)..(partition, offsets.end)));
+        within.filter(|(_, claim)| claim.sent).count() as u64
     }
 
     /// Whether a letter belongs to that batch.

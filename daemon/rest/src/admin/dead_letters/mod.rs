@@ -4,11 +4,15 @@
 //! mark becomes final. After a crash between the steps the target topic tells whether the record arrived: it carries the letter's place
 //! in a header.
 
+mod key_index;
 mod list;
 mod marks;
 mod marks_log;
 mod record;
 mod resend;
+mod snapshot_offer;
+mod superseded;
+mod unsent;
 
 pub(super) use marks_log::TOPIC as MARKS;
 
@@ -18,3 +22,7 @@ pub use record::Origin;
 pub use resend::Resend;
 pub(super) use resend::Resends;
 pub(crate) use resend::{Choice, LetterChange, ResendRequest};
+pub use snapshot_offer::SnapshotOffer;
+pub(crate) use superseded::{CdcSource, KeyOrder};
+pub use unsent::UnsentCounts;
+pub(crate) use unsent::queue_of;

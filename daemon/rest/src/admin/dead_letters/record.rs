@@ -80,9 +80,14 @@ fn text(record: &Record, name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(value).chars().take(LONGEST).collect())
 }
 
+/// The connector that wrote the dead letter record.
+pub(super) fn writer(record: &Record) -> Option<String> {
+    text(record, "connector.name")
+}
+
 /// Whether the letter names one of these connectors as its writer.
 pub(super) fn is_of(record: &Record, connectors: &BTreeSet<String>) -> bool {
-    !connectors.is_empty() && text(record, "connector.name").is_some_and(|name| connectors.contains(&name))
+    !connectors.is_empty() && writer(record).is_some_and(|name| connectors.contains(&name))
 }
 
 pub(super) fn failure(record: &Record) -> Failure {

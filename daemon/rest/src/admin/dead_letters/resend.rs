@@ -4,6 +4,8 @@ use super::{
     marks::{Mark, Queue, VERSION},
     marks_log::MarksLog,
     record::{self, SENT_FROM},
+    snapshot_offer::{SnapshotOffer, SnapshotOffers},
+    superseded::{KeyOrder, Superseded},
 };
 use crate::admin::{
     AdminError, LogAdmin, NewRecord, Result,
@@ -25,6 +27,8 @@ use std::{
 const BATCH: usize = 200;
 /// Bytes of records that are marked together.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// Records whose keys are looked up in one scan of their topics. It bounds the memory of a request.
+const ROUND: i64 = 200_000;
 /// A request that ends within this is answered with its end.
 const SOON: Duration = Duration::from_secs(2);
 /// Letters whose sender on another node is silent for so long are not being sent any more: its producer has given up by then.
@@ -72,6 +76,18 @@ pub struct ResendRequest {
     pub rate: Option<u32>,
     /// Where to, instead of where each came from.
     pub topic: Option<String>,
+    /// Also resend records whose key has a later record.
+    pub include_superseded: bool,
+    /// Where that matters.
+    pub order: KeyOrder,
+}
+
+impl ResendRequest {
+    /// Whether a record in the spans of the choice is meant.
+    pub(super) fn selects(&self, record: &Record) -> bool {
+        let other_error = matches!(&self.choice, Choice::Error(wanted) if record::failure(record).id != *wanted);
+        !other_error && !record::is_of(record, &self.sharers)
+    }
 }
 
 /// What became of a request.
@@ -88,6 +104,10 @@ pub struct Resend {
     pub already_sent: u64,
     /// Those that don't say where they came from; they need a `topic`.
     pub without_origin: u64,
+    /// Those that are skipped because their key has a later record.
+    pub superseded: u64,
+    /// Snapshots that bring the rows of skipped change events up to date; known once the request has ended.
+    pub snapshots: Vec<SnapshotOffer>,
     /// Records written; in a dry run those that would be.
     pub sent: u64,
     /// The same by topic.
@@ -108,14 +128,21 @@ pub(in crate::admin) struct Resends {
 /// One request on its way.
 struct Job {
     progress: Mutex<Resend>,
+    offers: Mutex<SnapshotOffers>,
     stopped: AtomicBool,
 }
 
+impl Job {
+    fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+}
+
 /// A letter on its way.
-struct Outgoing {
+pub(super) struct Outgoing {
     place: (i32, i64),
-    topic: String,
-    record: NewRecord,
+    pub(super) topic: String,
+    pub(super) record: NewRecord,
 }
 
 impl Resends {
@@ -137,7 +164,7 @@ impl LogAdmin {
         let id = uuid::Uuid::new_v4().to_string();
         let state = if request.dry_run { "dry run" } else { "running" };
         let progress = Mutex::new(Resend { id, state: state.to_owned(), ..Resend::default() });
-        let job = Arc::new(Job { progress, stopped: AtomicBool::new(false) });
+        let job = Arc::new(Job { progress, offers: Mutex::default(), stopped: AtomicBool::new(false) });
         let own = &self.shared.own;
         if let Some(topic) =
             [Some(queue), request.topic.as_deref()].into_iter().flatten().find(|topic| own.is_own(topic))
@@ -160,7 +187,7 @@ impl LogAdmin {
             let mut progress = of_end.progress.lock();
             let state = match &ended {
                 Err(_) => "failed",
-                Ok(()) if of_end.stopped.load(Ordering::Relaxed) => "stopped",
+                Ok(()) if of_end.is_stopped() => "stopped",
                 Ok(()) => "done",
             };
             state.clone_into(&mut progress.state);
@@ -200,13 +227,30 @@ impl LogAdmin {
 
     async fn run(&self, queue: &str, request: &ResendRequest, job: &Job) -> Result<()> {
         self.settle_doubts().await?;
-        let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
         let id = self.topic_id(queue).await?;
         let queue = Queue { name: queue, id: &id };
-        for mut span in spans(&request.choice, &self.queue(queue.name).await?)? {
-            while span.from < span.to && !job.stopped.load(Ordering::Relaxed) {
+        for round in rounds(spans(&request.choice, &self.queue(queue.name).await?)?) {
+            self.run_round(queue, round, request, job).await?;
+        }
+        let offers = job.offers.lock().list();
+        job.progress.lock().snapshots = offers;
+        Ok(())
+    }
+
+    async fn run_round(&self, queue: Queue<'_>, spans: Vec<Span>, request: &ResendRequest, job: &Job) -> Result<()> {
+        let mut superseded = Superseded::default();
+        if !request.include_superseded && !job.is_stopped() {
+            superseded = self.watch_keys(queue.name, &spans, request).await?;
+        }
+        for mut span in spans {
+            while span.from < span.to {
+                // Before each batch, because producers keep writing. The first scan is long, so it does not hold the turn.
+                self.scan_topics(&mut superseded, || job.is_stopped()).await?;
+                if job.is_stopped() {
+                    return Ok(());
+                }
                 let turn = self.shared.resends.turn.lock().await;
-                let (letters, next) = self.gather(queue, span, request, most, job).await?;
+                let (letters, next) = self.gather(queue, span, request, &superseded, job).await?;
                 span.from = next;
                 let count = letters.len();
                 if request.dry_run {
@@ -230,25 +274,28 @@ impl LogAdmin {
         queue: Queue<'_>,
         span: Span,
         request: &ResendRequest,
-        most: usize,
+        superseded: &Superseded,
         job: &Job,
     ) -> Result<(Vec<Outgoing>, i64)> {
         let mut log = self.shared.resends.marks.lock().await;
         self.refresh_marks(&mut log).await?;
+        let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
+        let format = self.format("", false)?;
         let (mut letters, mut bytes) = (Vec::new(), 0);
         let each = |record: Record| {
-            if record::is_of(&record, &request.sharers) {
-                return true;
-            }
-            if let Choice::Error(wanted) = &request.choice
-                && record::failure(&record).id != *wanted
-            {
+            if !request.selects(&record) {
                 return true;
             }
             let mut progress = job.progress.lock();
             progress.letters += 1;
             if log.marks.is_taken(queue, span.partition, record.offset) {
                 progress.already_sent += 1;
+                return true;
+            }
+            if superseded.contains(span.partition, record.offset) {
+                progress.superseded += 1;
+                drop(progress);
+                job.offers.lock().add_event(&format, &record, &request.order);
                 return true;
             }
             // Whoever can write a letter could name any topic in it.
@@ -363,6 +410,23 @@ fn count_sent<'a>(job: &Job, topics: impl Iterator<Item = &'a str>) {
     }
 }
 
+/// Divides spans into groups of at most [`ROUND`] offsets.
+fn rounds(spans: Vec<Span>) -> Vec<Vec<Span>> {
+    let (mut rounds, mut room) = (Vec::<Vec<Span>>::new(), 0);
+    for mut span in spans {
+        while span.from < span.to {
+            if room == 0 {
+                rounds.push(Vec::new());
+                room = ROUND;
+            }
+            let part = Span { to: span.to.min(span.from.saturating_add(room)), ..span };
+            (room, span.from) = (room - (part.to - part.from), part.to);
+            rounds.last_mut().into_iter().for_each(|round| round.push(part));
+        }
+    }
+    rounds
+}
+
 /// Where to look for the letters of a choice.
 fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
     let Choice::Letters(letters) = choice else {
@@ -381,7 +445,7 @@ fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
 }
 
 /// The record that a letter becomes; `None` where nobody knows where to send it.
-fn outgoing(queue: &str, partition: i32, record: &Record, request: &ResendRequest) -> Option<Outgoing> {
+pub(super) fn outgoing(queue: &str, partition: i32, record: &Record, request: &ResendRequest) -> Option<Outgoing> {
     let origin = record::origin(record);
     let mut sent = record::to_send(queue, partition, record);
     let topic = match (&request.topic, origin) {
@@ -407,7 +471,15 @@ mod tests {
     use super::*;
 
     fn request(choice: Choice, topic: Option<&str>) -> ResendRequest {
-        ResendRequest { choice, sharers: BTreeSet::new(), dry_run: false, rate: None, topic: topic.map(str::to_owned) }
+        ResendRequest {
+            choice,
+            sharers: BTreeSet::new(),
+            dry_run: false,
+            rate: None,
+            topic: topic.map(str::to_owned),
+            include_superseded: false,
+            order: KeyOrder::default(),
+        }
     }
 
     #[test]
@@ -421,6 +493,13 @@ mod tests {
         let change = LetterChange { offset: 3, value: Some(Some(b"mended".to_vec())), ..LetterChange::default() };
         let mended = outgoing("q", 0, &from, &request(Choice::Letters(vec![change]), None)).unwrap();
         assert_eq!((mended.record.value, mended.record.key), (Some(b"mended".to_vec()), None));
+    }
+
+    #[test]
+    fn a_large_queue_is_divided_into_bounded_rounds() {
+        let span = |partition, from, to| Span { partition, from, to };
+        let found = rounds(vec![span(0, 5, ROUND), span(1, 0, 0), span(2, 0, 7)]);
+        assert_eq!(found, [vec![span(0, 5, ROUND), span(2, 0, 5)], vec![span(2, 5, 7)]]);
     }
 
     #[test]

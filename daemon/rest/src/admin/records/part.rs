@@ -3,7 +3,7 @@
 use crate::admin::AdminError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use levada_connector_api::{Config, Value};
+use levada_connector_api::{Config, Schema, Value};
 use levada_converters::{BuiltinRegistry, Converter, JsonConverter, SchemaAndValue};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -107,6 +107,23 @@ impl Format {
             }
         }
         Some(by_looks())
+    }
+
+    /// The whole content as JSON, if it is JSON or a converter can read it.
+    pub(in crate::admin) fn json(&self, topic: &str, bytes: Option<&Bytes>) -> Option<serde_json::Value> {
+        let part = self.read(topic, bytes, usize::MAX).filter(|part| part.format != "bytes")?;
+        serde_json::from_str(&part.text).ok()
+    }
+
+    /// The schema with which a converter reads these bytes.
+    pub(in crate::admin) fn schema(&self, topic: &str, bytes: &Bytes) -> Option<Arc<Schema>> {
+        if !self.converts(bytes) {
+            return None;
+        }
+        let read = || {
+            self.converters.iter().find_map(|converter| converter.to_connect(topic, Some(bytes.clone())).ok()?.schema)
+        };
+        if self.waits { tokio::task::block_in_place(read) } else { read() }
     }
 }
 

@@ -27,6 +27,8 @@ export async function form(place, { name, kind, config }) {
   const keys = (await get(path`/connector-plugins/${kind}/config`)).filter(key => !FIRST.includes(key.name));
   const stored = name ? { ...config } : {};
   const values = { ...config };
+  // Off by default only so that existing connectors keep their schemas.
+  if (!name && keys.some(key => key.name === "native.types")) values["native.types"] = "true";
   const text = h("textarea", { rows: "8", spellcheck: "false", "aria-label": "Configuration as JSON" });
   const changes = h("div.changes"), wrong = h("p.finding.error", { role: "alert" }), save = h("button.main", { type: "button" }, name ? "Save" : "Create");
   const title = h("input", { type: "text", "aria-label": "Name of the connector", placeholder: "Name of the connector", value: name });

@@ -18,7 +18,13 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const button = action => h("button", { type: "button", onclick: async () => { await act(action, [name]); refresh(); } }, actions[action][0]);
   const destroy = async () => {
     const text = "Its offsets stay: a connector that is made again under this name goes on where this one was.";
-    const done = await ask(`Delete ${name}?`, h("p", {}, text), "Delete", () => remove(at), { danger: true });
+    const { config } = info, setting = key => (config[key] || "").trim().toLowerCase();
+    const keepsSlot = /Postgres(Connector|Source)?$/.test(config["connector.class"].trim()) && info.type === "source"
+      && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
+    const slot = config["slot.name"] || "debezium";
+    const warning = keepsSlot && h("p", {}, `The replication slot ${slot} stays and keeps retaining WAL, which can fill the server's disk. `,
+      "Unless a connector will read it again, run this there: ", h("code", {}, `SELECT pg_drop_replication_slot('${slot}');`));
+    const done = await ask(`Delete ${name}?`, [h("p", {}, text), warning], "Delete", () => remove(at), { danger: true });
     if (done) { toast(`Deleted: ${name}`); location.hash = "#/connectors"; }
   };
   fill(main,
@@ -78,6 +84,7 @@ function overview(place, context) {
     const phase = progress.tasks.map(task => task.progress).find(told => told && (told.percent !== null || told.phase));
     fill(figures, figure("Throughput", rate(metrics.records_per_second.at(-1)), "records/s"),
       now.lag !== null && figure("Lag", short(now.lag), "records"),
+      now.unsent_dead_letters > 0 && figure("Dead letters not resent", h("a", { href: `${context.own}/letters` }, short(now.unsent_dead_letters))),
       phase && figure("Phase", phase.phase, phase.percent !== null && `${Math.floor(phase.percent)} %`));
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),
       metrics.lag.some(lag => lag !== null) && chart("Lag in records", metrics.timestamps, metrics.lag, short),

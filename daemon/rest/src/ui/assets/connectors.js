@@ -41,7 +41,7 @@ export function show({ main, life, parameters }) {
       pick.checked = chosen.has(name);
       if (before !== now.health) fill(shown, badge(before = now.health));
       say(since, now.since && isIll(now.health) ? ago(now.since) : "");
-      say(cause, now.causes[0] || now.findings[0] || "");
+      say(cause, now.causes[0] || (now.unsent_dead_letters ? `${counted(now.unsent_dead_letters, "dead letter record")} not resent` : now.findings[0]) || "");
       say(per, rate(now.records_per_second));
       say(lag, now.type === "sink" ? short(now.lag) : "");
       say(tasks, count(now.tasks));

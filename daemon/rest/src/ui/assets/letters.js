@@ -7,14 +7,14 @@ import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
 export async function show({ main, life }) {
   const body = h("tbody");
   fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Dead letters"), h("p.lead", {}, "Records that sinks could not handle, with the cause, ready to be mended and sent again."))),
-    h("section.card", {}, table("Dead letter queues", [["Connector"], ["Topic"], ["Letters", "num"], ["Most frequent error"]], body)));
+    h("section.card", {}, table("Dead letter queues", [["Connector"], ["Topic"], ["Letters", "num"], ["Not resent", "num"], ["Most frequent error"]], body)));
   life.watch(async signal => {
     const queues = (await get("/v1/connectors", signal)).filter(item => item.dead_letters);
     const told = await Promise.all(queues.slice(0, 100).map(item => get(`/v1${path`/connectors/${item.name}/dead-letters`}?limit=1`, signal)));
-    fill(body, told.length ? told.map(page => h("tr", {}, h("td.name", {}, h("a", { href: `#/connector/${encodeURIComponent(page.connector)}/letters` }, page.connector)),
+    fill(body, told.length ? told.map((page, at) => h("tr", {}, h("td.name", {}, h("a", { href: `#/connector/${encodeURIComponent(page.connector)}/letters` }, page.connector)),
       h("td", {}, h("a", { href: `#/topic/${encodeURIComponent(page.topic)}` }, page.topic)), h("td.num", {}, count(page.records)),
-      h("td.cause", {}, h("span", {}, page.errors[0]?.message || page.errors[0]?.exception || ""))))
-      : h("tr", {}, h("td.empty", { colspan: "4" }, "No connector has a dead letter queue. A sink gets one by errors.tolerance=all and errors.deadletterqueue.topic.name.")));
+      h("td.num", {}, count(queues[at].unsent_dead_letters)), h("td.cause", {}, h("span", {}, page.errors[0]?.message || page.errors[0]?.exception || ""))))
+      : h("tr", {}, h("td.empty", { colspan: "5" }, "No connector has a dead letter queue. A sink gets one by errors.tolerance=all and errors.deadletterqueue.topic.name.")));
   }, 15000);
   return "Dead letters";
 }
@@ -23,6 +23,7 @@ const STAGES = {
   KEY_CONVERTER: "reading the key", VALUE_CONVERTER: "reading the value", HEADER_CONVERTER: "reading the headers",
   TRANSFORMATION: "a transform", TASK_PUT: "writing",
 };
+const OVERWRITE = " Resend even if a later record has the same key, and overwrite it";
 const simple = name => (name || "unknown error").split(".").at(-1);
 
 /** The queue of one connector. */
@@ -84,11 +85,13 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const unedited = text.value;
     const where = letter.origin ? `It goes to topic ${letter.origin.topic}; everybody who reads that topic gets it again.` : "The queue does not say where it came from: name a topic.";
     const topic = h("input", { type: "text", value: letter.origin?.topic || "" });
-    const done = await ask("Send one letter again", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text)], "Send", async () => {
+    const overwrite = h("input", { type: "checkbox" });
+    const done = await ask("Send one letter again", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text), h("label", {}, overwrite, OVERWRITE)], "Send", async () => {
       const chosen = { partition: letter.partition, offset: letter.offset };
       if (changes && text.value !== unedited) chosen.value = text.value;
-      const told = await post(`${base}/resend`, { letters: [chosen], topic: topic.value === letter.origin?.topic ? undefined : topic.value });
+      const told = await post(`${base}/resend`, { letters: [chosen], include_superseded: overwrite.checked, topic: topic.value === letter.origin?.topic ? undefined : topic.value });
       if (told.state === "failed") throw new Error(told.error);
+      if (told.superseded) throw new Error("Not sent: a later record has the same key, or may have expired.");
       toast(told.sent ? `Sent again to ${Object.keys(told.topics)[0]}` : told.already_sent ? "It was sent before, and is not sent twice" : "It is being sent");
     });
     if (done) await load();
@@ -98,30 +101,42 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const request = error ? { error } : { all: true };
     const rate = h("input", { type: "number", min: "1", placeholder: "no limit" }), topic = h("input", { type: "text", placeholder: "where each came from" });
     const told = h("p", { role: "status" }, "Looking what would be sent…");
+    const overwrite = h("input", { type: "checkbox" });
     const look = async () => {
-      const dry = await post(`${base}/resend`, { ...request, dry_run: true, topic: topic.value || undefined });
+      const dry = await post(`${base}/resend`, { ...request, include_superseded: overwrite.checked, dry_run: true, topic: topic.value || undefined });
       const to = Object.entries(dry.topics).map(([name, records]) => `${count(records)} to ${name}`).join(", ");
       fill(told, dry.sent ? `${counted(dry.sent, "record")} would be sent: ${to}.` : "Nothing would be sent.",
         dry.already_sent > 0 && ` ${count(dry.already_sent)} ${dry.already_sent === 1 ? "was sent before and is" : "were sent before and are"} left out.`,
+        dry.superseded > 0 && ` ${counted(dry.superseded, "record")} would be skipped, because a later record has the same key or may have expired.`,
         dry.without_origin > 0 && ` ${count(dry.without_origin)} don't say where they came from; name a topic for them.`);
     };
-    topic.addEventListener("change", () => look().catch(failed => fill(told, failed.message)));
+    for (const control of [topic, overwrite]) control.addEventListener("change", () => look().catch(failed => fill(told, failed.message)));
     look().catch(failed => fill(told, failed.message));
     const done = await ask(error ? "Send the letters with this error again" : "Send all letters again",
-      [told, h("p.soft", {}, "Mend the cause first, or they come back. Everybody who reads the topic gets the records again."), h("div.row", {}, field("Records per second", rate), field("Topic", topic))],
+      [told, h("p.soft", {}, "Mend the cause first, or they come back. Everybody who reads the topic gets the records again."), h("div.row", {}, field("Records per second", rate), field("Topic", topic)),
+        h("label", {}, overwrite, OVERWRITE)],
       "Send again", async () => {
-        const sent = await post(`${base}/resend`, { ...request, rate: Number(rate.value) || undefined, topic: topic.value || undefined });
+        const sent = await post(`${base}/resend`, { ...request, include_superseded: overwrite.checked, rate: Number(rate.value) || undefined, topic: topic.value || undefined });
         if (sent.state === "failed") throw new Error(sent.error);
         showProgress(sent);
       });
     if (done) await load();
   });
 
+  function snapshotButton({ connector, table: name, rows, request }) {
+    const what = `${rows === null ? "all rows" : counted(rows, "row")} of ${name}`;
+    const start = () => ask("Start an incremental snapshot", h("p", {}, `${connector} reads ${what} again and sends their current state.`), "Start",
+      () => post(`/v1${path`/connectors/${connector}/snapshot`}`, request));
+    return h("button", { type: "button", onclick: start }, `Read ${what} again…`);
+  }
+
   function showProgress(sent) {
     const running = sent.state === "running";
     const stop = h("button", { type: "button", onclick: async () => showProgress(await remove(`${base}/resend`)) }, "Stop");
     fill(progress, h("section.trouble.note", { role: "status", "aria-label": "Sending again" }, h("strong", {}, running ? "Sending again: " : `Sent again (${sent.state}): `),
-      counted(sent.sent, "record", short), sent.already_sent > 0 && `, ${short(sent.already_sent)} ${sent.already_sent === 1 ? "was" : "were"} sent before`, sent.error && `; ${sent.error}`, running && h("div.row", {}, stop)));
+      counted(sent.sent, "record", short), sent.already_sent > 0 && `, ${short(sent.already_sent)} ${sent.already_sent === 1 ? "was" : "were"} sent before`,
+      sent.superseded > 0 && `, ${short(sent.superseded)} skipped as superseded`, sent.error && `; ${sent.error}`, running && h("div.row", {}, stop),
+      sent.snapshots.length > 0 && h("div.row", {}, sent.snapshots.map(snapshotButton))));
     return running;
   }
 

@@ -1,0 +1,38 @@
+//! Keys of a configuration that neither the worker, the connector nor its converters read.
+
+use super::{Converters, all_keys, base_def, is_worker_key};
+use crate::plugin::Plugin;
+use levada_connector_api::Config;
+
+/// One warning for each such key, with the nearest known one. Runs no plugin code.
+pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Config) -> Vec<String> {
+    let (base, own) = (base_def(plugin.info.kind), &plugin.info.config_def);
+    let is_known = |key: &str| {
+        is_worker_key(key)
+            || key.starts_with("config.")
+            || base.key_or_family(key).is_some()
+            || own.key_or_family(key).is_some()
+    };
+    let mut unknown = Vec::new();
+    // Every overview asks, so the definitions are only merged when there is something to suggest.
+    if !config.keys().all(|key| is_known(key)) {
+        unknown = all_keys(plugin).unknown_keys(config, is_known);
+    }
+    for name in ["key.converter", "value.converter"] {
+        let prefix = format!("{name}.");
+        // These are often set for converters that do not need them, and then change nothing.
+        let is_harmless =
+            |key: &str| ["schemas.enable", "plugin.version"].contains(&key) || key.starts_with("schema.registry.");
+        let given = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value)));
+        let given: Config =
+            given.filter(|(key, _)| !is_harmless(key)).map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let class = config.get(name).filter(|_| !given.is_empty());
+        let Some(def) = class.and_then(|class| converters.converter(class.trim())) else { continue };
+        for mut found in def.unknown_keys(&given, |_| false) {
+            found.key.insert_str(0, &prefix);
+            found.meant = found.meant.map(|meant| format!("{prefix}{meant}"));
+            unknown.push(found);
+        }
+    }
+    unknown.iter().map(ToString::to_string).collect()
+}

@@ -1,0 +1,193 @@
+//! Finds the dead letter records that would overwrite newer data if they were resent, by scanning the topics that they came from.
+
+use super::{
+    key_index::{self, KeyId, KeyIndex, Position},
+    record,
+    resend::{self, ResendRequest},
+};
+use crate::admin::{AdminError, Format, LogAdmin, Result, records::Span};
+use bytes::Bytes;
+use levada_wire::records::Record;
+use std::collections::{BTreeMap, HashMap};
+
+/// What tells whether the order of a key's records matters, besides the topic's `cleanup.policy` and the record itself.
+#[derive(Clone, Debug, Default)]
+pub struct KeyOrder {
+    /// Whether the sink upserts, updates or deletes.
+    pub sink_overwrites: bool,
+    /// The fields of the value that are the sink's primary key; empty if it uses the record key.
+    pub value_key: Vec<String>,
+    /// The worker's CDC sources.
+    pub cdc_sources: Vec<CdcSource>,
+}
+
+/// A CDC source connector.
+#[derive(Clone, Debug, Default)]
+pub struct CdcSource {
+    /// The connector's name.
+    pub name: String,
+    /// Its `topic.prefix`.
+    pub prefix: String,
+    /// The topics that it has written.
+    pub topics: Vec<String>,
+}
+
+impl KeyOrder {
+    /// The CDC source that writes a topic.
+    pub(super) fn source_of(&self, topic: &str) -> Option<&CdcSource> {
+        let by_prefix =
+            |source: &&CdcSource| topic.strip_prefix(&source.prefix).is_some_and(|rest| rest.starts_with('.'));
+        let tracked = self.cdc_sources.iter().find(|source| source.topics.iter().any(|known| known == topic));
+        tracked.or_else(|| self.cdc_sources.iter().find(by_prefix))
+    }
+}
+
+/// A dead letter record that has a key.
+struct Candidate {
+    topic: String,
+    /// By the record key, and by the sink's primary key.
+    keys: [Option<KeyId>; 2],
+    position: Position,
+    is_delete: bool,
+}
+
+/// The scan of one topic.
+#[derive(Default)]
+struct Scan {
+    is_cdc: bool,
+    has_registry_keys: bool,
+    /// The earliest timestamp of a candidate.
+    earliest: Option<i64>,
+    /// The next offset to read, by partition.
+    next: BTreeMap<i32, i64>,
+    /// First and end offset by partition, at the last scan.
+    bounds: BTreeMap<i32, (i64, i64)>,
+}
+
+/// Knows which records of a part of a queue are superseded, as of the last [`LogAdmin::scan_topics`].
+#[derive(Default)]
+pub(super) struct Superseded {
+    format: Format,
+    value_key: Vec<String>,
+    /// By partition and offset in the queue.
+    candidates: HashMap<(i32, i64), Candidate>,
+    scans: BTreeMap<String, Scan>,
+    index: KeyIndex,
+}
+
+impl Superseded {
+    /// Whether the record at this place in the queue has a later record, or might have had one that retention has deleted.
+    pub(super) fn contains(&self, partition: i32, offset: i64) -> bool {
+        let Some(candidate) = self.candidates.get(&(partition, offset)) else { return false };
+        let Some(scan) = self.scans.get(&candidate.topic) else { return false };
+        let is_unknown = candidate.position.place.is_some_and(|(partition, offset)| {
+            scan.bounds.get(&partition).is_none_or(|(start, end)| offset.saturating_add(1) < *start || offset >= *end)
+        });
+        let has_later = |key| self.index.has_later(key, candidate.position, candidate.is_delete);
+        is_unknown || candidate.keys.iter().flatten().any(has_later)
+    }
+
+    fn add(&mut self, queue: &str, partition: i32, letter: &Record, request: &ResendRequest) {
+        let Some(outgoing) = resend::outgoing(queue, partition, letter, request) else { return };
+        let origin = record::origin(letter);
+        let place = origin.as_ref().map(|origin| (origin.partition, origin.offset));
+        let topic = origin.map_or(outgoing.topic, |origin| origin.topic);
+        let (key, value) = (outgoing.record.key.map(Bytes::from), outgoing.record.value.map(Bytes::from));
+        let value = self.format.json(&topic, value.as_ref()).unwrap_or_default();
+        let operation = key_index::operation(key_index::payload(&value));
+        let by_value = key_index::value_key_id(&topic, &value, &self.value_key);
+        // Where the sink takes its primary key from the value, the record key may be shared by many rows.
+        let key = key.filter(|_| by_value.is_none() || operation.is_some());
+        let in_registry = key.as_ref().is_some_and(|key| self.format.schema(&topic, key).is_some());
+        let id = if in_registry { key_index::registry_key_id } else { key_index::key_id };
+        let keys = [key.map(|key| id(&topic, &key)), by_value];
+        if keys == [None, None] {
+            return;
+        }
+        keys.iter().flatten().for_each(|key| self.index.watch(*key));
+        let scan = self.scans.entry(topic.clone()).or_default();
+        scan.is_cdc |= operation.is_some() || request.order.source_of(&topic).is_some();
+        scan.has_registry_keys |= in_registry;
+        scan.earliest = Some(scan.earliest.map_or(letter.timestamp, |earliest| earliest.min(letter.timestamp)));
+        if let Some((partition, offset)) = place {
+            scan.next.entry(partition).and_modify(|next| *next = offset.min(*next)).or_insert(offset);
+        }
+        let position = Position { place, timestamp: letter.timestamp };
+        let candidate = Candidate { topic, keys, position, is_delete: operation == Some("d") };
+        self.candidates.insert((partition, letter.offset), candidate);
+    }
+}
+
+impl LogAdmin {
+    /// Collects the keys of the records that `request` selects in `spans` of a queue.
+    pub(super) async fn watch_keys(&self, queue: &str, spans: &[Span], request: &ResendRequest) -> Result<Superseded> {
+        let (format, value_key) = (self.format("", false)?, request.order.value_key.clone());
+        let mut found = Superseded { format, value_key, ..Superseded::default() };
+        for span in spans {
+            let each = |letter: Record| {
+                if request.selects(&letter) {
+                    found.add(queue, span.partition, &letter, request);
+                }
+                true
+            };
+            self.read_span(&queue.into(), *span, None, each).await?;
+        }
+        for (topic, mut scan) in std::mem::take(&mut found.scans) {
+            // Whoever can write a dead letter record could name any topic in it.
+            if self.shared.own.is_own(&topic) {
+                continue;
+            }
+            let partitions = match self.queue(&topic).await {
+                Err(AdminError::NotFound(_)) => continue,
+                partitions => partitions?,
+            };
+            if !(request.order.sink_overwrites || scan.is_cdc || self.is_compacted(&topic).await?) {
+                continue;
+            }
+            let all: Vec<_> = partitions.iter().map(|(partition, ..)| (topic.clone(), *partition, 0)).collect();
+            let by_time = self.all_offsets(&all, scan.earliest.unwrap_or_default().max(0)).await?;
+            for (partition, start, end) in partitions {
+                // A negative offset means that no record is that new.
+                let from =
+                    by_time.get(&(topic.clone(), partition)).map_or(start, |from| if *from < 0 { end } else { *from });
+                scan.next.entry(partition).and_modify(|next| *next = from.min(*next)).or_insert(from);
+            }
+            found.scans.insert(topic, scan);
+        }
+        Ok(found)
+    }
+
+    /// Reads the original topics up to their current ends, or until `is_stopped`.
+    pub(super) async fn scan_topics(&self, found: &mut Superseded, is_stopped: impl Fn() -> bool) -> Result<()> {
+        let Superseded { format, value_key, scans, index, .. } = found;
+        for (topic, scan) in scans {
+            for (partition, start, end) in self.queue(topic).await? {
+                scan.bounds.insert(partition, (start, end));
+                let from = scan.next.get(&partition).map_or(start, |next| start.max(*next));
+                let has_registry_keys = scan.has_registry_keys;
+                let each = |record: Record| {
+                    let position = Position { place: Some((partition, record.offset)), timestamp: record.timestamp };
+                    let key = record.key.as_deref();
+                    let value = (!value_key.is_empty()).then(|| format.json(topic, record.value.as_ref())).flatten();
+                    let keys = [
+                        key.map(|key| key_index::key_id(topic, key)),
+                        key.filter(|_| has_registry_keys).map(|key| key_index::registry_key_id(topic, key)),
+                        value.and_then(|value| key_index::value_key_id(topic, &value, value_key)),
+                    ];
+                    keys.iter().flatten().for_each(|key| index.observe(key, position, record.value.is_none()));
+                    !is_stopped()
+                };
+                let next =
+                    self.read_span(&topic.as_str().into(), Span { partition, from, to: end }, None, each).await?;
+                scan.next.insert(partition, next);
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_compacted(&self, topic: &str) -> Result<bool> {
+        let configs = self.topic_configs(topic).await?;
+        let policy = configs.into_iter().find(|config| config.name == "cleanup.policy");
+        Ok(policy.and_then(|policy| policy.value).is_some_and(|policy| policy.contains("compact")))
+    }
+}
