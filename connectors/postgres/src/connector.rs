@@ -1,6 +1,12 @@
 //! The source connector: what it says of itself, and its one task.
 
-use crate::{config::SourceConfig, doctor, offset::Position, table_schema::StoredSchema, task::PostgresSourceTask};
+use crate::{
+    config::{SourceConfig, rejected_when_changed},
+    doctor,
+    offset::Position,
+    table_schema::StoredSchema,
+    task::PostgresSourceTask,
+};
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
     OffsetChange, Result, SourceConnector, SourceTask, config::Rule,
@@ -12,10 +18,38 @@ pub struct PostgresSource {
     config: Config,
 }
 
+/// What deleting the connector with this configuration leaves on its server, and how to remove it. `None` for other connector
+/// classes, and for a CDC source that keeps no replication slot.
+pub fn deletion_notice(config: &Config) -> Option<String> {
+    let info = PostgresSource::default().info();
+    let class = config.get("connector.class")?.trim();
+    let short = class.strip_suffix("Connector").unwrap_or(class);
+    let is_source = class == info.class || short == "Postgres" || info.aliases.iter().any(|alias| alias == class);
+    retained_slot(config).filter(|_| is_source)
+}
+
+/// Reads single keys, because the others may hold unresolved placeholders.
+fn retained_slot(config: &Config) -> Option<String> {
+    let value = |key: &str, default: &'static str| config.get(key).map_or(default, |value| value.trim());
+    if value("slot.drop.on.stop", "").eq_ignore_ascii_case("true")
+        || value("snapshot.mode", "").eq_ignore_ascii_case("initial_only")
+    {
+        return None;
+    }
+    let slot = value("slot.name", "debezium");
+    Some(format!(
+        "replication slot {slot} stays on {} and keeps retaining WAL, which can fill the server's disk. Unless a connector will \
+         read it again, run there: SELECT pg_drop_replication_slot({});",
+        value("database.hostname", "the server"),
+        crate::net::literal(slot)
+    ))
+}
+
 impl SourceConnector for PostgresSource {
     fn info(&self) -> ConnectorInfo {
         // Only validation asks the server: the definition that tasks parse by does not have this rule.
         let mut config_def = SourceConfig::config_def();
+        config_def.rules.push(Rule::new(rejected_when_changed));
         config_def.rules.push(Rule::new(doctor::check));
         config_def.advice.push(Rule::new(doctor::advice));
         ConnectorInfo {
@@ -47,6 +81,12 @@ impl SourceConnector for PostgresSource {
         Box::new(PostgresSourceTask::default())
     }
 
+    fn stop(&mut self) {
+        if let Some(notice) = retained_slot(&self.config).filter(|_| !self.config.is_empty()) {
+            tracing::info!("{notice}");
+        }
+    }
+
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {
         ExactlyOnceSupport::Supported
     }
@@ -76,6 +116,19 @@ impl SourceConnector for PostgresSource {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn deleting_a_source_names_the_slot_that_stays() {
+        let notice = |pairs: &[(&str, &str)]| {
+            deletion_notice(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+        };
+        let source = ("connector.class", "PostgresSource");
+        assert!(notice(&[source, ("slot.name", "shop")]).unwrap().contains("SELECT pg_drop_replication_slot('shop');"));
+        assert!(notice(&[("connector.class", "PostgresConnector")]).unwrap().contains("slot debezium"));
+        assert_eq!(notice(&[source, ("slot.drop.on.stop", "true")]), None);
+        assert_eq!(notice(&[source, ("snapshot.mode", "initial_only")]), None);
+        assert_eq!(notice(&[("connector.class", "PostgresSink")]), None);
+    }
 
     #[test]
     fn altered_offsets_are_checked() {

@@ -55,6 +55,9 @@ pub enum Error {
         /// Whether the task waits for that, and does not fail.
         pauses: bool,
     },
+    /// A sink's table was altered after its description was read.
+    #[error("table {0} was altered while a batch was written")]
+    Altered(String),
     /// The task was asked to stop.
     #[error("the task was asked to stop")]
     Stopped,
@@ -106,7 +109,7 @@ impl Error {
     /// How the runtime reacts.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) => ErrorKind::Retriable,
+            Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) | Self::Altered(_) => ErrorKind::Retriable,
             Self::Tls { .. } | Self::Setup(_) => ErrorKind::Config,
             // Tried again and again, which shows as a stall with its cause.
             Self::SchemaChange { pauses: true, .. } => ErrorKind::Retriable,

@@ -14,6 +14,7 @@ mod doctor;
 mod error;
 mod event;
 mod filter;
+mod fuzz;
 mod jdbc;
 mod lsn;
 mod mask;
@@ -34,7 +35,9 @@ mod task;
 
 use levada_connector_api::SourceConnector;
 
-pub use connector::PostgresSource;
+pub use connector::{PostgresSource, deletion_notice};
+#[doc(hidden)]
+pub use fuzz::fuzz_pgoutput;
 pub use sink::sinks;
 
 /// Version that the connectors report.

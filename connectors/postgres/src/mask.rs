@@ -84,6 +84,19 @@ impl Masks {
     }
 }
 
+/// The masks of a configuration, as the family of the key and the list of patterns. The key itself may hold a salt.
+pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
+    config.iter().filter_map(|(key, patterns)| {
+        let family = match mask(key)?.ok()? {
+            Mask::Fixed(_) => "column.mask.with.(d+).chars",
+            Mask::Truncate(_) => "column.truncate.to.(d+).chars",
+            Mask::Hash { serialized: true, .. } => "column.mask.hash.([^.]+).with.salt.(.+)",
+            Mask::Hash { .. } => "column.mask.hash.v2.([^.]+).with.salt.(.+)",
+        };
+        Some((family, patterns.as_str()))
+    })
+}
+
 /// What is wrong with the keys.
 pub(crate) fn check(config: &Config) -> Vec<KeyError> {
     let wrong = |(key, value): (&String, &String)| {

@@ -10,6 +10,7 @@ pub(crate) struct Naming {
     delimiter: String,
     transaction: String,
     heartbeat: String,
+    heartbeat_name: Option<String>,
     schemas: NameAdjustment,
     fields: NameAdjustment,
 }
@@ -23,6 +24,7 @@ impl Naming {
             delimiter: capture.topic_delimiter.clone(),
             transaction: capture.topic_transaction.clone(),
             heartbeat: older.unwrap_or_else(|| capture.topic_heartbeat_prefix.clone()),
+            heartbeat_name: capture.topic_heartbeat_name.clone().filter(|name| !name.is_empty()),
             schemas: capture.schema_names,
             fields: capture.field_names,
         }
@@ -45,7 +47,9 @@ impl Naming {
 
     /// Topic of heartbeats.
     pub(crate) fn heartbeats(&self) -> Arc<str> {
-        self.topic(&[&self.heartbeat, &self.prefix])
+        self.heartbeat_name
+            .as_deref()
+            .map_or_else(|| self.topic(&[&self.heartbeat, &self.prefix]), |name| self.topic(&[name]))
     }
 
     /// Topic of logical decoding messages.

@@ -11,7 +11,9 @@ pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use holder::Holder;
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use slot::{Slot, SlotState, server_version};
-pub(crate) use tables::{CatalogColumn, TableInfo, above, owners, table_info, table_infos, unidentified};
+#[cfg(test)]
+pub(crate) use tables::PublishedPart;
+pub(crate) use tables::{CatalogColumn, TableInfo, above, keyless, owners, table_info, table_infos, unidentified};
 
 use crate::error::{Error, Result};
 use tokio_postgres::SimpleQueryRow;

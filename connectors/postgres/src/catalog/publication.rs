@@ -1,6 +1,10 @@
 //! The publication: what of the database the stream shows.
 
-use super::{TableId, number, tables::list_tables, text, unidentified};
+use super::{
+    TableId, TableInfo, number, optional,
+    tables::{PublishedPart, list_tables},
+    text, texts, unidentified,
+};
 use crate::{
     config::{PublicationMode, StreamingConfig},
     error::{Error, Result},
@@ -135,7 +139,7 @@ impl Publication {
                 made.map_err(|error| match error.code() {
                     Some("42501") => Error::Setup(format!(
                         "{error}; only a superuser may publish all tables: set publication.autocreate.mode to \
-                         filtered, or run as one: CREATE PUBLICATION {name} FOR ALL TABLES"
+                         filtered, or let a superuser create the publication with the SQL that `levada doctor` prints"
                     )),
                     _ => error,
                 })
@@ -252,6 +256,33 @@ impl Publication {
             }
         }
         Ok(())
+    }
+
+    /// Notes the row filter and column list of each table, so that a snapshot reads no more than the stream sends. As in the
+    /// stream, they do not count for a table whose whole schema is published too.
+    pub(crate) async fn restrict(&self, sql: &Sql, version: u32, mut tables: Vec<TableInfo>) -> Result<Vec<TableInfo>> {
+        if version < 150_000 || tables.is_empty() {
+            return Ok(tables);
+        }
+        let oids: Vec<_> = tables.iter().map(|table| table.oid.to_string()).collect();
+        let query = format!(
+            "SELECT r.prrelid, pg_get_expr(r.prqual, r.prrelid), (SELECT json_agg(a.attname) FROM pg_attribute a \
+             WHERE a.attrelid = r.prrelid AND a.attnum = ANY (r.prattrs)) \
+             FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class c ON c.oid = r.prrelid \
+             WHERE p.pubname = {} AND r.prrelid = ANY ('{{{}}}'::oid[]) AND (r.prqual IS NOT NULL OR r.prattrs IS NOT NULL) \
+             AND NOT EXISTS (SELECT FROM pg_publication_namespace s WHERE s.pnpubid = p.oid AND s.pnnspid = c.relnamespace)",
+            literal(&self.name),
+            oids.join(",")
+        );
+        let mut parts = BTreeMap::<u32, _>::new();
+        for row in sql.rows("the publication's row filters can't be read", &query).await? {
+            let columns = optional(&row, 2).map(|names| texts(Some(names)));
+            parts.insert(number(&row, 0)?, PublishedPart { rows: optional(&row, 1).map(str::to_owned), columns });
+        }
+        for table in &mut tables {
+            table.published = parts.remove(&table.oid).unwrap_or_default();
+        }
+        Ok(tables)
     }
 
     /// The statement that adds a table.

@@ -60,6 +60,27 @@ pub(crate) struct TableInfo {
     pub identity: Vec<String>,
     /// Columns of the first unique index.
     pub unique: Vec<String>,
+    /// The part of it that the publication sends. Filled in by `Publication::restrict`, for snapshots.
+    pub published: PublishedPart,
+}
+
+/// The rows and columns of a table that a publication sends; `None` is all of them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PublishedPart {
+    /// The row filter, as SQL.
+    pub rows: Option<String>,
+    /// The column list.
+    pub columns: Option<Vec<String>>,
+}
+
+impl PublishedPart {
+    /// The condition for the published rows that also meet `condition`; `None` if that is all rows.
+    pub(crate) fn and(&self, condition: Option<&str>) -> Option<String> {
+        match (self.rows.as_deref(), condition) {
+            (Some(rows), Some(condition)) => Some(format!("({rows}) AND ({condition})")),
+            (rows, condition) => rows.or(condition).map(str::to_owned),
+        }
+    }
 }
 
 impl TableInfo {
@@ -131,24 +152,47 @@ pub(crate) async fn above(sql: &Sql, oid: u32) -> Result<Vec<TableId>> {
 /// one of their partitions. The server refuses UPDATE and DELETE on such a table once it is in `publication`, unless that
 /// publishes neither.
 pub(crate) async fn unidentified(sql: &Sql, publication: &str) -> Result<HashMap<u32, TableId>> {
+    let query = format!(
+        "SELECT DISTINCT o.oid, n.nspname, o.relname {} \
+         AND EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND (pubupdate OR pubdelete))",
+        without_identity(),
+        literal(publication)
+    );
+    numbered(&sql.rows("the tables' replica identities can't be read", &query).await?)
+}
+
+/// Every user table without a replica identity, as the second of a pair. The first is a table whose publication would
+/// publish it: itself, or one that it is a partition of.
+pub(crate) async fn keyless(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
+    let query = format!(
+        "SELECT DISTINCT n.nspname, o.relname, (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), c.relname {} \
+         AND n.nspname <> 'information_schema' ORDER BY 1, 2, 3, 4",
+        without_identity()
+    );
+    let id = |row: &tokio_postgres::SimpleQueryRow, at: usize| -> Result<TableId> {
+        Ok(TableId { schema: text(row, at)?.to_owned(), name: text(row, at + 1)?.to_owned() })
+    };
+    let rows = sql.rows("the tables' replica identities can't be read", &query).await?;
+    rows.iter().map(|row| Ok((id(row, 0)?, id(row, 2)?))).collect()
+}
+
+/// `FROM` and `WHERE` for tables `c` without a replica identity, each with itself and its ancestors as `o`, in schema `n`.
+fn without_identity() -> String {
     let has = |which: &str| {
         format!(
             "EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.{which} AND i.indisvalid AND i.indimmediate)"
         )
     };
-    let query = format!(
-        "SELECT DISTINCT o.oid, n.nspname, o.relname FROM pg_class c \
+    format!(
+        "FROM pg_class c \
          LEFT JOIN LATERAL pg_partition_ancestors(c.oid) a ON true JOIN pg_class o ON o.oid IN (a.relid, c.oid) \
          JOIN pg_namespace n ON n.oid = o.relnamespace \
          WHERE c.relpersistence = 'p' AND n.nspname NOT LIKE 'pg\\_%' \
          AND (c.relkind = 'r' OR c.relkind = 'p' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid)) \
-         AND CASE c.relreplident WHEN 'd' THEN NOT {} WHEN 'i' THEN NOT {} ELSE c.relreplident = 'n' END \
-         AND EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND (pubupdate OR pubdelete))",
+         AND CASE c.relreplident WHEN 'd' THEN NOT {} WHEN 'i' THEN NOT {} ELSE c.relreplident = 'n' END",
         has("indisprimary"),
-        has("indisreplident"),
-        literal(publication)
-    );
-    numbered(&sql.rows("the tables' replica identities can't be read", &query).await?)
+        has("indisreplident")
+    )
 }
 
 /// Numbers of the roles that own tables.
@@ -216,6 +260,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
             primary: Vec::new(),
             identity: Vec::new(),
             unique: Vec::new(),
+            published: PublishedPart::default(),
         };
         infos.insert(info.oid, info);
     }

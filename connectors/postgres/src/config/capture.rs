@@ -30,6 +30,12 @@ pub(crate) struct CaptureConfig {
     /// First part of the name of the heartbeat topic.
     #[config(key = "topic.heartbeat.prefix", default = "__debezium-heartbeat", importance = "low", group = "Topics")]
     pub topic_heartbeat_prefix: String,
+    /// Full name of the heartbeat topic, instead of `topic.heartbeat.prefix` and `topic.prefix`.
+    #[config(key = "topic.heartbeat.name", importance = "low", group = "Topics")]
+    pub topic_heartbeat_name: Option<String>,
+    /// Only `true`: system tables are never captured.
+    #[config(key = "table.ignore.builtin", importance = "low", group = "Tables")]
+    pub ignore_builtin: Option<String>,
     /// Schemas to capture: regular expressions that match the whole name, any case.
     #[config(key = "schema.include.list", check = check_patterns, group = "Tables")]
     pub schema_include: Option<PatternList>,

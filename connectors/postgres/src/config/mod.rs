@@ -21,7 +21,7 @@ pub(crate) use connection::{ConnectionConfig, SslMode};
 pub(crate) use enums::*;
 pub(crate) use events::EventsConfig;
 pub(crate) use reselect::Reselect;
-pub(crate) use rules::unsupported;
+pub(crate) use rules::{rejected_when_changed, unsupported};
 pub(crate) use schema_changes::SchemaChangesConfig;
 pub(crate) use snapshot::SnapshotConfig;
 pub(crate) use stream_params::{server_options, whole_transactions};

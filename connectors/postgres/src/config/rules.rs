@@ -62,6 +62,51 @@ const LIMITS: &[(&str, &[&str], bool, &str)] = &[
     ("plugin.name", &["pgoutput"], false, "pgoutput is used, which every server has"),
 ];
 
+/// Keys that would change data, with the values that are fine and the fix. They are rejected when a connector is created or
+/// changed; a stored configuration keeps running with a warning.
+const REJECTED_WHEN_CHANGED: &[(&str, &[&str], &str)] = &[
+    (
+        "event.converting.failure.handling.mode",
+        &["", "fail"],
+        "a value that can't be converted never becomes null; remove the key, or skip such events with \
+         event.processing.failure.handling.mode=warn",
+    ),
+    ("table.ignore.builtin", &["", "true"], "system tables are never captured; remove the key"),
+    ("schema.whitelist", &[""], "this key of Debezium 1.x is ignored; rename it to schema.include.list"),
+    ("schema.blacklist", &[""], "this key of Debezium 1.x is ignored; rename it to schema.exclude.list"),
+    ("table.whitelist", &[""], "this key of Debezium 1.x is ignored; rename it to table.include.list"),
+    ("table.blacklist", &[""], "this key of Debezium 1.x is ignored; rename it to table.exclude.list"),
+    ("column.whitelist", &[""], "this key of Debezium 1.x is ignored; rename it to column.include.list"),
+    ("column.blacklist", &[""], "this key of Debezium 1.x is ignored; rename it to column.exclude.list"),
+    (
+        "toasted.value.placeholder",
+        &[""],
+        "this key of Debezium 1.x is ignored; rename it to unavailable.value.placeholder",
+    ),
+    (
+        "sanitize.field.names",
+        &["", "false"],
+        "this key of Debezium 1.x is ignored; set field.name.adjustment.mode=avro instead",
+    ),
+    (
+        "truncate.handling.mode",
+        &["", "skip"],
+        "this key of Debezium 1.x is ignored; set skipped.operations=none instead",
+    ),
+];
+
+fn not_implemented(config: &Config) -> impl Iterator<Item = (&'static str, &str, &'static str)> {
+    REJECTED_WHEN_CHANGED.iter().filter_map(move |(key, fine, reason)| {
+        let value = config.get(*key)?.trim();
+        (!fine.iter().any(|fine| fine.eq_ignore_ascii_case(value))).then_some((*key, value, *reason))
+    })
+}
+
+/// The errors that only validation reports.
+pub(crate) fn rejected_when_changed(config: &Config) -> Vec<KeyError> {
+    not_implemented(config).map(|(key, value, reason)| KeyError::invalid(key, value, reason)).collect()
+}
+
 /// What of `config` has no effect.
 pub(crate) fn unsupported(config: &Config) -> Vec<Unsupported> {
     let found = |(key, fine, refused, reason): &(&'static str, &[&str], bool, &'static str)| {
@@ -69,7 +114,8 @@ pub(crate) fn unsupported(config: &Config) -> Vec<Unsupported> {
         let wrong = !fine.iter().any(|fine| fine.eq_ignore_ascii_case(value));
         wrong.then_some(Unsupported { key, reason, refused: *refused })
     };
-    LIMITS.iter().filter_map(found).collect()
+    let warnings = not_implemented(config).map(|(key, _, reason)| Unsupported { key, reason, refused: false });
+    LIMITS.iter().filter_map(found).chain(warnings).collect()
 }
 
 /// Rules over several keys; told beside the errors of single keys.

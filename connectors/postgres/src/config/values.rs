@@ -40,6 +40,9 @@ pub(crate) struct TypesConfig {
         group = "Types"
     )]
     pub placeholder: String,
+    /// Only `fail`: a value that can't be converted never becomes null. `event.processing.failure.handling.mode` can skip its event.
+    #[config(key = "event.converting.failure.handling.mode", importance = "low", group = "Types")]
+    pub converting_failure: Option<String>,
     /// Has no effect: schemas follow what the server announces.
     #[config(
         key = "schema.refresh.mode",

@@ -1,7 +1,7 @@
 //! Defaults of columns, from the expressions that the catalog has.
 
 use super::Codec;
-use levada_connector_api::{Bytes, Value};
+use levada_connector_api::{Bytes, Schema, Value};
 
 /// The value that a default's expression gives a schema: that of a literal, the type's zero for what is made by a
 /// function, `None` where it can't be told. `scale` is that of a number's declaration.
@@ -30,6 +30,27 @@ pub(crate) fn default_value(codec: &Codec, type_name: &str, scale: Option<i32>, 
         Value::Struct(_) | Value::Null => None,
         value => Some(value),
     }
+}
+
+/// Gives the field of a NOT NULL column that the server fills in a default, or else makes it optional. A required field without
+/// a default could not be added to an Avro schema, nor to a sink's table, although the column can be added to its own.
+pub(crate) fn make_addable(field: &mut Schema, codec: &Codec, expression: Option<&str>) {
+    if field.default.is_some() {
+        return;
+    }
+    let text = expression.map(str::trim).and_then(|expression| match expression.strip_prefix("ARRAY[]::") {
+        Some(_) => Some("{}".to_owned()),
+        None => literal(expression).filter(|_| !expression.starts_with('(')),
+    });
+    let value = text.map(Bytes::from).and_then(|text| codec.decode.decode(&text, &text).ok());
+    // Connect has no defaults for structs, and Avro has none for elements of a union that begins with null.
+    field.default = value.filter(|value| match value {
+        Value::Struct(_) | Value::Null => false,
+        Value::Array(items) => items.is_empty(),
+        Value::Map(entries) => entries.is_empty(),
+        _ => true,
+    });
+    field.optional = field.default.is_none();
 }
 
 /// The text of a literal: `'abc'::text`, `B'101'::"bit"`.
@@ -103,7 +124,7 @@ fn shaped(type_name: &str, text: String) -> String {
 mod tests {
     use super::*;
     use crate::datatype::Decode;
-    use levada_connector_api::{Schema, SchemaType};
+    use levada_connector_api::SchemaType;
 
     fn value(decode: Decode, type_name: &str, expression: &str) -> Option<Value> {
         let codec = Codec { schema: Schema::new(SchemaType::String), decode, placeholder: Value::Null };

@@ -40,7 +40,7 @@ impl Interval {
                 interval.clock(word).ok_or_else(wrong)?;
                 continue;
             }
-            let number: i64 = word.parse().map_err(|_| wrong())?;
+            let number = i64::from(word.parse::<i32>().map_err(|_| wrong())?);
             match words.next().map(|unit| unit.trim_end_matches('s')) {
                 Some("year") => interval.years = number,
                 Some("mon") => interval.months = number,
@@ -54,12 +54,13 @@ impl Interval {
     fn clock(&mut self, word: &str) -> Option<()> {
         let sign = if word.starts_with('-') { -1 } else { 1 };
         let mut parts = word.trim_start_matches(['+', '-']).split(':');
-        self.hours = sign * parts.next()?.parse::<i64>().ok()?;
-        self.minutes = sign * parts.next()?.parse::<i64>().ok()?;
+        // Narrow types keep the arithmetic on the parts within 64 bits.
+        self.hours = sign * i64::from(parts.next()?.parse::<u32>().ok()?);
+        self.minutes = sign * i64::from(parts.next()?.parse::<u8>().ok()?);
         let seconds = parts.next()?;
         let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
-        let micros = format!("{fraction:0<6}").parse::<i64>().ok()?;
-        self.micros = sign * (whole.parse::<i64>().ok()? * 1_000_000 + micros);
+        let micros = i64::from(format!("{fraction:0<6}").parse::<u32>().ok()?);
+        self.micros = sign * (i64::from(whole.parse::<u8>().ok()?) * 1_000_000 + micros);
         Some(())
     }
 

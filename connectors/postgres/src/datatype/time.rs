@@ -61,8 +61,9 @@ impl Date {
     }
 }
 
+/// A part of a date or time. The longest is the server's last year, so no arithmetic on the parts can overflow.
 fn number(text: &[u8]) -> Result<i64, DecodeError> {
-    if text.is_empty() || text.len() > 18 || !text.iter().all(u8::is_ascii_digit) {
+    if text.is_empty() || text.len() > 7 || !text.iter().all(u8::is_ascii_digit) {
         return Err(DecodeError::new("a date or time"));
     }
     Ok(text.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))

@@ -76,6 +76,8 @@ pub(crate) struct Facts {
     pub endless_log: bool,
     /// Captured tables.
     pub tables: Vec<TableFacts>,
+    /// Tables of the whole database without a replica identity; see [`catalog::keyless`].
+    pub keyless: Vec<(TableId, TableId)>,
     /// Columns that `message.key.columns` names for captured tables, which do not have them.
     pub missing_keys: Vec<(TableId, String)>,
 }
@@ -120,6 +122,7 @@ impl Facts {
             missing_signals,
             idle_slots: idle_slots(sql).await?,
             endless_log: field(10) == "-1",
+            keyless: catalog::keyless(sql).await?,
             missing_keys: missing_keys(sql, filters, &tables).await?,
             tables,
         })

@@ -6,10 +6,12 @@
 mod access;
 mod defaults;
 mod facts;
+mod masks;
 mod partitions;
 mod rules;
 
 pub(crate) use facts::{Facts, TableFacts};
+pub(crate) use masks::ineffective_masks;
 pub(crate) use rules::{judge, shared_topic, too_many};
 
 use crate::{
@@ -109,6 +111,7 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         let filters = Filters::new(&config.capture);
         let facts = Facts::ask(&sql, config, &filters).await?;
         let mut findings = judge(config, &facts);
+        findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
         findings.extend(defaults::look(&sql, &filters, raw).await?);
         if let Some(own) = raw.get("name").filter(|_| config.snapshot.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?

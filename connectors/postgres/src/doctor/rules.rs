@@ -11,7 +11,7 @@ use crate::{
     net::identifier,
     pattern::Patterns,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Names of tables that one text lists.
 const MOST_NAMES: usize = 20;
@@ -142,7 +142,8 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let streaming = &config.streaming;
     let (shown, name) = (&streaming.publication_name, identifier(&streaming.publication_name));
     let all: Vec<_> = facts.tables.iter().map(|table| &table.id).collect();
-    let list = if all.is_empty() { "...".to_owned() } else { names(&all) };
+    let create = publishing(facts, &format!("CREATE PUBLICATION {name} FOR TABLE"), &all);
+    let add = |tables: &[&TableId]| publishing(facts, &format!("ALTER PUBLICATION {name} ADD TABLE"), tables);
     let missing: Vec<_> = all.iter().copied().filter(|id| !facts.published.contains(id)).collect();
     let some_tables = facts.publication.map(|PublicationState { all_tables, .. }| all_tables);
     match (streaming.publication_mode, some_tables) {
@@ -152,24 +153,24 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         }
         (PublicationMode::Disabled, None) => {
             let text = format!(
-                "publication {shown} does not exist and publication.autocreate.mode is disabled; run: CREATE \
-                 PUBLICATION {name} FOR TABLE {list};"
+                "publication {shown} does not exist and publication.autocreate.mode is disabled; run: {create}"
             );
             findings.add("publication.name", Error, text);
         }
         (_, None) if facts.standby => {
-            let text = format!(
-                "publication {shown} does not exist; run on the primary: CREATE PUBLICATION {name} FOR TABLE {list};"
-            );
+            let text = format!("publication {shown} does not exist; run on the primary: {create}");
             findings.add("publication.name", Error, text);
         }
         (PublicationMode::AllTables, None) if !facts.superuser => {
+            let create =
+                if facts.keyless.is_empty() { format!("CREATE PUBLICATION {name} FOR ALL TABLES;") } else { create };
             let text = format!(
                 "only a superuser may publish all tables; set publication.autocreate.mode to filtered, or run as \
-                 superuser: CREATE PUBLICATION {name} FOR ALL TABLES;"
+                 superuser: {create}"
             );
             findings.add("publication.autocreate.mode", Error, text);
         }
+        (PublicationMode::AllTables, None) => bystanders(facts, &all, findings),
         (PublicationMode::Filtered | PublicationMode::NoTables, None) => {
             if !facts.may_create {
                 let text = format!(
@@ -182,11 +183,11 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                 findings.add("publication.autocreate.mode", Error, text);
             }
             if streaming.publication_mode == PublicationMode::Filtered {
-                foreign(facts, &all, &format!("CREATE PUBLICATION {name} FOR TABLE {list};"), findings);
+                foreign(facts, &all, &create, findings);
             }
         }
         (PublicationMode::Filtered, Some(false)) if !missing.is_empty() => {
-            let mend = format!("ALTER PUBLICATION {name} ADD TABLE {};", names(&missing));
+            let mend = add(&missing);
             if facts.owns_publication {
                 foreign(facts, &missing, &mend, findings);
                 strangers(config, facts, &all, findings);
@@ -205,14 +206,44 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         {
             let text = format!(
                 "changes of {} captured tables are not in publication {shown} and will not come; give this connector a \
-                 publication.name of its own, or run: ALTER PUBLICATION {name} ADD TABLE {};",
+                 publication.name of its own, or run: {}",
                 missing.len(),
-                names(&missing)
+                add(&missing)
             );
             findings.add("publication.name", Missing, text);
         }
         _ => {}
     }
+}
+
+/// The SQL that publishes `tables` with `statement`. Tables without a replica identity get one first, because the server would
+/// otherwise reject the application's UPDATEs and DELETEs.
+fn publishing(facts: &Facts, statement: &str, tables: &[&TableId]) -> String {
+    let named = tables.get(..MOST_NAMES).unwrap_or(tables);
+    let keyless: BTreeSet<_> =
+        facts.keyless.iter().filter(|(table, _)| named.contains(&table)).map(|(_, keyless)| keyless).collect();
+    let mut sql: Vec<_> =
+        keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
+    sql.push(format!("{statement} {};", if tables.is_empty() { "...".to_owned() } else { names(tables) }));
+    sql.join(" ")
+}
+
+/// Tables that are not captured, and whose UPDATEs and DELETEs a publication of all tables would break.
+fn bystanders(facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
+    let captured: BTreeSet<_> = captured.iter().copied().collect();
+    let mut others: BTreeSet<_> = facts.keyless.iter().map(|(_, keyless)| keyless).collect();
+    for (_, keyless) in facts.keyless.iter().filter(|(table, _)| captured.contains(table)) {
+        others.remove(keyless);
+    }
+    if others.is_empty() {
+        return;
+    }
+    let text = format!(
+        "the connector will publish all tables, and PostgreSQL then rejects UPDATE and DELETE on those without a primary key or \
+         another replica identity, although they are not captured ({}); set publication.autocreate.mode to filtered",
+        names(&Vec::from_iter(others))
+    );
+    findings.add("publication.autocreate.mode", Warning, text);
 }
 
 /// Tables of the publication that this connector does not capture, and that it leaves there.
@@ -415,6 +446,7 @@ pub(super) mod tests {
             idle_slots: Vec::new(),
             endless_log: false,
             tables: vec![TableFacts { id, readable: true, owned: true, identity: b'd', keyed: true }],
+            keyless: Vec::new(),
             missing_keys: Vec::new(),
         }
     }

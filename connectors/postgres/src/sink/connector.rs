@@ -2,7 +2,7 @@
 
 use super::{
     check,
-    config::{Dialect, Settings},
+    config::{Dialect, Settings, native_types_advice, unsupported},
     offsets,
     task::PostgresSinkTask,
 };
@@ -37,6 +37,8 @@ impl SinkConnector for PostgresSink {
         // Only validation asks the server: the definition that tasks parse by does not have these rules.
         let dialect = self.dialect;
         let mut config_def = super::config::config_def(dialect);
+        config_def.rules.push(Rule::new(move |config| unsupported(dialect, config)));
+        config_def.advice.push(Rule::new(move |config| native_types_advice(dialect, config)));
         config_def.rules.push(Rule::new(move |config| check::check(dialect, config)));
         config_def.advice.push(Rule::new(move |config| check::advice(dialect, config)));
         ConnectorInfo {

@@ -20,7 +20,7 @@ pub(super) enum Treatment {
 /// What an error of a statement means.
 pub(crate) fn treatment(error: &Error) -> Treatment {
     match error {
-        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) => Treatment::Retry,
+        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) | Error::Altered(_) => Treatment::Retry,
         Error::Data(_) => Treatment::Row,
         Error::Server { code, .. } => of_code(code),
         _ => Treatment::Fatal,
@@ -54,7 +54,7 @@ pub(crate) fn ends_session(error: &Error) -> bool {
         Error::Server { code, .. } => {
             code.starts_with("57P") || code.starts_with("08") || code == "25006" || code == "25P03"
         }
-        Error::Data(_) => false,
+        Error::Data(_) | Error::Altered(_) => false,
         _ => true,
     }
 }

@@ -5,6 +5,7 @@ use super::{
     encode::LISTED_TIME,
     event,
     naming::identifier,
+    native,
 };
 use levada_connector_api::{Field, Schema, SchemaType, SinkRecord};
 use std::sync::Arc;
@@ -45,6 +46,16 @@ pub(super) struct FieldSelection {
 
 /// The fields of a record that have columns, key columns first.
 pub(super) fn wanted(settings: &Settings, record: &SinkRecord) -> Result<Vec<FieldSelection>, String> {
+    let mut wanted = selected(settings, record)?;
+    if settings.native {
+        for field in &mut wanted {
+            field.schema = native::resolve(&field.schema);
+        }
+    }
+    Ok(wanted)
+}
+
+fn selected(settings: &Settings, record: &SinkRecord) -> Result<Vec<FieldSelection>, String> {
     let row = record.value_schema.as_ref().map(event::row_schema);
     let mut wanted = keys(settings, record, row)?;
     for field in &mut wanted {

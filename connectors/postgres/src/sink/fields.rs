@@ -2,7 +2,8 @@
 
 use super::{
     config::{Dialect, Settings},
-    encode::{ColumnType, DEBEZIUM_TIME, Encode, LISTED_TIME, Local, is_nested},
+    domain::MAX_PRECISION,
+    encode::{ColumnType, DEBEZIUM_TIME, Encode, Encoding, INSTANTS, LISTED_TIME, is_nested},
 };
 use crate::net::literal;
 use levada_connector_api::{Schema, SchemaType, logical};
@@ -74,20 +75,17 @@ impl NewColumn {
 /// The schema's default as SQL, where it has one that the new column can take.
 fn default(schema: &Arc<Schema>, sql: &str) -> Option<String> {
     let value = schema.default.as_ref().filter(|value| !value.is_null())?;
-    let base = sql.split('(').next().unwrap_or(sql);
-    let name = match base {
-        "boolean" => "bool",
-        "numeric" => "numeric",
-        "bit" => "bit",
-        "bytea" => "bytea",
-        "timestamptz" => "timestamptz",
-        other => other,
-    };
-    let modifier = sql.split_once('(').and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok()).unwrap_or(-1);
-    let kind = ColumnType { name: name.to_owned(), sql: base.to_owned(), element: None, modifier, composite: false };
     let mut text = Vec::new();
-    Encode::of(schema, &kind, Local::default()).ok()?.write(value, &mut text).ok()?;
+    Encode::of(schema, &column_type(sql), Encoding::default()).ok()?.write(value, &mut text).ok()?;
     Some(format!("CAST({} AS {sql})", literal(&String::from_utf8(text).ok()?).trim_start()))
+}
+
+/// What an encoder needs to know of a column that does not exist yet.
+fn column_type(sql: &str) -> ColumnType {
+    let element = sql.strip_suffix("[]").map(|element| Box::new(column_type(element)));
+    let base = sql.split('(').next().unwrap_or(sql);
+    let modifier = sql.split_once('(').and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok()).unwrap_or(-1);
+    ColumnType { name: base.to_owned(), sql: base.to_owned(), element, modifier, composite: false }
 }
 
 fn type_of(schema: &Schema, settings: &Settings, extensions: &Extensions) -> Result<String, String> {
@@ -143,7 +141,9 @@ fn named(schema: &Schema, name: &str, settings: &Settings, extensions: &Extensio
             let precision =
                 schema.parameters.get("connect.decimal.precision").and_then(|text| text.parse::<u32>().ok());
             match (precision, schema.scale()) {
-                (Some(precision @ 1..=1000), Some(scale)) if settings.dialect == Dialect::Debezium => {
+                (Some(precision @ 1..=1000), Some(scale))
+                    if settings.native || settings.dialect == Dialect::Debezium =>
+                {
                     Some(format!("numeric({precision},{scale})"))
                 }
                 _ => Some("numeric".to_owned()),
@@ -153,7 +153,12 @@ fn named(schema: &Schema, name: &str, settings: &Settings, extensions: &Extensio
         logical::TIME => Some("time".to_owned()),
         logical::TIMESTAMP => Some("timestamp".to_owned()),
         name if LISTED_TIME.iter().any(|(listed, _)| *listed == name) => Some("timestamp".to_owned()),
-        "io.debezium.data.VariableScaleDecimal" => Some("numeric".to_owned()),
+        name if INSTANTS.iter().any(|(instant, _)| *instant == name) => Some("timestamptz".to_owned()),
+        "io.debezium.data.VariableScaleDecimal" => Some(
+            settings
+                .decimal_scale
+                .map_or_else(|| "numeric".to_owned(), |scale| format!("numeric({MAX_PRECISION},{scale})")),
+        ),
         "io.debezium.data.Json" => Some("json".to_owned()),
         "io.debezium.data.Xml" => Some("xml".to_owned()),
         "io.debezium.data.Uuid" => Some("uuid".to_owned()),

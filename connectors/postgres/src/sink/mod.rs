@@ -6,18 +6,22 @@
 //! Every value crosses as the text of its column's type, so that the server's own input functions decide what fits.
 //!
 //! Invariants: what `put` has taken is committed in the database (invariant 7); a bad record costs only itself; with
-//! `exactly.once.mode=transaction` a record's rows and its offset are committed together or not at all.
+//! `exactly.once.mode=transaction` a record's rows and its offset are committed together or not at all; no
+//! transaction commits, and no record is rejected, on an outdated description of its table ([`version`]).
 
 mod check;
 mod config;
 mod connector;
+mod culprit;
 mod deferred;
+mod domain;
 mod encode;
 mod event;
 mod failure;
 mod field_selection;
 mod fields;
 mod naming;
+mod native;
 mod offsets;
 mod plan;
 mod rows;
@@ -27,6 +31,7 @@ mod steps;
 mod task;
 mod transaction;
 mod typing;
+mod version;
 mod write;
 
 pub(crate) use connector::PostgresSink;

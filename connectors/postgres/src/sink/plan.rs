@@ -2,16 +2,18 @@
 
 use super::{
     config::Settings,
-    encode::Encode,
+    domain::{Domain, MAX_PRECISION},
+    encode::{ColumnType, Encode},
     event,
     field_selection::{FieldSelection, Source, wanted},
     fields::NewColumn,
     naming::{self, TableName},
-    schema::{self, NoColumn, Table},
+    native,
+    schema::{self, Column, NoColumn, Table},
     session::Session,
 };
 use crate::error::Error;
-use levada_connector_api::{Schema, SinkRecord, Value};
+use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
 use std::{collections::HashMap, sync::Arc};
 
 /// Plans and pointers kept; beyond it all are made anew (invariant 9).
@@ -164,15 +166,21 @@ impl Plans {
         let known = self.tables.get(&name).cloned();
         let made = self.make_by_known(session, settings, &name, record).await;
         let (Err(PlanError::Record(_)), Some(known)) = (&made, known) else { return made };
-        self.tables.remove(&name);
-        if let Some(now) = self.table(session, &name).await?
-            && !now.extends(&known)
-        {
-            // Plans that are there have other places of columns: the whole batch is planned anew.
-            let text = "its columns are others than before";
-            return Err(Error::server(format!("table {name} was changed"), "42703", text).into());
+        if self.reload(session, &name).await?.is_some_and(|now| now.version == known.version) {
+            return made;
         }
         self.make_by_known(session, settings, &name, record).await
+    }
+
+    /// Reads a table's description again, and drops the plans that rest on an older one. A batch that has used one of them is
+    /// planned again.
+    async fn reload(&mut self, session: &Session, name: &TableName) -> Result<Option<Arc<Table>>, Error> {
+        self.tables.remove(name);
+        let table = self.table(session, name).await?;
+        if let Some(now) = &table {
+            self.entries.retain(|_, entry| entry.plan.table.oid != now.oid || entry.plan.table.version == now.version);
+        }
+        Ok(table)
     }
 
     async fn make_by_known(
@@ -205,9 +213,12 @@ impl Plans {
                 )));
             }
             schema::add_columns(session, &table, &columns).await?;
-            // Plans of the same table stay right: columns are only ever added behind the others.
-            self.tables.remove(name);
-            table = self.table(session, name).await?.ok_or_else(gone)?;
+            table = self.reload(session, name).await?.ok_or_else(gone)?;
+        }
+        let narrow = too_narrow(settings, &table, &wanted);
+        if !narrow.is_empty() {
+            schema::widen(session, &table, &narrow).await?;
+            table = self.reload(session, name).await?.ok_or_else(gone)?;
         }
         finish(settings, &table, wanted, record).map(Some).map_err(PlanError::Record)
     }
@@ -229,7 +240,10 @@ fn finish(
         if columns.iter().any(|other| other.target == target) {
             return Err(format!("two fields of the record are for column {} of table {}", column.name, table.name));
         }
-        let encode = Encode::of(&field.schema, &column.kind, settings.local())
+        // A time or timestamp column can only mean the logical type, whatever `native.types` says.
+        let is_temporal = scalar(&column.kind).is(&["date", "time", "timetz", "timestamp", "timestamptz"]);
+        let schema = if is_temporal { native::resolve(&field.schema) } else { Arc::clone(&field.schema) };
+        let encode = Encode::of(&schema, &column.kind, settings.encoding())
             .map_err(|reason| format!("field {} of table {}: {reason}", field.name, table.name))?;
         let default = field.schema.default.clone().filter(|_| settings.replace_null);
         columns.push(PlanColumn { target, source: field.source, encode, default, key: field.key });
@@ -240,6 +254,35 @@ fn finish(
     }
     let width = record.value_schema.as_ref().map_or(0, |schema| event::row_schema(schema).fields.len());
     Ok(Plan { table: Arc::clone(table), columns, keys, width })
+}
+
+/// The type of a column's values, or of their elements.
+fn scalar(kind: &ColumnType) -> &ColumnType {
+    kind.element.as_deref().unwrap_or(kind)
+}
+
+/// The columns that `widen.columns` alters, each with its new type.
+fn too_narrow<'a>(settings: &Settings, table: &'a Table, wanted: &[FieldSelection]) -> Vec<(&'a Column, String)> {
+    if !settings.widen || !table.copies {
+        return Vec::new();
+    }
+    let wider = |field: &FieldSelection| {
+        let column = table.columns.get(table.column(&field.name).ok()?)?;
+        let (schema, brackets) = match (field.schema.kind, &column.kind.element) {
+            _ if column.is_domain || column.generated => return None,
+            (SchemaType::Array, Some(_)) => (field.schema.value_schema.as_ref()?, "[]"),
+            (_, Some(_)) => return None,
+            (_, None) => (&field.schema, ""),
+        };
+        let needed = match (Domain::of_field(schema), settings.decimal_scale) {
+            (Domain::Numeric { scale: None, .. }, Some(scale)) => {
+                Domain::Numeric { whole: Some(MAX_PRECISION - scale), scale: Some(scale) }
+            }
+            (needed, _) => needed,
+        };
+        Some((column, Domain::of_column(scalar(&column.kind)).widened(needed)? + brackets))
+    };
+    wanted.iter().filter_map(wider).collect()
 }
 
 fn table_name(settings: &Settings, record: &SinkRecord) -> Result<TableName, String> {

@@ -349,6 +349,8 @@ mod tests {
         let column = |name: &str| Column {
             name: name.to_owned(),
             kind: ColumnType { name: "text".into(), sql: "text".into(), element: None, modifier: -1, composite: false },
+            declared: "text".to_owned(),
+            is_domain: false,
             needed: false,
             generated: false,
             identity: false,
@@ -356,7 +358,7 @@ mod tests {
         };
         let name = TableName { schema: None, name: "t".to_owned() };
         let columns = ["k", "a", "b"].map(column).into();
-        Arc::new(Table { oid: 1, name, sql: "t".to_owned(), copies: true, columns })
+        Arc::new(Table { oid: 1, version: String::new(), name, sql: "t".to_owned(), copies: true, columns })
     }
 
     fn plan(table: &Arc<Table>) -> Plan {

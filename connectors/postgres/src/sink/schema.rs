@@ -1,15 +1,17 @@
-//! Tables as the server has them, and what is done to them: made, grown by columns, never narrowed.
+//! Tables as the server has them, and what is done to them: created, extended by columns, widened, never narrowed.
 
 use super::{
     encode::ColumnType,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
     naming::TableName,
     session::Session,
+    version::{Versions, version_sql},
 };
 use crate::{
     error::{Error, Result},
     net::{identifier, literal},
 };
+use std::sync::Arc;
 use tokio_postgres::SimpleQueryRow;
 
 /// A column.
@@ -19,6 +21,10 @@ pub(super) struct Column {
     pub name: String,
     /// Type, beneath domains.
     pub kind: ColumnType,
+    /// The type as it was declared, with its length or precision.
+    pub declared: String,
+    /// Whether that type, or that of its elements, is a domain.
+    pub is_domain: bool,
     /// Whether a row without it is refused: not null, and nothing that stands in for it.
     pub needed: bool,
     /// Whether the server computes it.
@@ -34,6 +40,8 @@ pub(super) struct Column {
 pub(super) struct Table {
     /// Its number.
     pub oid: u32,
+    /// Changes whenever a column does; see [`Versions`].
+    pub version: String,
     /// Name.
     pub name: TableName,
     /// Name as SQL writes it.
@@ -68,14 +76,9 @@ fn find_name<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str) -> st
 }
 
 impl Table {
-    /// Whether it is what it was, but for columns behind the others and what no plan depends on.
-    pub(crate) fn extends(&self, before: &Self) -> bool {
-        let same = |(now, before): (&Column, &Column)| {
-            now.name == before.name && now.kind == before.kind && now.generated == before.generated
-        };
-        self.oid == before.oid
-            && self.columns.len() >= before.columns.len()
-            && self.columns.iter().zip(&before.columns).all(same)
+    /// The error that says that this description is outdated.
+    pub(super) fn altered(&self) -> Error {
+        Error::Altered(self.name.to_string())
     }
 
     /// The column that a name stands for.
@@ -113,11 +116,12 @@ pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<T
         None => "n.nspname = ANY(current_schemas(false))".to_owned(),
     };
     let query = format!(
-        "SELECT c.oid, n.nspname, c.relname, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+        "SELECT c.oid, n.nspname, c.relname, c.relkind, {version} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('r', 'p', 'v', 'f') AND {place} \
          AND (c.relname = {literal} OR lower(c.relname::text COLLATE \"default\") = lower({literal} COLLATE \"default\")) \
          ORDER BY c.relname <> {literal}, array_position(current_schemas(false), n.nspname)",
-        literal = literal(&name.name)
+        literal = literal(&name.name),
+        version = version_sql("c.oid")
     );
     let rows = session.rows(&action, &query).await?;
     let Some(first) = rows.first() else { return Ok(None) };
@@ -130,22 +134,30 @@ pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<T
     let found = TableName { schema: Some(text(first, 1)?.to_owned()), name: text(first, 2)?.to_owned() };
     let copies = matches!(text(first, 3)?, "r" | "p");
     let columns = columns(session, &action, oid).await?;
-    Ok(Some(Table { oid, sql: quoted(&found), name: found, copies, columns }))
+    Ok(Some(Table { oid, version: text(first, 4)?.to_owned(), sql: quoted(&found), name: found, copies, columns }))
 }
 
 async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column>> {
+    // The base type beneath the domains of a type, and the modifier that one of them declares.
+    let base = |of: &str| {
+        format!(
+            "LATERAL (WITH RECURSIVE d AS (SELECT {of} AS id, -1 AS modifier UNION ALL \
+             SELECT x.typbasetype, greatest(d.modifier, x.typtypmod) FROM d JOIN pg_type x ON x.oid = d.id AND x.typtype = 'd') \
+             SELECT d.* FROM d JOIN pg_type x ON x.oid = d.id AND x.typtype <> 'd')"
+        )
+    };
+    let (own, element) = (base("a.atttypid"), base("b.typelem"));
     // Columns of the catalog that older servers have not are asked for through JSON, where they are null.
     let query = format!(
-        "SELECT a.attname, b.typname, format_type(b.oid, -1), a.atttypmod, e.typname, format_type(e.oid, -1), \
+        "SELECT a.attname, b.typname, format_type(b.oid, -1), greatest(a.atttypmod, r.modifier, q.modifier), e.typname, format_type(e.oid, -1), \
          a.attnotnull OR t.typnotnull, a.atthasdef OR t.typdefault IS NOT NULL, \
          coalesce(to_jsonb(a)->>'attgenerated', ''), coalesce(to_jsonb(a)->>'attidentity', ''), b.typtype, \
          b.typname IN ('citext', 'bpchar') OR EXISTS (SELECT FROM pg_collation l WHERE l.oid = a.attcollation AND \
-           to_jsonb(l)->>'collisdeterministic' = 'false') \
+           to_jsonb(l)->>'collisdeterministic' = 'false'), format_type(a.atttypid, a.atttypmod), \
+         b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false) \
          FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
-         CROSS JOIN LATERAL (WITH RECURSIVE d AS (SELECT t.oid AS id, t.typtype AS kind, t.typbasetype AS base \
-           UNION ALL SELECT x.oid, x.typtype, x.typbasetype FROM d JOIN pg_type x ON x.oid = d.base WHERE d.kind = 'd') \
-           SELECT id FROM d WHERE kind <> 'd') r JOIN pg_type b ON b.oid = r.id \
-         LEFT JOIN pg_type e ON e.oid = b.typelem AND b.typcategory = 'A' \
+         CROSS JOIN {own} r JOIN pg_type b ON b.oid = r.id \
+         LEFT JOIN {element} q ON b.typcategory = 'A' LEFT JOIN pg_type e ON e.oid = q.id \
          WHERE a.attrelid = {oid} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
     );
     let rows = session.rows(action, &query).await?;
@@ -156,7 +168,7 @@ fn column(row: &SimpleQueryRow) -> Result<Column> {
     let element = match row.get(4) {
         Some(name) => {
             let (name, sql) = (name.to_owned(), text(row, 5)?.to_owned());
-            let kind = ColumnType { name, sql, element: None, modifier: -1, composite: false };
+            let kind = ColumnType { name, sql, element: None, modifier: number(row, 3)?, composite: false };
             Some(Box::new(kind))
         }
         None => None,
@@ -173,6 +185,8 @@ fn column(row: &SimpleQueryRow) -> Result<Column> {
     Ok(Column {
         name: text(row, 0)?.to_owned(),
         kind,
+        declared: text(row, 12)?.to_owned(),
+        is_domain: text(row, 13)? == "t",
         needed: not_null && !default && identity.is_empty(),
         generated: !generated.is_empty(),
         identity: identity == "a",
@@ -218,6 +232,22 @@ pub(crate) async fn add_columns(session: &Session, table: &Table, columns: &[New
         columns.iter().map(|column| format!("ADD COLUMN IF NOT EXISTS {}", definition(column))).collect();
     let sql = format!("ALTER TABLE {} {}", table.sql, parts.join(", "));
     session.run(&format!("table {} can't be given columns", table.name), &sql).await
+}
+
+/// Alters columns to wider types. The description is compared under the table's lock, because another task may have chosen a
+/// type that is wider still.
+pub(super) async fn widen(session: &Session, table: &Arc<Table>, columns: &[(&Column, String)]) -> Result<()> {
+    let alter = |(column, wider): &(&Column, String)| format!("ALTER {} TYPE {wider}", identifier(&column.name));
+    let changes = columns.iter().map(alter).collect::<Vec<_>>().join(", ");
+    let versions = Versions::of([table])?;
+    let guarded = versions.guarded(&format!("ALTER TABLE {} {changes}; COMMIT", table.sql));
+    let sql = format!("BEGIN ISOLATION LEVEL READ COMMITTED; LOCK TABLE {}; {guarded}", table.sql);
+    let action = format!("widen.columns: ALTER TABLE {} {changes} failed", table.sql);
+    if let Err(error) = session.run(&action, &sql).await {
+        return Err(versions.roll_back(session, error).await);
+    }
+    tracing::info!(table = %table.name, changes, "columns were widened");
+    Ok(())
 }
 
 #[cfg(test)]

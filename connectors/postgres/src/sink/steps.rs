@@ -49,21 +49,11 @@ pub(super) type Place<'a> = (usize, &'a SinkRecord);
 
 /// Gathers records per table, until there are `limit` bytes; gives the count of those that are in.
 pub(super) fn steps<'p, 'a: 'p>(
-    planned: impl Iterator<Item = &'p (usize, Planned<'a>)> + Clone,
+    planned: impl Iterator<Item = &'p (usize, Planned<'a>)>,
     limit: usize,
     how: &How<'_>,
     bad: &mut Vec<(Place<'a>, String)>,
 ) -> (Vec<Step>, usize) {
-    // Tables only ever grow behind their columns, so the widest view of one serves all its plans.
-    let mut widest: HashMap<u32, &Arc<Table>> = HashMap::new();
-    for (_, entry) in planned.clone() {
-        if let Job::Row(_, plan) = &entry.job {
-            let known = widest.entry(plan.table.oid).or_insert(&plan.table);
-            if known.columns.len() < plan.table.columns.len() {
-                *known = &plan.table;
-            }
-        }
-    }
     let mut steps: Vec<Step> = Vec::new();
     let mut last: HashMap<u32, usize> = HashMap::new();
     let (mut bytes, mut taken_in) = (0, 0);
@@ -78,7 +68,7 @@ pub(super) fn steps<'p, 'a: 'p>(
                 steps.push(Step::Truncate(Arc::clone(table)));
             }
             Job::Row(change, plan) => {
-                let rows = rows_for(&mut steps, &mut last, &widest, plan, change, how.mode);
+                let rows = rows_for(&mut steps, &mut last, plan, change, how.mode);
                 let Some(rows) = rows else { continue };
                 let before = rows.bytes();
                 let taken = match change {
@@ -97,6 +87,14 @@ pub(super) fn steps<'p, 'a: 'p>(
 }
 
 impl Planned<'_> {
+    /// The description of its table.
+    pub(super) fn table(&self) -> &Arc<Table> {
+        match &self.job {
+            Job::Row(_, plan) => &plan.table,
+            Job::Truncate(table) => table,
+        }
+    }
+
     /// Which row it is about: the table, and the texts of its key columns. `None` where rows have no key, or it is none.
     pub(crate) fn row_key(&self, placeholder: &Placeholder) -> Option<(u32, Box<[u8]>)> {
         let Job::Row(change, plan) = &self.job else { return None };
@@ -117,7 +115,6 @@ impl Planned<'_> {
 fn rows_for<'s>(
     steps: &'s mut Vec<Step>,
     last: &mut HashMap<u32, usize>,
-    widest: &HashMap<u32, &Arc<Table>>,
     plan: &Plan,
     change: &Change<'_>,
     mode: InsertMode,
@@ -128,8 +125,7 @@ fn rows_for<'s>(
     let at = match fitting {
         Some(at) if fits => at,
         _ => {
-            let table = widest.get(&plan.table.oid).map_or(&plan.table, |table| *table);
-            let rows = Rows::new(Arc::clone(table), Arc::clone(&plan.keys), mode, delete);
+            let rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), mode, delete);
             steps.push(Step::Rows(Box::new(rows)));
             last.insert(plan.table.oid, steps.len() - 1);
             steps.len() - 1

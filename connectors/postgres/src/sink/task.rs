@@ -34,6 +34,8 @@ const LOOK: Duration = Duration::from_millis(100);
 const GRACE: u32 = 100;
 /// Longest time for ending what a batch without an end left on the server.
 const CANCEL_TIME: Duration = Duration::from_secs(5);
+/// Times that a batch is planned again at once because its tables were altered; after that it counts as failed.
+const MAX_REPLANS: u32 = 20;
 
 /// The task.
 pub(super) struct PostgresSinkTask {
@@ -157,6 +159,7 @@ impl SinkTask for PostgresSinkTask {
 impl Running {
     /// Does it, again at once where that is sensible, else as the runtime comes again.
     fn attempt(&mut self, work: Work<'_>) -> Result<()> {
+        let mut replans = 0;
         loop {
             let error = match self.once(work) {
                 Ok(()) => {
@@ -167,6 +170,14 @@ impl Running {
                 Err(Failure::Runtime(error)) => return Err(error),
                 Err(Failure::Server(error)) => error,
             };
+            if matches!(error, Error::Altered(_)) {
+                tracing::debug!(%error, "the batch is planned again");
+                self.engine.plans.clear();
+                replans += 1;
+                if replans <= MAX_REPLANS {
+                    continue;
+                }
+            }
             match treatment(&error) {
                 Treatment::Retry => {
                     self.failures += 1;

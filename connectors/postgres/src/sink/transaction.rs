@@ -3,6 +3,7 @@
 
 use super::{
     config::Settings,
+    culprit,
     deferred::{Deferred, RowKey},
     event::{self, Change, Placeholder},
     failure::{Treatment, treatment},
@@ -10,6 +11,7 @@ use super::{
     plan::{PlanError, Plans},
     session::Session,
     steps::{How, Job, Planned, Step, run, steps},
+    version::Versions,
     write::{Stages, Writer},
 };
 use crate::error::Error;
@@ -23,6 +25,8 @@ use std::{
 const MAX_BYTES: usize = 16 << 20;
 /// Records of one transaction.
 const MAX_RECORDS: usize = 50_000;
+/// A stricter isolation level would hide from [`Versions`] an `ALTER TABLE` that a write has waited for.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// Why a batch is not written.
 #[derive(Debug)]
@@ -156,8 +160,12 @@ impl Engine {
     /// Writes the first records of a part, in one transaction; gives their count.
     async fn part(&mut self, live: &mut Live, from: usize, records: &[SinkRecord]) -> Result<usize, Failure> {
         let planned = self.plan(&live.session, from, records).await?;
+        let versions = Versions::of(planned.iter().map(|(_, entry)| entry.table()))?;
         let mut bad = Vec::new();
         let (parts, taken) = steps(planned.iter(), MAX_BYTES, &self.how(), &mut bad);
+        if !bad.is_empty() {
+            versions.verify(&live.session).await?;
+        }
         for (at, reason) in bad {
             self.report(at.0, at.1, reason)?;
         }
@@ -173,12 +181,12 @@ impl Engine {
             // The table's offset leads: what it passes over must be safe elsewhere.
             self.context.flush_reports()?;
         }
-        match self.write(live, &parts, &offsets).await {
+        match self.write(live, &parts, &offsets, &versions).await {
             Ok(()) => {}
             Err(error) if treatment(&error) == Treatment::Row => {
                 drop(parts);
                 let planned = planned.get(..taken).unwrap_or_default();
-                self.halve(live, planned, &offsets).await?;
+                self.halve(live, planned, &offsets, &versions).await?;
             }
             Err(error) => return Err(error.into()),
         }
@@ -247,18 +255,20 @@ impl Engine {
     }
 
     /// One transaction without a way back within it: the common case.
-    async fn write(&mut self, live: &mut Live, steps: &[Step], offsets: &[(TopicPartition, i64)]) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        live: &mut Live,
+        steps: &[Step],
+        offsets: &[(TopicPartition, i64)],
+        versions: &Versions,
+    ) -> Result<(), Error> {
         let Live { session, stages } = live;
         let session = &*session;
         let mode = self.settings.insert_mode;
         let ledger = self.ledger.as_ref();
-        if let ([Step::Rows(rows)], None, false) = (steps, ledger, self.settings.defer)
-            && Writer::is_one_statement(rows, mode)
-        {
-            return run(Writer { session, stages, mode, copy: false }, steps).await;
-        }
-        let begin = if self.settings.defer { "BEGIN; SET CONSTRAINTS ALL DEFERRED" } else { "BEGIN" };
-        let begin = session.run("a transaction can't begin", begin);
+        let begin =
+            if self.settings.defer { format!("{BEGIN}; SET CONSTRAINTS ALL DEFERRED") } else { BEGIN.to_owned() };
+        let begin = session.run("a transaction can't begin", &begin);
         let body = async {
             if let Some(ledger) = ledger {
                 ledger.advance(session, offsets).await?;
@@ -268,16 +278,14 @@ impl Engine {
         // The server gets both at once; it answers in order.
         let (begun, written) = futures_util::future::join(begin, Box::pin(body)).await;
         let result = match begun.and(written) {
-            Ok(()) => session.run("the batch can't be committed", "COMMIT").await,
+            Ok(()) => session.run("the batch can't be committed", &versions.guarded("COMMIT")).await,
             Err(error) => Err(error),
         };
         stages.ended(result.is_ok());
-        if let Err(error) = &result
-            && !super::failure::ends_session(error)
-        {
-            session.run("the batch can't be taken back", "ROLLBACK").await?;
+        match result {
+            Ok(()) => Ok(()),
+            Err(error) => Err(versions.roll_back(session, error).await),
         }
-        result
     }
 
     /// Writes a batch of which the server refuses a row: halves of it under savepoints, down to the bad records.
@@ -286,16 +294,18 @@ impl Engine {
         live: &mut Live,
         planned: &[(usize, Planned<'_>)],
         offsets: &[(TopicPartition, i64)],
+        versions: &Versions,
     ) -> Result<(), Failure> {
-        let result = self.halves(live, planned, offsets).await;
+        let result = self.halves(live, planned, offsets, versions).await;
         live.stages.ended(false);
-        if let Err(failure) = &result {
-            let over = matches!(failure, Failure::Server(error) if super::failure::ends_session(error));
-            if !over {
+        match result {
+            Ok(()) => Ok(()),
+            Err(Failure::Server(error)) => Err(versions.roll_back(&live.session, error).await.into()),
+            Err(failure) => {
                 live.session.run("the batch can't be taken back", "ROLLBACK").await?;
+                Err(failure)
             }
         }
-        result
     }
 
     async fn halves(
@@ -303,17 +313,19 @@ impl Engine {
         live: &mut Live,
         planned: &[(usize, Planned<'_>)],
         offsets: &[(TopicPartition, i64)],
+        versions: &Versions,
     ) -> Result<(), Failure> {
         // What is checked at the end only would be nobody's fault.
         let modes = if self.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
-        let begin = format!("BEGIN; SET CONSTRAINTS ALL {modes}");
+        let begin = format!("{BEGIN}; SET CONSTRAINTS ALL {modes}");
         live.session.run("a transaction can't begin", &begin).await?;
         if let Some(ledger) = &self.ledger {
             ledger.advance(&live.session, offsets).await?;
         }
         let mut held = Deferred::all(planned.len());
         while let Some(round) = held.next_round(|at| self.row_key(planned, at)) {
-            self.round(live, planned, round, &mut held).await?;
+            self.round(live, planned, round, &mut held, versions).await?;
+            versions.verify(&live.session).await?;
             for (at, reason) in held.give_up() {
                 self.report_at(planned, at, reason)?;
             }
@@ -321,7 +333,7 @@ impl Engine {
         if self.ledger.is_some() {
             self.context.flush_reports()?;
         }
-        Ok(live.session.run("the batch can't be committed", "COMMIT").await?)
+        Ok(live.session.run("the batch can't be committed", &versions.guarded("COMMIT")).await?)
     }
 
     /// Goes once through what is not written yet, in order.
@@ -331,6 +343,7 @@ impl Engine {
         planned: &[(usize, Planned<'_>)],
         round: Vec<usize>,
         held: &mut Deferred,
+        versions: &Versions,
     ) -> Result<(), Failure> {
         let truncates = planned.iter().any(|(_, entry)| matches!(entry.job, Job::Truncate(_)));
         let mut open = Vec::from([round]);
@@ -347,14 +360,34 @@ impl Engine {
                     open.push(part.split_off(part.len() / 2));
                     open.push(part);
                 }
-                Attempt::Refused(error) => self.report_at(planned, first, error.to_string())?,
+                Attempt::Refused(error) => self.reject(&live.session, planned, first, &error, versions).await?,
                 // Nothing can be moved past where a table is emptied.
-                Attempt::Unchecked(error) if truncates => self.report_at(planned, first, error.to_string())?,
+                Attempt::Unchecked(error) if truncates => {
+                    self.reject(&live.session, planned, first, &error, versions).await?;
+                }
                 // What it refers to may be among what comes after it.
                 Attempt::Unchecked(error) => held.hold(first, self.row_key(planned, first), error.to_string()),
             }
         }
         Ok(())
+    }
+
+    /// Reports a record that the server rejected, unless an altered table may be the cause.
+    async fn reject(
+        &mut self,
+        session: &Session,
+        planned: &[(usize, Planned<'_>)],
+        at: usize,
+        error: &Error,
+        versions: &Versions,
+    ) -> Result<(), Failure> {
+        versions.verify(session).await?;
+        let (parts, _) = steps(planned.get(at).into_iter(), usize::MAX, &self.how(), &mut Vec::new());
+        let reason = match parts.as_slice() {
+            [Step::Rows(rows)] => culprit::explain(session, rows, error).await?,
+            _ => error.to_string(),
+        };
+        self.report_at(planned, at, reason)
     }
 
     fn row_key(&self, planned: &[(usize, Planned<'_>)], at: usize) -> Option<RowKey> {

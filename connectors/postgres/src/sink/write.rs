@@ -19,8 +19,6 @@ const COPY_ROWS: usize = 200;
 const STAGE_ROWS: usize = 1000;
 /// Bytes of rows from which COPY is the better way: it needs them in no more than one piece at a time.
 const COPY_BYTES: usize = 4 << 20;
-/// Rows of which it is worth a look whether one statement writes them all.
-const FEW_ROWS: usize = 50;
 /// Rows of one statement where there is no COPY.
 const UNNEST_ROWS: usize = 2000;
 /// Bytes of a piece of COPY.
@@ -43,7 +41,8 @@ enum Verb {
 /// Staging tables of a session.
 #[derive(Debug, Default)]
 pub(super) struct Stages {
-    known: HashMap<(u32, Vec<usize>, Vec<bool>), String>,
+    /// By table version, columns, and which of them are instants.
+    known: HashMap<(String, Vec<usize>, Vec<bool>), String>,
     /// Those that the transaction has made.
     fresh: HashSet<String>,
     /// Those that have rows of the transaction.
@@ -245,23 +244,6 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Whether rows are written by a single statement, which is a transaction by itself.
-    pub(crate) fn is_one_statement(rows: &Rows, mode: InsertMode) -> bool {
-        if rows.len() > FEW_ROWS || rows.bytes() >= COPY_BYTES {
-            return false;
-        }
-        let deleted = rows.sorted(|fate| fate == Fate::Delete).len();
-        let written = rows.sorted(|fate| fate == Fate::Write);
-        match (deleted, written.len()) {
-            (deleted, 0) => deleted == rows.len(),
-            (0, written_rows) if written_rows == rows.len() => match rows.groups(&written).as_slice() {
-                [(columns, _)] => verb(rows, mode, columns) != Verb::UpdateThenInsert,
-                _ => false,
-            },
-            _ => false,
-        }
-    }
-
     async fn group(&mut self, rows: &Rows, columns: &[usize], group: &[usize], verb: Verb) -> Result<()> {
         let shape = Shape { rows, columns };
         let bytes: usize = group.iter().map(|row| shape.weight(*row)).sum();
@@ -301,7 +283,7 @@ impl Writer<'_> {
 
     /// The staging table for these columns.
     async fn stage(&mut self, shape: &Shape<'_>) -> Result<String> {
-        let key = (shape.rows.table.oid, shape.columns.to_vec(), shape.rows.instants.clone());
+        let key = (shape.rows.table.version.clone(), shape.columns.to_vec(), shape.rows.instants.clone());
         if let Some(known) = self.stages.known.get(&key) {
             return Ok(known.clone());
         }

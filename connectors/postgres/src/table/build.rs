@@ -4,7 +4,7 @@ use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters, placeholder
 use crate::{
     catalog::TableInfo,
     config::TypesConfig,
-    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value},
+    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, make_addable},
     filter::Filters,
     mask::{Mask, Masks},
     naming::Naming,
@@ -70,7 +70,10 @@ impl Builder {
             columns: info
                 .columns
                 .iter()
-                .filter(|column| !column.generated || stored && column.stored)
+                .filter(|column| match &info.published.columns {
+                    Some(listed) => listed.contains(&column.name),
+                    None => !column.generated || stored && column.stored,
+                })
                 .map(column)
                 .collect(),
         }
@@ -175,6 +178,12 @@ impl Builder {
             let type_name = if matches!(info.kind, Kind::Enum(_)) { "enum" } else { &info.name };
             let scale = parameters::length_and_scale(&info.name, root.map_or(-1, |(.., modifier)| modifier)).1;
             field.default = default_value(&codec, type_name, scale, expression);
+        }
+        // Keys stay as Debezium has them: another schema would move their records to other partitions.
+        if let Some(known) =
+            known.filter(|known| known.not_null && !in_key && (known.default.is_some() || known.counts))
+        {
+            make_addable(&mut field, &codec, known.default.as_deref());
         }
         let mut key_schema = None;
         let type_name = types.get(column.type_oid).map_or("", |info| info.name.as_str());

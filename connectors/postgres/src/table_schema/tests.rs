@@ -47,6 +47,7 @@ fn catalog(columns: &[(i16, &str, u32)]) -> TableInfo {
         stored: false,
     };
     TableInfo {
+        published: crate::catalog::PublishedPart::default(),
         has_children: false,
         oid: 5,
         id: TableId { schema: "public".to_owned(), name: "t".to_owned() },

@@ -40,6 +40,76 @@ fn what_is_no_error_is_told_to_who_asks_with_the_sql_to_run() {
     assert_eq!(advice(&server, &config), []);
 }
 
+#[test]
+fn the_printed_sql_never_breaks_deletes() {
+    let server = Server::start();
+    server.sql(
+        "CREATE ROLE lowly LOGIN REPLICATION; CREATE TABLE keyed (id int PRIMARY KEY); CREATE TABLE nokey (v int);
+         CREATE TABLE other (v int); CREATE TABLE par (v int) PARTITION BY LIST (v); CREATE TABLE p1 PARTITION OF par DEFAULT;
+         GRANT SELECT ON ALL TABLES IN SCHEMA public TO lowly",
+    );
+    let captured =
+        [("table.include.list", "public.keyed,public.nokey,public.par"), ("publish.via.partition.root", "true")];
+    let disabled = ("publication.autocreate.mode", "disabled");
+    for (before, key) in [
+        ("SELECT", disabled),
+        ("SELECT", ("database.user", "lowly")),
+        ("CREATE PUBLICATION dbz_publication WITH (publish_via_partition_root = true)", disabled),
+    ] {
+        server.sql(before);
+        let config = [&captured[..], &[key]].concat();
+        let found = [server.validate(&config), advice(&server, &config)].concat();
+        let (_, text) = found.iter().find(|(_, text)| text.contains(" PUBLICATION ")).unwrap();
+        server.sql(text.rsplit_once(": ").unwrap().1);
+        assert_eq!(server.sql("SELECT count(*) FROM pg_publication_tables"), "3", "{text}");
+        server.sql("DELETE FROM nokey; DELETE FROM other; DELETE FROM par");
+        server.sql("DROP PUBLICATION dbz_publication; ALTER TABLE nokey REPLICA IDENTITY DEFAULT; ALTER TABLE p1 REPLICA IDENTITY DEFAULT");
+    }
+    let found = advice(&server, &captured);
+    assert!(found.iter().any(|(_, text)| text.contains("not captured (\"public\".\"other\")")), "{found:?}");
+}
+
+#[test]
+fn masks_without_an_effect_are_findings() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, mail text, pin int)");
+    let config = [
+        ("column.mask.with.5.chars", "public.t.mail,public.t.mial"),
+        ("column.truncate.to.3.chars", "public.t.pin"),
+        ("column.mask.hash.SHA-256.with.salt.pepper", "t.mail"),
+        ("column.exclude.list", "public.t.secret"),
+    ];
+    let mut found = advice(&server, &config);
+    found.retain(|(key, _)| key.starts_with("column."));
+    let expected = [
+        "public.t.mial matches no",
+        "not strings and are sent unchanged (public.t.pin)",
+        "t.mail matches no",
+        "t.secret matches no",
+    ];
+    assert_eq!(found.len(), expected.len(), "{found:?}");
+    for ((key, text), expected) in found.iter().zip(expected) {
+        assert!(text.contains(expected) && !key.contains("pepper"), "{key}: {text}");
+    }
+    let mut run = server.source(&config, &Offsets::default());
+    wait_for_slot(&server, &mut run);
+    assert!(run.context.warnings().iter().any(|text| text.contains(expected[0])));
+    run.stop();
+}
+
+#[test]
+fn keys_that_would_change_data_are_rejected_but_a_stored_configuration_runs() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY)");
+    let old = [("column.blacklist", "public.t.a"), ("event.converting.failure.handling.mode", "skip")];
+    assert_eq!(keys(&server.validate(&old)), ["event.converting.failure.handling.mode", "column.blacklist"]);
+    let heartbeat = [("topic.heartbeat.name", "beats"), ("heartbeat.interval.ms", "50")];
+    let mut run = server.source(&[old, heartbeat].concat(), &Offsets::default());
+    assert_eq!(&*run.take(1).unwrap()[0].topic, "beats");
+    assert!(run.context.warnings().iter().any(|text| text.contains("rename it to column.exclude.list")));
+    run.stop();
+}
+
 fn keys(found: &[(String, String)]) -> Vec<&str> {
     found.iter().map(|(key, _)| key.as_str()).collect()
 }

@@ -20,6 +20,7 @@ mod postgis;
 mod progress;
 mod proxy;
 mod publications;
+mod published_part;
 mod query;
 mod readme;
 mod reselect;

@@ -32,6 +32,7 @@ pub(super) async fn steer(rest: &Rest, step: Step, names: &Names) -> Result<(), 
 
 async fn one(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
     let path = |end: &'static str| ["connectors", name, end];
+    let notice = if step == Step::Delete { deletion_notice(rest, name).await } else { None };
     match step {
         Step::Pause => rest.put(&path("pause"), None).await?,
         Step::Resume => rest.put(&path("resume"), None).await?,
@@ -43,7 +44,23 @@ async fn one(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
         Step::Delete => rest.call(Method::DELETE, &["connectors", name], &[], None).await?,
     };
     say(&format!("{name} {}", step.told()));
+    if let Some(notice) = notice {
+        say(&format!("{name}: {notice}"));
+    }
     Ok(())
+}
+
+/// What the connector will leave behind in its external system. A failure to read its configuration does not stop the deletion.
+#[cfg(feature = "postgres")]
+async fn deletion_notice(rest: &Rest, name: &str) -> Option<String> {
+    let config = rest.get(&["connectors", name, "config"]).await.ok()?;
+    let pairs = config.as_object()?.iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+    levada_connector_postgres::deletion_notice(&pairs.collect())
+}
+
+#[cfg(not(feature = "postgres"))]
+fn deletion_notice(_rest: &Rest, _name: &str) -> std::future::Ready<Option<String>> {
+    std::future::ready(None)
 }
 
 impl Step {

@@ -96,7 +96,10 @@ impl Planner {
 
     /// Whether the key of a table's events puts its rows in an order, which chunks need.
     pub(crate) fn has_order(&self, info: &TableInfo, table: &Table) -> bool {
-        info.is_ordered_by(self.key_of(info)) && table.key_schema().is_some()
+        let key = self.key_of(info);
+        info.is_ordered_by(key)
+            && key.iter().all(|name| table.column_names().contains(name))
+            && table.key_schema().is_some()
     }
 
     /// Whether a first snapshot may read a table in chunks: it has an order, and no query is read in its place.

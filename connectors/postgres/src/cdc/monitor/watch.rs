@@ -132,7 +132,12 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
 /// Checks at a start that everything is set up, and reports all that is not at once. A reader that starts `again` does not repeat
 /// the warnings.
 pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
-    let findings = doctor::judge(&settings.config, &Facts::ask(sql, &settings.config, filters).await?);
+    let facts = Facts::ask(sql, &settings.config, filters).await?;
+    let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
+    settings
+        .problems
+        .set("masks", masks.iter().map(|mask| Problem::note(format!("{}: {}", mask.key, mask.text))).collect());
+    let findings = [doctor::judge(&settings.config, &facts), masks].concat();
     let warnings = findings.iter().filter(|finding| matches!(finding.weight, Weight::Warning | Weight::Missing));
     for finding in warnings.filter(|_| !again) {
         settings.context.warn(&format!("{}: {}", finding.key, finding.text));

@@ -2,7 +2,7 @@
 
 use super::{conditions::check_condition, database::Database, snapshot::estimate};
 use crate::{
-    catalog::{self, TableInfo},
+    catalog::TableInfo,
     cdc::machine::{ChunkOutcome, ChunkRequest, ChunkRows, DatabaseSnapshot, Planner},
     error::Result,
     net::{Sql, identifier, literal},
@@ -48,7 +48,7 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
     let Some((oid, _)) = captured.iter().find(|(_, id)| id.to_string() == asked.table) else {
         return Ok(ChunkOutcome::Gone);
     };
-    let Some(info) = catalog::table_infos(sql, &[*oid]).await?.pop() else { return Ok(ChunkOutcome::Gone) };
+    let Some(info) = database.tables_to_read(sql, &[*oid]).await?.pop() else { return Ok(ChunkOutcome::Gone) };
     if let Some(filter) = asked.filter.as_ref().filter(|_| request.is_first) {
         check_condition(sql, &info.id, filter).await?;
     }
@@ -58,12 +58,13 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
         return Ok(ChunkOutcome::Unordered);
     }
     let key = planner.key_of(&info).to_vec();
+    let filter = info.published.and(asked.filter.as_deref());
     let greatest = match &request.cursor.greatest {
         Some(greatest) => Some(greatest.clone()),
-        None => greatest_key(sql, &info, &key, asked.filter.as_deref()).await?,
+        None => greatest_key(sql, &info, &key, filter.as_deref()).await?,
     };
     let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
-    let statement = statement(&table, &key, request, &greatest, database.config.snapshot.chunk_size);
+    let statement = statement(&table, &key, request, filter.as_deref(), &greatest, database.config.snapshot.chunk_size);
     let (mut lines, mut bytes) = (Vec::new(), 0);
     let take = async |line: Bytes| {
         if bytes < CHUNK_BYTES {
@@ -95,13 +96,20 @@ async fn greatest_key(
     Ok(row.map(|row| (0..key.len()).map(|index| row.get(index).unwrap_or_default().to_owned()).collect()))
 }
 
-fn statement(table: &Table, key: &[String], request: &ChunkRequest, greatest: &[String], rows: i32) -> String {
+fn statement(
+    table: &Table,
+    key: &[String],
+    request: &ChunkRequest,
+    filter: Option<&str>,
+    greatest: &[String],
+    rows: i32,
+) -> String {
     let list = |names: &[String]| names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
     let values = |texts: &[String]| texts.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", ");
     let key = list(key);
     let mut conditions = vec![format!("({key}) <= ({})", values(greatest))];
     conditions.extend(request.cursor.last.as_deref().map(|last| format!("({key}) > ({})", values(last))));
-    conditions.extend(request.asked.filter.as_ref().map(|filter| format!("({filter})")));
+    conditions.extend(filter.map(|filter| format!("({filter})")));
     format!(
         "COPY (SELECT {} FROM {} WHERE {} ORDER BY {key} LIMIT {rows}) TO STDOUT",
         list(table.column_names()),

@@ -36,6 +36,10 @@ pub(crate) async fn check_plan(sql: &Sql, plan: &TablePlan) -> Result<()> {
             let selected = sql.describe(&format!("{key} is not one query"), query).await?;
             let within = format!("SELECT FROM ({query}) levada_override");
             sql.describe(&format!("{key} is no query that can stand within another"), &within).await?;
+            if let Some(rows) = &plan.info.published.rows {
+                let action = format!("{key} must select the columns of the publication's row filter {rows}");
+                sql.describe(&action, &format!("{within} WHERE {rows}")).await?;
+            }
             let has = |name: &&String| selected.columns().iter().any(|column| column.name() == name.as_str());
             let lacking: Vec<_> = plan.table.column_names().iter().filter(|name| !has(name)).collect();
             if lacking.is_empty() {

@@ -123,6 +123,12 @@ impl<'a> Database<'a> {
         Ok(info)
     }
 
+    /// The tables as the session `sql` sees them, each with the part that is published. Waits for locked tables.
+    pub(crate) async fn tables_to_read(&self, sql: &Sql, oids: &[u32]) -> Result<Vec<TableInfo>> {
+        // A snapshot's transaction may be older than the publication, so this session reads that.
+        self.publication.restrict(&self.sql, self.version, catalog::table_infos(sql, oids).await?).await
+    }
+
     /// The plan by which a snapshot reads a table.
     pub(crate) async fn plan(&self, info: &TableInfo, planner: &mut Planner) -> Result<Table> {
         let relation = planner.relation_to_read(info);
@@ -133,7 +139,7 @@ impl<'a> Database<'a> {
     /// The catalog's view and the plan of each of these tables that still exists.
     pub(crate) async fn plan_all(&self, oids: &[u32], planner: &mut Planner) -> Result<Vec<(TableInfo, Table)>> {
         let mut tables = Vec::new();
-        for info in catalog::table_infos(&self.sql, oids).await? {
+        for info in self.tables_to_read(&self.sql, oids).await? {
             let table = self.plan(&info, planner).await?;
             tables.push((info, table));
         }

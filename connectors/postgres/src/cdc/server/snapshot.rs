@@ -150,14 +150,18 @@ fn statement(plan: &TablePlan, range: Range) -> String {
     let TablePlan { info, table, .. } = plan;
     let columns: Vec<_> = table.column_names().iter().map(|name| identifier(name)).collect();
     let (columns, name) = (columns.join(", "), info.id.quoted());
-    let condition = plan.condition().map_or_else(|| "true".to_owned(), |condition| format!("({condition})"));
+    let condition =
+        info.published.and(plan.condition()).map_or_else(|| "true".to_owned(), |condition| format!("({condition})"));
     if let Some(query) = plan.query.as_deref().map(bare) {
         return format!("COPY (SELECT {columns} FROM ({query}) levada_override WHERE {condition}) TO STDOUT");
     }
     let computed = |name: &String| info.columns.iter().any(|column| column.generated && column.name == *name);
     // COPY of a table itself refuses computed columns. It also leaves out the rows of tables that inherit from it.
-    let is_plain =
-        plan.filter.is_none() && info.kind == b'r' && !info.has_children && !table.column_names().iter().any(computed);
+    let is_plain = plan.filter.is_none()
+        && info.published.rows.is_none()
+        && info.kind == b'r'
+        && !info.has_children
+        && !table.column_names().iter().any(computed);
     if is_plain && range == (Range::Pages { from: 0, to: None }) {
         // `COPY t ()` is no SQL. A table without columns has nothing but its number of rows.
         let source = if columns.is_empty() { format!("(SELECT FROM {name})") } else { format!("{name} ({columns})") };

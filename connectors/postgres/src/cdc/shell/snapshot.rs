@@ -4,7 +4,6 @@
 
 use super::context::{Context, wall_time};
 use crate::{
-    catalog,
     cdc::{
         machine::{Capture, Due, FullRead, Snapshot, SnapshotCommand},
         server::{self, Database, SnapshotSession},
@@ -29,7 +28,7 @@ pub(super) async fn read(
     let (sql, mut command) = (&session.sql, machine.begin());
     loop {
         command = match command {
-            SnapshotCommand::Describe(oids) => machine.described(capture, catalog::table_infos(sql, &oids).await?),
+            SnapshotCommand::Describe(oids) => machine.described(capture, database.tables_to_read(sql, &oids).await?),
             SnapshotCommand::ListSeenCommits => machine.commits_listed(capture, session.seen_commits(database).await?),
             SnapshotCommand::Lock(tables) => {
                 let xmin = session.xmin().await?;

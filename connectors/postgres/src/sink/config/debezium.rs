@@ -132,6 +132,15 @@ pub(crate) struct DebeziumConfig {
     /// Has no effect: the fastest of UNNEST and COPY is always taken.
     #[config(key = "dialect.postgres.unnest.insert.enabled", default = "false", importance = "low", group = "Writes")]
     pub unnest: bool,
+    /// Only `deduplication`: of several changes to a key in a batch, the last state is written.
+    #[config(key = "keyed.message.batch.mode", default = "deduplication", importance = "low", group = "Writes")]
+    pub keyed_batch_mode: String,
+    /// Only the default: CloudEvents are rejected.
+    #[config(key = "cloud.events.schema.name.pattern", importance = "low", group = "Data")]
+    pub cloud_events_pattern: Option<String>,
+    /// Has no effect: a task has one connection.
+    #[config(key = "connection.provider", importance = "low", group = "Connection")]
+    pub connection_provider: Option<String>,
     /// Keys of Levada's own.
     #[config(flatten)]
     pub own: OwnConfig,

@@ -43,6 +43,20 @@ pub(crate) struct OwnConfig {
     /// that are json or jsonb already.
     #[config(key = "nested.values", default = "fail", importance = "low", group = "Levada")]
     pub nested: NestedValues,
+    /// Create `timestamptz`, `timestamp`, `time` and `uuid` columns for Avro's logical types, instead of `bigint` and `text`, and
+    /// give decimal columns their precision and scale.
+    #[config(key = "native.types", default = "false", group = "Levada")]
+    pub native: bool,
+    /// With `native.types=true`: the scale of a new column for a `numeric` that declares none. -1 creates an unconstrained
+    /// `numeric`, which holds every value.
+    #[config(key = "native.types.decimal.scale", default = "9", min = -1, max = 999, importance = "low", group = "Levada")]
+    pub decimal_scale: i32,
+    /// Alter a column to a wider type when its field needs one and the conversion is lossless, such as `integer` to `bigint`.
+    #[config(key = "widen.columns", default = "false", group = "Levada")]
+    pub widen: bool,
+    /// Let PostgreSQL round or truncate a value that has more precision than its column, instead of rejecting the record.
+    #[config(key = "rounding.allowed", default = "false", importance = "low", group = "Levada")]
+    pub rounding: bool,
     /// Check deferrable constraints at the end of each batch: for tables that refer to each other.
     #[config(key = "defer.constraints", default = "false", importance = "low", group = "Levada")]
     pub defer: bool,

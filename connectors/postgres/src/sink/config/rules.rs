@@ -44,6 +44,47 @@ const LIMITS: &[Limit] = &[
     ("date.calendar.system", &["PROLEPTIC_GREGORIAN", "LEGACY"], false, "dates are those of the proleptic calendar"),
 ];
 
+/// Debezium's keys that would change what is written: the values that are fine, and why others are not.
+const UNSUPPORTED: &[(&str, &[&str], &str)] = &[
+    (
+        "keyed.message.batch.mode",
+        &["deduplication"],
+        "only the last state of a key in a batch is written; remove the key",
+    ),
+    (
+        "cloud.events.schema.name.pattern",
+        &["", r".*CloudEvents\.Envelope$"],
+        "CloudEvents are not supported; remove the key",
+    ),
+];
+
+fn unsupported_keys(dialect: Dialect, config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> {
+    UNSUPPORTED.iter().filter(move |_| dialect == Dialect::Debezium).filter_map(move |(key, fine, reason)| {
+        let value = config.get(*key)?.trim();
+        (!fine.iter().any(|fine| fine.eq_ignore_ascii_case(value))).then_some((*key, *reason))
+    })
+}
+
+/// Errors for a connector that is created or changed. A stored one keeps running, and [`ignored`] warns.
+pub(crate) fn unsupported(dialect: Dialect, config: &Config) -> Vec<KeyError> {
+    unsupported_keys(dialect, config)
+        .map(|(key, reason)| KeyError::invalid(key, shown(config, key, ""), reason))
+        .collect()
+}
+
+/// Recommends `native.types` to a sink that creates columns for Avro records, unless the configuration has decided.
+pub(crate) fn native_types_advice(dialect: Dialect, config: &Config) -> Vec<KeyError> {
+    let names = dialect.key_names();
+    let is_on = |key: &&str| ["true", "basic"].iter().any(|on| shown(config, key, "").eq_ignore_ascii_case(on));
+    let is_avro = shown(config, "value.converter", "").contains("Avro");
+    if !is_avro || ![names.create, names.evolve].iter().any(is_on) || config.contains_key("native.types") {
+        return Vec::new();
+    }
+    let message = "Avro's timestamp-micros, time-micros and local-timestamp fields get bigint columns, and its uuid fields text \
+                   columns; set native.types=true to create PostgreSQL's own types";
+    vec![KeyError { key: "native.types".to_owned(), message: message.to_owned() }]
+}
+
 fn limited(known: &ConfigDef, config: &Config, refused: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
     LIMITS.iter().filter(move |limit| limit.2 == refused).filter_map(move |(key, fine, _, reason)| {
         let value = config.get(*key)?.trim();
@@ -54,8 +95,10 @@ fn limited(known: &ConfigDef, config: &Config, refused: bool) -> impl Iterator<I
 
 /// What of `config` has no effect, told at the start of a task. `known` has the keys of the dialect.
 pub(crate) fn ignored(dialect: Dialect, known: &ConfigDef, config: &Config) -> Vec<Ignored> {
-    let mut found: Vec<_> =
-        limited(known, config, false).map(|(key, reason)| Ignored { key: key.to_owned(), reason }).collect();
+    let mut found: Vec<_> = limited(known, config, false)
+        .chain(unsupported_keys(dialect, config))
+        .map(|(key, reason)| Ignored { key: key.to_owned(), reason })
+        .collect();
     if let Some(Ok(url)) = config.get("connection.url").map(|url| JdbcUrl::parse(url)) {
         let reason = "this parameter of the URL is the Java driver's and has no effect";
         let ignored = url.without_effect().into_iter();

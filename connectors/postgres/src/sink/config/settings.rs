@@ -9,7 +9,10 @@ use crate::{
     config::ConnectionConfig,
     jdbc,
     net::Credentials,
-    sink::{encode::Local, naming::Naming},
+    sink::{
+        encode::{Encoding, Local},
+        naming::Naming,
+    },
 };
 use levada_connector_api::{Config, ConnectorConfig, ConnectorError, Result, config::Secret};
 use levada_connector_kit::{
@@ -123,6 +126,14 @@ pub(crate) struct Settings {
     pub placeholder: String,
     /// Maps and structs become `jsonb`.
     pub nested: bool,
+    /// Avro's logical types become PostgreSQL's own.
+    pub native: bool,
+    /// Scale of new columns for decimals without one; `None` leaves them unconstrained.
+    pub decimal_scale: Option<i32>,
+    /// Columns are widened.
+    pub widen: bool,
+    /// The server may round and truncate values.
+    pub rounding: bool,
     /// Deferrable constraints are checked at the end.
     pub defer: bool,
     /// Where values without a schema get one from.
@@ -156,9 +167,14 @@ pub(crate) fn config_def(dialect: Dialect) -> levada_connector_api::ConfigDef {
 }
 
 impl Settings {
-    /// Which instants get the clock of [`Settings::zone`].
-    pub(crate) fn local(&self) -> Local {
-        Local { zoned: !self.utc, connect: !self.utc && self.dialect != Dialect::Debezium }
+    /// How values become text.
+    pub(crate) fn encoding(&self) -> Encoding {
+        Encoding {
+            local: Local { zoned: !self.utc, connect: !self.utc && self.dialect != Dialect::Debezium },
+            exact: !self.rounding,
+            exact_nanos: !self.rounding && self.native,
+            widen: self.widen,
+        }
     }
 
     /// Longest time for a batch.
@@ -298,6 +314,10 @@ impl Settings {
             offsets_table: exactly_once.then_some(given.own.offsets_table),
             placeholder: given.own.placeholder,
             nested: given.own.nested == NestedValues::Jsonb,
+            native: given.own.native,
+            decimal_scale: Some(given.own.decimal_scale).filter(|scale| given.own.native && *scale >= 0),
+            widen: given.own.widen,
+            rounding: given.own.rounding,
             defer: given.own.defer,
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer),
         })

@@ -1,6 +1,6 @@
 //! Which text a field's values get: by its schema and the type of its column.
 
-use super::{ColumnType, Encode, Form, Unit};
+use super::{ColumnType, Encode, Exact, Form, Unit};
 use levada_connector_api::{Schema, SchemaType, logical};
 use std::sync::Arc;
 
@@ -11,6 +11,10 @@ pub(crate) const DEBEZIUM_TIME: &str = "io.debezium.time.";
 /// count is.
 pub(crate) const LISTED_TIME: [(&str, Unit); 2] =
     [("levada.sink.MicroTimestamp", Unit::Micros), ("levada.sink.NanoTimestamp", Unit::Nanos)];
+
+/// Names of the schemas of Avro's `timestamp-micros` and `timestamp-nanos`: instants since 1970.
+pub(crate) const INSTANTS: [(&str, Unit); 2] =
+    [("levada.sink.MicroInstant", Unit::Micros), ("levada.sink.NanoInstant", Unit::Nanos)];
 
 /// Columns that take numbers: a date in one of them is the number that it is.
 const NUMBERS: [&str; 7] = ["int2", "int4", "int8", "float4", "float8", "numeric", "oid"];
@@ -24,22 +28,49 @@ pub(crate) struct Local {
     pub connect: bool,
 }
 
+/// The settings that decide how values become text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Encoding {
+    /// Which instants are converted to the session's zone.
+    pub local: Local,
+    /// Whether a value that its column would round or truncate is rejected.
+    pub exact: bool,
+    /// Whether that includes nanoseconds, which no time type of PostgreSQL holds.
+    pub exact_nanos: bool,
+    /// Whether the sink widens columns. A record from before the source's change then gets the value that the source has now.
+    pub widen: bool,
+}
+
 impl Encode {
     /// Of a field and its column.
-    pub(crate) fn of(schema: &Arc<Schema>, column: &ColumnType, local: Local) -> Result<Self, String> {
+    pub(crate) fn of(schema: &Arc<Schema>, column: &ColumnType, encoding: Encoding) -> Result<Self, String> {
+        let mut encode = Self::unchecked(schema, column, encoding)?;
+        if encoding.exact_nanos
+            && matches!(encode, Self::Clock(Unit::Nanos) | Self::Moment(Unit::Nanos, _) | Self::Instant(Unit::Nanos, _))
+        {
+            encode = Self::WholeMicros(Box::new(encode));
+        }
+        Ok(match Exact::of(schema, column).filter(|_| encoding.exact) {
+            Some(exact) => Self::Checked(Box::new(encode), exact),
+            None => encode,
+        })
+    }
+
+    fn unchecked(schema: &Arc<Schema>, column: &ColumnType, encoding: Encoding) -> Result<Self, String> {
         let name = schema.name.as_deref().unwrap_or_default();
-        if let Some(found) = named(schema, name, column, local) {
+        if let Some(found) = named(schema, name, column, encoding.local) {
             return Ok(found);
         }
         let json = column.is(&["json", "jsonb"]);
         Ok(match schema.kind {
             SchemaType::Boolean if column.is(&["bit", "varbit"]) => Self::Bit,
+            SchemaType::Float32 if encoding.widen && column.is(&["float8"]) => Self::Widened,
             SchemaType::Bytes => bytes(column),
             SchemaType::String if column.is(&["numeric", "float4", "float8", "money"]) => Self::NumberText,
             SchemaType::Array if column.is(&["vector", "halfvec"]) => Self::Vector,
             SchemaType::Map if column.is(&["hstore"]) => Self::Hstore,
             SchemaType::Array | SchemaType::Map | SchemaType::Struct if json => Self::Json(Arc::clone(schema)),
-            SchemaType::Array => return array(schema, column, local),
+            SchemaType::Array => return array(schema, column, encoding),
             SchemaType::Map | SchemaType::Struct => {
                 return Err(format!(
                     "a {} does not fit a column of type {}; make it json or jsonb, or flatten the record by a transform",
@@ -57,14 +88,14 @@ fn bytes(column: &ColumnType) -> Encode {
     if column.is(&["bytea", "text", "varchar", "bpchar"]) { Encode::Hex } else { Encode::Opaque }
 }
 
-fn array(schema: &Schema, column: &ColumnType, local: Local) -> Result<Encode, String> {
+fn array(schema: &Schema, column: &ColumnType, encoding: Encoding) -> Result<Encode, String> {
     let Some(items) = &schema.value_schema else {
         return Err("its schema does not say what its elements are".to_owned());
     };
     let Some(element) = &column.element else {
         return Err(format!("an array does not fit a column of type {}; make it an array, json or jsonb", column.sql));
     };
-    Ok(Encode::Array(Box::new(Encode::of(items, element, local)?)))
+    Ok(Encode::Array(Box::new(Encode::of(items, element, encoding)?)))
 }
 
 fn named(schema: &Arc<Schema>, name: &str, column: &ColumnType, local: Local) -> Option<Encode> {
@@ -84,6 +115,10 @@ fn named(schema: &Arc<Schema>, name: &str, column: &ColumnType, local: Local) ->
         name if LISTED_TIME.iter().any(|(listed, _)| *listed == name) => {
             let unit = LISTED_TIME.iter().find(|(listed, _)| *listed == name).map_or(Unit::Micros, |(_, unit)| *unit);
             Some(if number { Encode::Plain } else { Encode::Instant(unit, zoned || local.connect) })
+        }
+        name if INSTANTS.iter().any(|(instant, _)| *instant == name) => {
+            let unit = INSTANTS.iter().find(|(instant, _)| *instant == name).map_or(Unit::Micros, |(_, unit)| *unit);
+            Some(if number { Encode::Plain } else { Encode::Moment(unit, local.zoned || !column.is(&["timestamp"])) })
         }
         "io.debezium.data.Bits" if column.is(&["bit"]) => Some(Encode::Bits(usize::try_from(column.modifier).ok())),
         "io.debezium.data.Bits" if column.is(&["varbit"]) => Some(Encode::Bits(None)),
@@ -127,6 +162,9 @@ fn debezium_time(name: &str, column: &ColumnType, number: bool, local: Local) ->
 impl Encode {
     /// Whether the text has an offset that a column without a zone would silently drop.
     pub(crate) fn is_instant(&self) -> bool {
-        matches!(self, Self::Moment(_, true) | Self::Instant(_, true) | Self::Iso(true))
+        match self {
+            Self::WholeMicros(inner) | Self::Checked(inner, _) => inner.is_instant(),
+            _ => matches!(self, Self::Moment(_, true) | Self::Instant(_, true) | Self::Iso(true)),
+        }
     }
 }

@@ -3,15 +3,18 @@
 //! How is worked out once for a field and its column ([`Encode::of`]); a value then costs one pass.
 
 mod choose;
+mod exact;
 mod nested;
 mod number;
 mod structure;
 mod time;
 
-pub(crate) use choose::{DEBEZIUM_TIME, LISTED_TIME, Local};
+pub(crate) use choose::{DEBEZIUM_TIME, Encoding, INSTANTS, LISTED_TIME, Local};
 pub(crate) use nested::{is_nested, quote};
 
-use crate::datatype::Unit;
+pub(super) use crate::datatype::Unit;
+
+use exact::Exact;
 use levada_connector_api::{Schema, Value};
 use number::float;
 use std::sync::Arc;
@@ -112,6 +115,12 @@ pub(super) enum Encode {
     Array(Box<Encode>),
     /// A struct with a form of its own.
     Struct(Form),
+    /// A 32-bit float with the digits that it has as a 64-bit one, which is how `ALTER TABLE` converts it.
+    Widened,
+    /// Nanoseconds that must be whole microseconds.
+    WholeMicros(Box<Encode>),
+    /// A value that its column might round or truncate.
+    Checked(Box<Encode>, Exact),
 }
 
 impl Encode {
@@ -145,6 +154,21 @@ impl Encode {
             (Self::Json(schema), value) => return nested::json(value, schema, out),
             (Self::Array(element), Value::Array(items)) => return nested::array(items, element, out),
             (Self::Struct(form), Value::Struct(value)) => return structure::write(*form, value, out),
+            (Self::Widened, Value::Float32(number)) => float(f64::from(*number), f64::from(*number), out),
+            (Self::WholeMicros(_), Value::Int64(nanos))
+                if nanos % 1000 != 0 && !matches!(*nanos, i64::MIN | i64::MAX) =>
+            {
+                return Err(EncodeError::new(
+                    "PostgreSQL keeps microseconds and would drop its nanoseconds; use a bigint column, or set \
+                     rounding.allowed=true",
+                ));
+            }
+            (Self::WholeMicros(inner), value) => return inner.write(value, out),
+            (Self::Checked(inner, exact), value) => {
+                let start = out.len();
+                inner.write(value, out)?;
+                return exact.check(out.get(start..).unwrap_or_default());
+            }
             _ => return Err(EncodeError::new("the value is not what its schema says")),
         }
         Ok(())

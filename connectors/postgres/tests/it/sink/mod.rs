@@ -1,5 +1,6 @@
 //! The sink against real PostgreSQL servers.
 
+mod altered;
 mod bad_rows;
 mod checks;
 mod connection;
@@ -8,6 +9,7 @@ mod health;
 mod large_values;
 mod modes;
 mod names;
+mod native_types;
 mod round_trip;
 mod tables;
 mod world;

@@ -125,6 +125,7 @@ impl View {
             primary: if oid == KEYLESS { Vec::new() } else { vec!["id".to_owned()] },
             identity: Vec::new(),
             unique: Vec::new(),
+            published: crate::catalog::PublishedPart::default(),
         }
     }
 
