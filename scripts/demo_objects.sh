@@ -16,7 +16,7 @@ T0=$(now)
 # Each change becomes a row; the last one of an id counts, unless it is a deletion.
 connector lake "\"connector.class\": \"io.confluent.connect.s3.S3SinkConnector\", \"tasks.max\": \"1\", \"topics\": \"shop.public.packages\",
   \"s3.bucket.name\": \"lake\", \"store.url\": \"http://$STORE\", \"aws.access.key.id\": \"demo\", \"aws.secret.access.key\": \"secret\",
-  \"format.class\": \"io.confluent.connect.s3.format.parquet.ParquetFormat\", \"parquet.codec\": \"zstd\",
+  \"format.class\": \"io.confluent.connect.s3.format.parquet.ParquetFormat\", \"parquet.codec\": \"zstd\", \"native.types\": \"true\",
   \"partitioner.class\": \"io.confluent.connect.storage.partitioner.DailyPartitioner\", \"timezone\": \"UTC\", \"locale\": \"en\",
   \"timestamp.extractor\": \"Record\", \"flush.size\": \"100000\", \"rotate.schedule.interval.ms\": \"1000\",
   \"transforms\": \"row,place\", \"transforms.row.type\": \"io.debezium.transforms.ExtractNewRecordState\",

@@ -8,6 +8,8 @@
 pub mod jdbc;
 pub mod local_files;
 #[cfg(feature = "storage")]
+mod native;
+#[cfg(feature = "storage")]
 pub mod partition;
 #[cfg(feature = "storage")]
 pub mod sink;

@@ -4,9 +4,9 @@ use crate::{
     partition::DatePattern,
     sink::{NameRange, Piece},
 };
-use levada_connector_api::{SinkRecord, TopicPartition};
+use levada_connector_api::{SinkRecord, TopicPartition, Value};
 use levada_formats::{FormatError, Result};
-use std::{fmt::Write, sync::Arc};
+use std::fmt::Write;
 
 /// A template of file names.
 #[derive(Clone, Debug)]
@@ -83,6 +83,11 @@ impl NameTemplate {
         self.0.iter().any(|part| matches!(part, Part::Key))
     }
 
+    /// Whether the first characters of all names come from the template itself.
+    pub(crate) fn starts_with_text(&self) -> bool {
+        matches!(self.0.first(), Some(Part::Text(_)))
+    }
+
     /// Whether names say when their records are of.
     pub(crate) fn has_timestamp(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Timestamp(_)))
@@ -120,7 +125,7 @@ impl NameTemplate {
     }
 
     /// The name of a file.
-    pub fn name(&self, values: &NameValues<'_>) -> Arc<str> {
+    pub(crate) fn name(&self, values: &NameValues<'_>) -> String {
         let mut name = String::new();
         for part in &self.0 {
             // Writing to a text can't fail.
@@ -134,10 +139,25 @@ impl NameTemplate {
                 Part::Timestamp(pattern) => name.write_str(&pattern.format(values.local_ms, 0)),
                 Part::UtcDate(pattern) => name.write_str(&pattern.format(values.clock_ms, 0)),
                 Part::LocalDate(pattern) => name.write_str(&pattern.format(values.local_clock_ms, 0)),
-                Part::Key => name.write_str(&values.record.key.to_text(values.record.key_schema.as_deref())),
+                Part::Key => write_key(values.record, &mut name),
             };
         }
-        name.into()
+        name
+    }
+}
+
+/// Bytes that are not UTF-8 are percent-encoded: keys that shared a name would replace each other's files.
+fn write_key(record: &SinkRecord, name: &mut String) -> std::fmt::Result {
+    let schema = record.key_schema.as_deref();
+    match &record.key {
+        Value::Bytes(bytes) if schema.is_none_or(|schema| schema.scale().is_none()) => {
+            for chunk in bytes.utf8_chunks() {
+                name.push_str(chunk.valid());
+                chunk.invalid().iter().try_for_each(|byte| write!(name, "%{byte:02X}"))?;
+            }
+            Ok(())
+        }
+        key => name.write_str(&key.to_text(schema)),
     }
 }
 
@@ -166,7 +186,7 @@ fn variable_part(variable: &str) -> Result<Part> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Headers, TimestampType, Value};
+    use levada_connector_api::{Headers, TimestampType};
 
     #[test]
     fn a_name_range_holds_the_names_of_its_partition_only() {
@@ -208,7 +228,7 @@ mod tests {
             clock_ms: 1_709_251_199_000,
             local_clock_ms: 1_709_254_799_000,
         };
-        let name = |template: &str| NameTemplate::parse(template).unwrap().name(&values).to_string();
+        let name = |template: &str| NameTemplate::parse(template).unwrap().name(&values);
         assert_eq!(name("{{topic}}-{{partition}}-{{start_offset}}.gz"), "orders-3-7.gz");
         assert_eq!(
             name("{{partition:padding=true}}/{{ start_offset:padding=true }}"),
@@ -216,6 +236,9 @@ mod tests {
         );
         assert_eq!(name("{{timestamp:unit=yyyy}}/{{timestamp:unit=HH}}/{{key}}"), "2024/12/k");
         assert_eq!(name("{{ utc_date }}/{{local_date}}"), "2024-02-29/2024-03-01");
+        let binary = SinkRecord { key: Value::Bytes(vec![b'k', 0xff].into()), ..record.clone() };
+        let binary = NameValues { record: &binary, ..values.clone() };
+        assert_eq!(NameTemplate::parse("{{key}}").unwrap().name(&binary), "k%FF");
         for bad in ["{{topic", "{{offset}}", "{{timestamp:unit=ss}}", "{{partition:padding=x}}"] {
             assert!(matches!(NameTemplate::parse(bad), Err(FormatError::Config(_))), "{bad}");
         }

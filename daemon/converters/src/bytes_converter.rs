@@ -60,6 +60,10 @@ impl HeaderConverter for ByteArrayConverter {
     }
 
     fn from_connect_header(&self, topic: &str, header: &Header) -> Result<Option<Bytes>, ConvertError> {
+        // Unlike in Kafka Connect, a string is accepted: a backup holds the headers that are valid UTF-8 as strings.
+        if let Value::String(text) = &header.value {
+            return Ok(Some(text.as_bytes().clone()));
+        }
         self.from_connect(topic, header.schema.as_ref(), &header.value, &mut Vec::new())?;
         match &header.value {
             Value::Bytes(bytes) => Ok(Some(bytes.clone())),
@@ -75,6 +79,12 @@ impl HeaderConverter for ByteArrayConverter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_string_header_is_written_as_its_bytes() {
+        let header = Header { key: "h".into(), schema: None, value: Value::string("0017") };
+        assert_eq!(ByteArrayConverter::default().from_connect_header("t", &header).unwrap().unwrap(), "0017");
+    }
 
     #[test]
     fn bytes_pass_and_other_types_fail() {

@@ -1,7 +1,7 @@
 //! From values to the bytes of a file.
 
 use crate::{Compression, Compressor, CsvOptions, FormatError, JsonOptions, Result, avro, bytes_format, csv, json};
-use levada_connector_api::{Bytes, Schema, Value};
+use levada_connector_api::{Bytes, Schema, SchemaType, Value};
 use std::sync::Arc;
 
 /// Writes the values of one file. An error of [`FormatError::Record`] leaves the file as it was before that value.
@@ -132,6 +132,24 @@ impl FileEncoder {
         self.compressor.write(&self.plain, out)?;
         self.compressor.finish(out)
     }
+}
+
+/// The schema of a value that comes without one. Only primitives and structs imply theirs.
+pub fn implied_schema(value: &Value) -> Option<Arc<Schema>> {
+    let kind = match value {
+        Value::Boolean(_) => SchemaType::Boolean,
+        Value::Int8(_) => SchemaType::Int8,
+        Value::Int16(_) => SchemaType::Int16,
+        Value::Int32(_) => SchemaType::Int32,
+        Value::Int64(_) => SchemaType::Int64,
+        Value::Float32(_) => SchemaType::Float32,
+        Value::Float64(_) => SchemaType::Float64,
+        Value::String(_) => SchemaType::String,
+        Value::Bytes(_) => SchemaType::Bytes,
+        Value::Struct(structure) => return Some(Arc::clone(&structure.schema)),
+        Value::Null | Value::Array(_) | Value::Map(_) => return None,
+    };
+    Some(Arc::new(Schema::new(kind)))
 }
 
 /// Runs `write` and takes back what it has appended to `out` when it fails.

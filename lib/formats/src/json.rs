@@ -72,7 +72,7 @@ pub fn write_json(schema: Option<&Schema>, value: &Value, decimals: DecimalForma
         DecimalFormat::Base64 => Decimals::Base64,
         DecimalFormat::Numeric => Decimals::Number { default_scale: None },
     };
-    JsonStyle { decimals, ..JsonStyle::PLAIN }
+    JsonStyle { decimals, nest_json: true, ..JsonStyle::PLAIN }
         .write(value, schema, out)
         .map_err(|error| FormatError::record(error.message))
 }

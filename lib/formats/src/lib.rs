@@ -15,6 +15,7 @@ mod encoder;
 mod error;
 mod json;
 pub mod json_value;
+mod native_type;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod read;
@@ -25,9 +26,10 @@ pub use compression::Compression;
 pub(crate) use compression::Compressor;
 pub use csv::CsvOptions;
 pub(crate) use encoder::FormatWriter;
-pub use encoder::{FileEncoder, Format};
+pub use encoder::{FileEncoder, Format, implied_schema};
 pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
+pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
 pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader};
 pub use read::{Datum, ReadFormat, RecordReader, detected, value_of};

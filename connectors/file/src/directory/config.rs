@@ -20,7 +20,7 @@ pub(super) struct DirectorySinkConfig {
     /// Compression of JSON and bytes: `none`, `gzip`, `snappy`, `zstd`.
     #[config(key = "compression.type", default = "none", group = "Format")]
     pub compression: Compression,
-    /// Level of the compression; -1 for its default.
+    /// Level of the compression; -1 for its default. Levels above 19 count as 19.
     #[config(key = "compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "Format")]
     pub level: i32,
     /// Wait before a file is written again that could not be written, as on a full disk.
@@ -44,6 +44,8 @@ pub(super) fn config_def() -> ConfigDef {
         Ok(_) => Vec::new(),
         Err(ConfigErrors(errors)) => errors,
     }));
+    keys.advice
+        .push(Rule::new(|config| read(config).map(|(_, files)| keys::advice(&files, config)).unwrap_or_default()));
     keys
 }
 

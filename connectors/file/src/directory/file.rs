@@ -2,7 +2,10 @@
 
 use super::target::part;
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_kit::sink::{Origin, Output, Patience, Range};
+use levada_connector_kit::{
+    local_files,
+    sink::{Origin, Output, Patience, Range},
+};
 use std::{
     fs::{self, File},
     io::{self, Read},
@@ -51,6 +54,7 @@ impl OpenFile {
         let _ = rustix::fs::fsetxattr(file, ORIGIN, self.origin.as_bytes(), rustix::fs::XattrFlags::empty());
         file.sync_all()?;
         let directory = self.place.parent().unwrap_or(&self.place);
+        local_files::check(&self.place)?;
         make_directory(directory)?;
         if !self.may_replace(path)? {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));

@@ -2,7 +2,10 @@
 
 use super::file::OpenFile;
 use crate::hash::hash;
-use levada_connector_kit::sink::{NameRange, Origin, Output, Target};
+use levada_connector_kit::{
+    local_files,
+    sink::{NameRange, Origin, Output, Target},
+};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,
@@ -40,6 +43,7 @@ impl Directory {
     /// The directory at a path; an error says what is wrong with it.
     pub(super) fn open(root: &Path) -> Result<Self, String> {
         check(root)?;
+        local_files::check(&root.join(PARTS)).map_err(|error| error.to_string())?;
         match fs::create_dir(root.join(PARTS)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 Err(format!("no directory can be made there: {error}"))

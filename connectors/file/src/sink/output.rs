@@ -10,6 +10,7 @@ use crate::{
     tail::{FileId, id_of},
 };
 use levada_connector_api::{ConnectorError, Result};
+use levada_connector_kit::local_files;
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
@@ -103,7 +104,7 @@ fn directory_of(path: &Path) -> PathBuf {
 
 /// Checksum of the bytes before `len`, [`TAIL`] of them or all there are.
 pub(crate) fn tail_of(path: &Path, len: u64) -> io::Result<u64> {
-    checksum(&File::open(path)?, len)
+    checksum(&local_files::open(path, File::options().read(true))?, len)
 }
 
 fn checksum(file: &File, len: u64) -> io::Result<u64> {
@@ -133,7 +134,7 @@ impl Destination {
         } else {
             options.append(true)
         };
-        let file = options.open(path).map_err(fail)?;
+        let file = local_files::open(path, &options).map_err(fail)?;
         let metadata = file.metadata().map_err(fail)?;
         if alone && !metadata.is_file() {
             return Err(ConnectorError::config(format!(

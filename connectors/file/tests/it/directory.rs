@@ -18,7 +18,7 @@ fn partition() -> TopicPartition {
     TopicPartition { topic: "t".into(), partition: 0 }
 }
 
-fn start(world: &World, group: &GroupOffsets, more: &[(&str, &str)]) -> SinkRun {
+pub(crate) fn start(world: &World, group: &GroupOffsets, more: &[(&str, &str)]) -> SinkRun {
     fs::create_dir_all(world.path("out")).unwrap();
     let path = world.text("out");
     let common = [("path", path.as_str()), ("format.class", "JsonFormat"), ("flush.size", "3")];
@@ -31,7 +31,7 @@ fn numbered(offsets: std::ops::Range<i64>) -> Vec<SinkRecord> {
 }
 
 /// Commits until the group is at this offset or past it.
-fn commit_until(run: &mut SinkRun, group: &mut GroupOffsets, offset: i64) {
+pub(crate) fn commit_until(run: &mut SinkRun, group: &mut GroupOffsets, offset: i64) {
     let end = Instant::now() + Duration::from_secs(120);
     loop {
         run.commit(group).unwrap();
@@ -44,7 +44,7 @@ fn commit_until(run: &mut SinkRun, group: &mut GroupOffsets, offset: i64) {
 }
 
 /// Names and contents of the files below a directory, in order.
-fn files(root: &Path) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn files(root: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let mut directories = vec![root.to_owned()];
     while let Some(directory) = directories.pop() {
@@ -238,11 +238,11 @@ fn a_file_that_lacks_records_after_a_failure_is_never_completed() {
         ("flush.size", "8"),
         ("buffer.memory.bytes", "16777216"),
         ("store.kafka.keys", "true"),
-        ("keys.format.class", "JsonFormat"),
+        ("keys.format.class", "ByteArrayFormat"),
     ];
     // The records are large, so writing begins before the boundary is committed. The third record lacks its key.
     let large = |offset: i64| SinkRecord {
-        key: if offset == 2 { Value::Null } else { Value::Int64(offset) },
+        key: if offset == 2 { Value::Null } else { Value::string("k") },
         ..record("t", 0, offset, Value::string("x".repeat(900_000)))
     };
     let mut group = GroupOffsets::new();

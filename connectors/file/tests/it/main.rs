@@ -3,6 +3,7 @@
 mod acceptance;
 mod contents;
 mod directory;
+mod directory_types;
 mod errors;
 mod logrotate;
 mod model;

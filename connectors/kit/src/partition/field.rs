@@ -1,6 +1,6 @@
 //! Fields inside of values, by their names.
 
-use levada_connector_api::{Schema, SinkRecord, Value};
+use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
 use std::sync::Arc;
 
 /// A field's name, or a way through nested ones as `order.customer.id`.
@@ -18,7 +18,7 @@ impl FieldPath {
         &self.0
     }
 
-    /// The field of a record's value, with its schema if it has one.
+    /// The field of a record's value, with its schema if it has one. The fields of a null struct are null.
     pub fn find<'a>(&self, record: &'a SinkRecord) -> Option<(Option<&'a Arc<Schema>>, &'a Value)> {
         find(&self.0, record.value_schema.as_ref(), &record.value)
     }
@@ -54,14 +54,19 @@ fn child<'a>(
             let value = entries.iter().find(|(key, _)| named(key)).map(|(_, value)| value)?;
             Some((schema.and_then(|schema| schema.value_schema.as_ref()), value))
         }
+        Value::Null => match schema.filter(|schema| schema.kind == SchemaType::Struct) {
+            Some(schema) => schema.field(name).map(|(_, field)| (Some(&field.schema), value)),
+            None => Some((None, value)),
+        },
         _ => None,
     }
 }
 
-/// The text of a number, boolean or text; `None` for other values.
+/// The text of a number, boolean, string or null; `None` for other values.
 pub(crate) fn field_text(value: &Value) -> Option<String> {
     match value {
-        Value::Boolean(_)
+        Value::Null
+        | Value::Boolean(_)
         | Value::Int8(_)
         | Value::Int16(_)
         | Value::Int32(_)
@@ -69,6 +74,6 @@ pub(crate) fn field_text(value: &Value) -> Option<String> {
         | Value::Float32(_)
         | Value::Float64(_)
         | Value::String(_) => Some(value.to_text(None)),
-        Value::Null | Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => None,
+        Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => None,
     }
 }

@@ -6,8 +6,8 @@ mod partitioner;
 mod pattern;
 mod zone;
 
-pub(crate) use extract::TimestampExtractor;
+pub(crate) use extract::{RecordTime, TimestampExtractor};
 pub(crate) use field::{FieldPath, field_text};
-pub(crate) use partitioner::{Partitioner, TimeRule};
+pub(crate) use partitioner::{FieldRule, Partitioner, TimeRule};
 pub(crate) use pattern::DatePattern;
 pub use zone::Zone;

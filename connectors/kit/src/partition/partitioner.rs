@@ -1,6 +1,7 @@
 //! From records to encoded partitions.
 
-use super::{DatePattern, FieldPath, TimestampExtractor, Zone, field_text};
+use super::{DatePattern, FieldPath, RecordTime, TimestampExtractor, Zone, field_text};
+use crate::native::{TimeField, decimal_text};
 use levada_connector_api::SinkRecord;
 use levada_formats::{FormatError, Result};
 use std::sync::Arc;
@@ -10,10 +11,21 @@ use std::sync::Arc;
 pub enum Partitioner {
     /// `partition=N`.
     Topic,
-    /// `field=value`, for each of these fields, with this between them.
-    Fields(Vec<FieldPath>, String),
+    /// `field=value`, for each of some fields.
+    Fields(FieldRule),
     /// By time.
     Time(Box<TimeRule>),
+}
+
+/// How fields become partitions.
+#[derive(Clone, Debug)]
+pub struct FieldRule {
+    /// The fields, outermost directory first.
+    pub fields: Vec<FieldPath>,
+    /// Between two of them.
+    pub delimiter: String,
+    /// Whether dates and times are written in ISO 8601, instead of as the record holds them.
+    pub iso_times: bool,
 }
 
 /// How times become partitions.
@@ -33,9 +45,10 @@ impl TimeRule {
         Self { pattern, duration_ms: duration_ms.max(1), zone, extractor, last: None }
     }
 
-    fn partition(&mut self, millis: i64) -> Arc<str> {
+    fn partition(&mut self, RecordTime { millis, is_date }: RecordTime) -> Arc<str> {
         let offset = self.zone.offset_ms(millis);
-        let begin = millis.saturating_add(offset).div_euclid(self.duration_ms).saturating_mul(self.duration_ms);
+        let local = if is_date { millis } else { millis.saturating_add(offset) };
+        let begin = local.div_euclid(self.duration_ms).saturating_mul(self.duration_ms);
         match &self.last {
             Some((known, with, partition)) if (*known, *with) == (begin, offset) => Arc::clone(partition),
             _ => {
@@ -61,13 +74,13 @@ impl Partitioner {
     pub fn partition(&mut self, record: &SinkRecord, now: i64) -> Result<Partitioned> {
         let (path, time) = match self {
             Self::Topic => (format!("partition={}", record.partition).into(), None),
-            Self::Fields(fields, delimiter) => {
-                let parts = fields.iter().map(|field| encoded(field, record)).collect::<Result<Vec<_>>>()?;
-                (parts.join(delimiter).into(), None)
+            Self::Fields(rule) => {
+                let parts = rule.fields.iter().map(|field| rule.encoded(field, record)).collect::<Result<Vec<_>>>()?;
+                (parts.join(&rule.delimiter).into(), None)
             }
             Self::Time(rule) => {
                 let time = rule.extractor.extract(record, now)?;
-                (rule.partition(time), Some(time))
+                (rule.partition(time), Some(time.millis))
             }
         };
         Ok(Partitioned { path, time })
@@ -79,21 +92,31 @@ impl Partitioner {
     }
 }
 
-fn encoded(field: &FieldPath, record: &SinkRecord) -> Result<String> {
-    let name = field.name();
-    let (_, value) = field.find(record).ok_or_else(|| {
-        FormatError::record(format!("the value has no field {name:?}, which partition.field.name names"))
-    })?;
-    let text = field_text(value).ok_or_else(|| {
-        FormatError::record(format!("field {name:?} is no number, boolean or text, and so can't be a partition"))
-    })?;
-    Ok(format!("{name}={text}"))
+impl FieldRule {
+    fn encoded(&self, field: &FieldPath, record: &SinkRecord) -> Result<String> {
+        let name = field.name();
+        let (schema, value) = field.find(record).ok_or_else(|| {
+            FormatError::record(format!("the value has no field {name:?}, which partition.field.name names"))
+        })?;
+        let time = schema.filter(|_| self.iso_times && !value.is_null()).and_then(|schema| TimeField::of(schema));
+        let text = match time {
+            Some(time) => {
+                time.text(value).map_err(|reason| FormatError::record(format!("field {name:?}: {reason}")))?
+            }
+            None => field_text(value).or_else(|| decimal_text(schema?, value)).ok_or_else(|| {
+                FormatError::record(format!(
+                    "field {name:?}, which partition.field.name names, is not a number, a boolean or a string"
+                ))
+            })?,
+        };
+        Ok(format!("{name}={text}"))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Headers, TimestampType, Value};
+    use levada_connector_api::{Headers, Schema, SchemaType, TimestampType, Value};
 
     fn record(timestamp: i64, value: Value) -> SinkRecord {
         SinkRecord {
@@ -111,6 +134,42 @@ mod tests {
         }
     }
 
+    fn by_fields(names: &[&str], iso_times: bool) -> Partitioner {
+        let fields = names.iter().map(|name| FieldPath::new(*name)).collect();
+        Partitioner::Fields(FieldRule { fields, delimiter: "/".into(), iso_times })
+    }
+
+    /// A change event with the date column `after.day`; `None` is a deletion.
+    fn change(day: Option<Value>) -> SinkRecord {
+        let date = Arc::new(Schema::new(SchemaType::Int32).named("io.debezium.time.Date").optional());
+        let row = Arc::new(Schema::structure([("day", date)]).optional());
+        let after = day.map_or(Value::Null, |day| Value::structure(Arc::clone(&row), vec![day]));
+        record(0, Value::structure(Arc::new(Schema::structure([("after", row)])), vec![after]))
+    }
+
+    #[test]
+    fn nulls_and_dates_get_a_directory() {
+        for (day, iso_times, expected) in [
+            (Some(Value::Int32(19_782)), false, "after.day=19782"),
+            (Some(Value::Int32(19_782)), true, "after.day=2024-02-29"),
+            (Some(Value::Null), true, "after.day=null"),
+            (None, false, "after.day=null"),
+        ] {
+            assert_eq!(&*by_fields(&["after.day"], iso_times).partition(&change(day), 0).unwrap().path, expected);
+        }
+        assert!(by_fields(&["after.typo"], false).partition(&change(None), 0).is_err());
+    }
+
+    #[test]
+    fn a_date_is_the_same_day_in_every_zone() {
+        for zone in ["America/Los_Angeles", "Asia/Tokyo"] {
+            let (pattern, zone) = (DatePattern::parse("YYYY-MM-dd/HH").unwrap(), Zone::named(zone).unwrap());
+            let rule = TimeRule::new(pattern, 3_600_000, zone, TimestampExtractor::Field(FieldPath::new("after.day")));
+            let found = Partitioner::Time(Box::new(rule)).partition(&change(Some(Value::Int32(19_782))), 0);
+            assert_eq!(&*found.unwrap().path, "2024-02-29/00");
+        }
+    }
+
     #[test]
     fn records_go_where_their_partitioner_says() {
         let value = Value::Map(vec![
@@ -120,8 +179,7 @@ mod tests {
         let record = record(1_709_208_000_123, value);
         let path = |mut partitioner: Partitioner| partitioner.partition(&record, 0).map(|found| found.path.to_string());
         assert_eq!(path(Partitioner::Topic).unwrap(), "partition=3");
-        let fields =
-            |names: &[&str]| Partitioner::Fields(names.iter().map(|name| FieldPath::new(*name)).collect(), "/".into());
+        let fields = |names: &[&str]| by_fields(names, false);
         assert_eq!(path(fields(&["country", "order.paid"])).unwrap(), "country=FR/order.paid=true");
         assert!(path(fields(&["city"])).unwrap_err().to_string().contains("partition.field.name"));
         assert!(path(fields(&["order"])).is_err());

@@ -45,7 +45,7 @@ impl Compatibility {
             // Inferred schemas have no version, and change events keep theirs when the table gets a column.
             _ => has_fields_of(file, given),
         };
-        if !allowed || !means_the_same(file, given) {
+        if !allowed || !means_the_same(file, given, self) {
             return Fit::Other;
         }
         project(file, &record.value).map_or(Fit::Other, Fit::Projected)
@@ -54,18 +54,41 @@ impl Compatibility {
 
 /// Whether the parts that both schemas have mean the same in both. The same bytes are another decimal at another scale, and
 /// the same number is another time in another unit.
-fn means_the_same(file: &Schema, given: &Schema) -> bool {
+fn means_the_same(file: &Schema, given: &Schema, rule: Compatibility) -> bool {
     let inner = |file: &Option<Arc<Schema>>, given: &Option<Arc<Schema>>| match (file, given) {
-        (Some(file), Some(given)) => means_the_same(file, given),
+        (Some(file), Some(given)) => means_the_same(file, given, rule),
         _ => true,
     };
     let same =
-        |field: &Field| file.field(&field.name).is_none_or(|(_, own)| means_the_same(&own.schema, &field.schema));
+        |field: &Field| file.field(&field.name).is_none_or(|(_, own)| means_the_same(&own.schema, &field.schema, rule));
     file.name == given.name
-        && (file.kind == SchemaType::Struct || file.parameters == given.parameters)
+        && (file.kind == SchemaType::Struct || parameters_agree(file, given, rule))
         && given.fields.iter().all(same)
         && inner(&file.key_schema, &given.key_schema)
         && inner(&file.value_schema, &given.value_schema)
+}
+
+/// Whether the parameters are the same, except that the file's enum may have more symbols. Files hold an enum as a string, so
+/// `FORWARD`, which keeps the older schema, also accepts new symbols.
+fn parameters_agree(file: &Schema, given: &Schema, rule: Compatibility) -> bool {
+    let (own, theirs) = (file.parameters.iter(), given.parameters.iter());
+    if !own.filter(|(key, _)| !lists_symbols(file, key)).eq(theirs.filter(|(key, _)| !lists_symbols(given, key))) {
+        return false;
+    }
+    let known = |(key, symbols): (&String, &String)| {
+        let own = file.parameters.get(key);
+        own.is_some_and(|own| {
+            own == symbols || symbols.split(',').all(|symbol| own.split(',').any(|one| one == symbol))
+        })
+    };
+    rule == Compatibility::Forward || given.parameters.iter().all(known)
+}
+
+/// Confluent's converters have a parameter for each symbol of an enum, and Debezium has one for all.
+fn lists_symbols(schema: &Schema, parameter: &str) -> bool {
+    let debezium = matches!(schema.name.as_deref(), Some("io.debezium.data.Enum" | "io.debezium.data.EnumSet"));
+    (parameter.starts_with("io.confluent.connect.") && parameter.contains(".Enum."))
+        || (debezium && parameter == "allowed")
 }
 
 /// Whether no field of the given schema is missing in the file's.
@@ -123,8 +146,13 @@ fn widened(kind: SchemaType, value: &Value) -> Option<Value> {
         (SchemaType::Int16, Some((number, 0..=1)), _) => Value::Int16(number as i16),
         (SchemaType::Int32, Some((number, 0..=2)), _) => Value::Int32(number as i32),
         (SchemaType::Int64, Some((number, _)), _) => Value::Int64(number),
-        (SchemaType::Float32, Some((number, _)), _) => Value::Float32(number as f32),
-        (SchemaType::Float64, Some((number, _)), _) => Value::Float64(number as f64),
+        // Larger integers could be rounded.
+        (SchemaType::Float32, Some((number, _)), _) if number.unsigned_abs() <= 1 << 24 => {
+            Value::Float32(number as f32)
+        }
+        (SchemaType::Float64, Some((number, _)), _) if number.unsigned_abs() <= 1 << 53 => {
+            Value::Float64(number as f64)
+        }
         (SchemaType::Float32, None, Value::Float32(number)) => Value::Float32(*number),
         (SchemaType::Float64, None, Value::Float32(number)) => Value::Float64(f64::from(*number)),
         (SchemaType::Float64, None, Value::Float64(number)) => Value::Float64(*number),
@@ -180,6 +208,36 @@ mod tests {
                 assert!(matches!(rule.fit(Some(&file), &given), Fit::Other), "{rule:?} {after:?}");
             }
         }
+    }
+
+    #[test]
+    fn an_enum_that_gains_a_symbol_closes_at_most_one_file() {
+        let avro = |symbols: &str| {
+            let mut schema = Schema::new(SchemaType::String).named("State");
+            let parameter = |symbol: &str| (format!("io.confluent.connect.avro.Enum.{symbol}"), symbol.to_owned());
+            schema.parameters.extend(symbols.split(',').map(parameter));
+            schema
+        };
+        let debezium = |symbols: &str| {
+            let mut schema = Schema::new(SchemaType::String).named("io.debezium.data.Enum");
+            schema.parameters.insert("allowed".to_owned(), symbols.to_owned());
+            schema
+        };
+        for (old, new) in [(avro("A,C"), avro("A,B,C")), (debezium("A,C"), debezium("A,B,C"))] {
+            let (old, new) = (row(&[("state", &old)]), row(&[("state", &new)]));
+            for rule in PROJECTING {
+                let fits =
+                    |file, given| !matches!(rule.fit(Some(file), &of(given, vec![Value::string("A")])), Fit::Other);
+                assert_eq!((fits(&new, &old), fits(&old, &new)), (true, rule == Compatibility::Forward), "{rule:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_integer_is_not_rounded_to_fit_a_float() {
+        assert_eq!(widened(SchemaType::Float32, &Value::Int32(1 << 24)), Some(Value::Float32(16_777_216.0)));
+        assert_eq!(widened(SchemaType::Float32, &Value::Int32((1 << 24) + 1)), None);
+        assert_eq!(widened(SchemaType::Float64, &Value::Int64((1 << 53) + 1)), None);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! What of a record a file has.
 
+use super::headers::{header_text, stored_headers};
 use crate::partition::DatePattern;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Value};
@@ -85,18 +86,25 @@ pub struct Rows {
 }
 
 impl Content {
+    /// Whether files hold this part of a record.
+    pub(crate) fn has(&self, field: Field) -> bool {
+        match self {
+            Self::Value => field == Field::Value,
+            Self::Key => field == Field::Key,
+            Self::Headers => field == Field::Headers,
+            Self::Timestamp => field == Field::Timestamp,
+            Self::Line { fields, .. } | Self::Document { fields, .. } | Self::Row { fields, .. } => {
+                fields.contains(&field)
+            }
+        }
+    }
+
     /// The record's part.
     pub fn of(&self, record: &SinkRecord, rows: &mut Rows) -> Result<Datum> {
         Ok(match self {
             Self::Value => (record.value_schema.clone(), record.value.clone()),
-            Self::Key if record.key.is_null() => {
-                return Err(FormatError::record("the record has no key, which store.kafka.keys=true needs"));
-            }
             Self::Key => (record.key_schema.clone(), record.key.clone()),
-            Self::Headers if record.headers.is_empty() => {
-                return Err(FormatError::record("the record has no headers, which store.kafka.headers=true needs"));
-            }
-            Self::Headers => headers(record),
+            Self::Headers => stored_headers(&record.headers),
             Self::Timestamp => (None, Value::Int64(record.timestamp)),
             Self::Line { fields, base64 } => (None, Value::Bytes(line(fields, *base64, record)?)),
             Self::Document { fields, envelope: false } => match fields.first() {
@@ -111,28 +119,6 @@ impl Content {
             Self::Row { fields, envelope } => row(fields, *envelope, record, rows)?,
         })
     }
-}
-
-fn headers(record: &SinkRecord) -> Datum {
-    static SCHEMA: LazyLock<(Arc<Schema>, Arc<Schema>)> = LazyLock::new(|| {
-        let text = |optional| Arc::new(Schema { optional, ..Schema::new(SchemaType::String) });
-        let header = Arc::new(Schema::structure([("key", text(false)), ("value", text(true))]));
-        let list = Arc::new(Schema::array(Arc::clone(&header)));
-        (header, Arc::new(Schema::structure([("headers", list)])))
-    });
-    let (header, all) = &*SCHEMA;
-    let text = |value: &Value, schema: Option<&Schema>| match value {
-        Value::Null => Value::Null,
-        Value::String(_) => value.clone(),
-        other => Value::string(other.to_text(schema)),
-    };
-    let each = record.headers.iter().map(|one| {
-        Value::structure(
-            Arc::clone(header),
-            vec![Value::String(one.key.clone()), text(&one.value, one.schema.as_deref())],
-        )
-    });
-    (Some(Arc::clone(all)), Value::structure(Arc::clone(all), vec![Value::Array(each.collect())]))
 }
 
 /// A part of a record as a document has it: timestamps by ISO 8601, headers as a list.
@@ -233,7 +219,7 @@ fn row(fields: &[Field], envelope: bool, record: &SinkRecord, rows: &mut Rows) -
         Field::Timestamp => Value::Int64(record.timestamp),
         Field::Headers => {
             let entry = |header: &levada_connector_api::Header| {
-                (Value::String(header.key.clone()), Value::string(header.value.to_text(header.schema.as_deref())))
+                (Value::String(header.key.clone()), Value::String(header_text(header)))
             };
             Value::Map(record.headers.iter().map(entry).collect())
         }

@@ -1,6 +1,6 @@
 //! Which file a record belongs to, and what it is called.
 
-use super::{Layout, NameRange, Piece};
+use super::{Layout, NameRange, Piece, SchemaAffix, confine::confine};
 use crate::template::NameValues;
 use levada_connector_api::{SinkRecord, TopicPartition};
 use levada_formats::Result;
@@ -48,9 +48,15 @@ impl Layout {
     /// The file of a record; `now` is what the clock says.
     pub fn place(&mut self, record: &SinkRecord, now: i64) -> Result<Placed> {
         match self {
-            Self::Directories { partitioner, .. } => {
+            Self::Directories { partitioner, schema_affix, directory_delimiter: delimiter, .. } => {
                 let found = partitioner.partition(record, now)?;
-                Ok(Placed { path: found.path, time: found.time })
+                let schema = record.value_schema.as_ref().and_then(|schema| schema.name.as_deref()).unwrap_or("null");
+                let path = match schema_affix {
+                    SchemaAffix::None => found.path,
+                    SchemaAffix::Prefix => format!("schema_name={schema}{delimiter}{}", found.path).into(),
+                    SchemaAffix::Suffix => format!("{}{delimiter}schema_name={schema}", found.path).into(),
+                };
+                Ok(Placed { path, time: found.time })
             }
             Self::Template { .. } => Ok(Placed { path: self.name(record, "", 0, now), time: None }),
         }
@@ -64,17 +70,18 @@ impl Layout {
                 let topic = &record.topic;
                 let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
                 let file = format!("{topic}{file_delimiter}{}{file_delimiter}{start:0pad_width$}", record.partition);
-                format!("{top}{topic}{delimiter}{path}{delimiter}{file}").into()
+                confine(&format!("{top}{topic}{delimiter}{path}{delimiter}{file}"), !top.is_empty())
             }
             Self::Template { template, zone, event_time } => {
                 let local = |time: i64| time.saturating_add(zone.offset_ms(time));
-                template.name(&NameValues {
+                let name = template.name(&NameValues {
                     record,
                     start_offset: start,
                     local_ms: local(if *event_time { record.timestamp } else { now }),
                     clock_ms: now,
                     local_clock_ms: local(now),
-                })
+                });
+                confine(&name, template.starts_with_text())
             }
         }
     }

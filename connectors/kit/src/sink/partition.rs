@@ -6,6 +6,7 @@ use super::{
     boundary::{self, Boundary},
     compatibility::Fit,
     naming::Placed,
+    record_keys::admits_null_keys,
 };
 use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition};
 use levada_formats::Result;
@@ -42,6 +43,10 @@ pub(super) struct OpenFile {
     pub batch: Batch,
     /// Whether a part of it is on its way already.
     pub streaming: bool,
+    /// Whether its file of keys admits null keys.
+    pub nullable_keys: bool,
+    /// Whether a record with a key was put into it.
+    has_key: bool,
     topic: Arc<str>,
     schema: Option<Arc<Schema>>,
     key_schema: Option<Arc<Schema>>,
@@ -243,11 +248,17 @@ impl Partition {
                 count: 0,
                 batch: Batch::default(),
                 streaming: false,
+                nullable_keys: admits_null_keys(&record),
+                has_key: false,
                 topic: Arc::clone(&record.topic),
                 schema: record.value_schema.clone(),
                 key_schema: record.key_schema.clone(),
             }
         });
+        if !file.has_key && !record.key.is_null() {
+            file.has_key = true;
+            file.key_schema.clone_from(&record.key_schema);
+        }
         let freed = if settings.latest_only { file.batch.clear() } else { 0 };
         file.last = offset;
         file.count += 1;
@@ -377,7 +388,7 @@ fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
     if file.topic != record.topic && matches!(settings.layout, Layout::Directories { .. }) {
         return Fit::Other;
     }
-    if writes_key_by_schema(settings, record) && file.key_schema != record.key_schema {
+    if !key_fits(settings, file, record) {
         return Fit::Other;
     }
     if file.tombstones || !settings.closes_by_schema {
@@ -386,12 +397,11 @@ fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
     settings.compatibility.fit(file.schema.as_ref(), record)
 }
 
-/// Whether the record's key goes into a file that has one schema for all its keys.
-fn writes_key_by_schema(settings: &Settings, record: &SinkRecord) -> bool {
-    settings.kinds.iter().filter(|kind| kind.format.has_one_schema()).any(|kind| match &kind.content {
-        // A record without a key is refused, and need not close a file.
-        Content::Key => !record.key.is_null(),
-        Content::Row { fields, .. } => fields.contains(&Field::Key),
-        _ => false,
+/// Whether the record's key fits the files that have one schema for all their keys.
+fn key_fits(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> bool {
+    settings.kinds.iter().filter(|kind| kind.format.has_one_schema()).all(|kind| match &kind.content {
+        Content::Key if record.key.is_null() => file.nullable_keys,
+        Content::Key if !file.has_key => true,
+        content => !content.has(Field::Key) || file.key_schema == record.key_schema,
     })
 }

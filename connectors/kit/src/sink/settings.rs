@@ -1,11 +1,12 @@
 //! What a sink does, whatever the names of its keys and whatever holds its files.
 
-use super::{Compatibility, Content};
+use super::{Compatibility, Content, NativeTypes};
 use crate::{
     TypingRule,
     partition::{Partitioner, Zone},
     template::NameTemplate,
 };
+use levada_connector_api::ConfigEnum;
 use levada_formats::{Compression, Format};
 use std::{path::PathBuf, time::Duration};
 
@@ -20,6 +21,20 @@ pub enum Nulls {
     Write(String),
     /// They are values as others.
     Keep,
+}
+
+/// Where the directory `schema_name=NAME` is in an encoded partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub enum SchemaAffix {
+    /// There is none.
+    #[config(name = "NONE")]
+    None,
+    /// At its start.
+    #[config(name = "PREFIX")]
+    Prefix,
+    /// At its end.
+    #[config(name = "SUFFIX")]
+    Suffix,
 }
 
 /// How files are named and records put into them.
@@ -37,6 +52,8 @@ pub enum Layout {
         pad_width: usize,
         /// Which encoded partition a record belongs to.
         partitioner: Partitioner,
+        /// Where the name of the value's schema is in the encoded partition.
+        schema_affix: SchemaAffix,
     },
     /// By a template.
     Template {
@@ -96,6 +113,8 @@ pub struct Settings {
     pub rotation: Rotation,
     /// Where values without a schema get one from.
     pub typing: TypingRule,
+    /// Set if logical types become those of the file format.
+    pub native_types: Option<NativeTypes>,
     /// What becomes of null values.
     pub nulls: Nulls,
     /// What becomes of records with another schema.

@@ -69,6 +69,11 @@ impl Patience<'_> {
         true
     }
 
+    /// Reports that the target has not responded for a while, without waiting. [`Patience::is_well`] withdraws the report.
+    pub fn stalled(&self, cause: String) {
+        self.shared.set_trouble(self.thread, Some(cause));
+    }
+
     /// The target has answered: there is no trouble.
     pub fn is_well(&self) {
         self.shared.set_trouble(self.thread, None);

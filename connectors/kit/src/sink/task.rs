@@ -338,6 +338,6 @@ fn next_tick(settings: &Settings, now: i64) -> Option<i64> {
     let interval = settings.rotation.schedule_ms?;
     let local = now + settings.rotation.zone.offset_ms(now);
     let midnight = local.div_euclid(DAY) * DAY;
-    let next = midnight + ((local - midnight) / interval + 1) * interval;
-    Some(now + next - local)
+    let next = midnight.saturating_add(((local - midnight) / interval + 1).saturating_mul(interval));
+    Some(next.saturating_add(now - local))
 }

@@ -4,11 +4,12 @@
 //! target may take later is tried again until the task stops; meanwhile the trouble stands in the connector's health.
 
 use super::{
-    FileKind, NameRange, Origin, Output, Patience, Range, Settings, Target, batch::Batch, content::Rows,
-    partition::OpenFile, pool::Pool,
+    Content, FileKind, NameRange, Origin, Output, Patience, Range, Settings, Target, batch::Batch, content::Rows,
+    partition::OpenFile, pool::Pool, record_keys::KeyWriter,
 };
+use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
-use levada_formats::{Datum, FileEncoder, FormatError};
+use levada_formats::{Datum, FileEncoder, Format, FormatError};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher},
@@ -44,6 +45,7 @@ struct Job {
     id: u64,
     name: Arc<str>,
     tombstones: bool,
+    nullable_keys: bool,
     origin: Origin,
     batch: Batch,
     end: Option<(Range, Arc<AtomicUsize>)>,
@@ -173,6 +175,7 @@ impl Writers {
             id: file.id,
             name: Arc::clone(&file.name),
             tombstones: file.tombstones,
+            nullable_keys: file.nullable_keys,
             origin: Origin { start: file.start, start_time: file.start_time },
             batch,
             end,
@@ -219,15 +222,37 @@ struct Written {
     /// What the target has not taken yet.
     bytes: Vec<u8>,
     output: Box<dyn Output>,
+    rewriter: Option<Rewriter>,
+    /// Set for a file of keys that has one schema.
+    keys: Option<KeyWriter>,
 }
 
 impl Written {
-    fn add(&mut self, (schema, value): &Datum) -> levada_formats::Result<()> {
-        self.encoder.write(schema.as_ref(), value, &mut self.bytes)
+    /// What the file holds of a record.
+    fn content(&mut self, kind: &FileKind, record: &SinkRecord, rows: &mut Rows) -> levada_formats::Result<Datum> {
+        if record.key.is_null() && matches!((&kind.content, &kind.format), (Content::Key, Format::Bytes { .. })) {
+            return Err(FormatError::record(
+                "the record has no key, which ByteArrayFormat cannot express; set keys.format.class to AvroFormat",
+            ));
+        }
+        match &mut self.rewriter {
+            Some(rewriter) => kind.content.of(&rewriter.rewrite(record)?, rows),
+            None => kind.content.of(record, rows),
+        }
+    }
+
+    fn add(&mut self, content: &Datum) -> levada_formats::Result<()> {
+        match &mut self.keys {
+            Some(keys) => keys.write(content, &mut self.encoder, &mut self.bytes),
+            None => self.encoder.write(content.0.as_ref(), &content.1, &mut self.bytes),
+        }
     }
 
     /// A file without records is none.
     fn finish(mut self, range: Range, patience: &Patience<'_>) -> Result<()> {
+        if let Some(keys) = &mut self.keys {
+            keys.finish(&mut self.encoder, &mut self.bytes)?;
+        }
         if self.encoder.written() == 0 {
             if let Err(error) = self.output.abort() {
                 tracing::warn!(%error, "parts of a file without records are left behind");
@@ -317,7 +342,10 @@ impl Worker {
     }
 
     fn begin(&self, kind: &FileKind, job: &Job) -> Result<Written> {
+        let typed_keys = matches!(kind.content, Content::Key) && kind.format.has_one_schema();
         Ok(Written {
+            rewriter: self.shared.settings.native_types.and_then(|native| Rewriter::new(native, kind)),
+            keys: typed_keys.then(|| KeyWriter::new(&kind.format, job.nullable_keys)),
             encoder: FileEncoder::new(&kind.format, kind.compression, kind.level)?,
             bytes: Vec::new(),
             output: self.shared.target.begin(format!("{}{}", job.name, kind.extension), job.origin),
@@ -326,7 +354,7 @@ impl Worker {
 
     fn add(&mut self, kinds: &[FileKind], files: &mut [Written], record: &SinkRecord) -> Result<()> {
         let contents: levada_formats::Result<Vec<Datum>> =
-            kinds.iter().map(|kind| kind.content.of(record, &mut self.rows)).collect();
+            kinds.iter().zip(&mut *files).map(|(kind, file)| file.content(kind, record, &mut self.rows)).collect();
         let mut taken = 0;
         let written = contents.and_then(|contents| {
             files.iter_mut().zip(&contents).try_for_each(|(file, content)| file.add(content).map(|()| taken += 1))

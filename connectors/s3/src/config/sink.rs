@@ -65,6 +65,9 @@ impl Dialect {
             Ok(_) => Vec::new(),
             Err(ConfigErrors(errors)) => errors,
         }));
+        keys.advice.push(Rule::new(move |config| {
+            SinkSettings::read(self, config).map(|settings| keys::advice(&settings.files, config)).unwrap_or_default()
+        }));
         keys
     }
 }
@@ -162,6 +165,7 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
             age_ms: Some(files.age_ms),
         },
         typing: TypingRule::None,
+        native_types: None,
         closes_by_schema: kind.format.has_one_schema(),
         latest_only: !template.has_offset(),
         layout: Layout::Template { template, zone, event_time: files.time_source.eq_ignore_ascii_case("event") },

@@ -5,9 +5,8 @@ use crate::{
     config::SourceSettings,
     store::{Client, Error, Listed},
 };
-use levada_connector_api::{
-    Bytes, ConnectorError, Header, Headers, Result, Schema, SchemaType, SourceRecord, Str, Value,
-};
+use levada_connector_api::{Bytes, ConnectorError, Result, Schema, SchemaType, SourceRecord, Value};
+use levada_connector_kit::sink::{restored_headers, restored_key};
 use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, detected};
 use std::{
     io::{self, Read, Seek, Write},
@@ -189,13 +188,13 @@ impl Reading {
         let mut record = SourceRecord::new(Arc::clone(&self.candidate.selected.topic), value);
         record.value_schema = value_schema;
         record.partition = self.candidate.selected.partition;
-        if let Some((schema, key)) = found_key {
-            (record.key_schema, record.key) = (schema, key);
+        if let Some(entry) = found_key {
+            (record.key_schema, record.key) = restored_key(entry);
         } else if settings.object_as_key {
             record.key_schema = Some(Arc::new(Schema::new(SchemaType::Bytes).optional()));
             record.key = Value::Bytes(Bytes::copy_from_slice(key.as_bytes()));
         }
-        record.headers = next(&mut self.headers)?.map(|(_, value)| headers(&value)).unwrap_or_default();
+        record.headers = next(&mut self.headers)?.map(|(_, entry)| restored_headers(&entry)).unwrap_or_default();
         if let Some((_, Value::Int64(time))) = next(&mut self.timestamps)? {
             record.timestamp = Some(time);
         }
@@ -279,28 +278,4 @@ fn typed((schema, value): Datum, format: &ReadFormat) -> Datum {
         }
         (schema, _) => (schema, value),
     }
-}
-
-/// The value of a field, of a struct or a map.
-fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    match value {
-        Value::Struct(structure) => structure.schema.field(name).and_then(|(index, _)| structure.values.get(index)),
-        Value::Map(entries) => {
-            let named = |key: &Value| matches!(key, Value::String(text) if text.as_str() == name);
-            entries.iter().find(|(key, _)| named(key)).map(|(_, value)| value)
-        }
-        _ => None,
-    }
-}
-
-/// `{"headers":[{"key":..,"value":..}]}` as headers.
-fn headers(value: &Value) -> Headers {
-    let Some(Value::Array(list)) = field(value, "headers") else { return Headers::new() };
-    let header = |item: &Value| {
-        let Some(Value::String(key)) = field(item, "key") else { return None };
-        let value = field(item, "value").cloned().unwrap_or_default();
-        let schema = matches!(value, Value::String(_)).then(|| Arc::new(Schema::new(SchemaType::String)));
-        Some(Header { key: Str::clone(key), schema, value })
-    };
-    list.iter().filter_map(header).collect()
 }

@@ -42,6 +42,7 @@ impl Style {
             maps: Maps::ByKeySchema,
             validate: true,
             replace_null_with_default: self.replace_null_with_default,
+            nest_json: false,
             max_depth: u32::MAX,
         }
     }

@@ -7,6 +7,7 @@
 mod decode;
 mod default;
 mod encode;
+mod file_schema;
 mod mapping;
 mod node;
 mod parse;

@@ -1,8 +1,8 @@
 //! Avro's object container files.
 
-use super::{AvroMapping, AvroPlan, AvroSchema, avro_schema, encode};
-use crate::{FormatError, FormatWriter, Result};
-use levada_connector_api::{ConfigEnum, Schema, SchemaType, Value};
+use super::{AvroMapping, AvroPlan, AvroSchema, avro_schema, encode, file_schema};
+use crate::{FormatError, FormatWriter, Result, implied_schema};
+use levada_connector_api::{ConfigEnum, Schema, Value};
 use std::{io::Write, sync::Arc};
 
 /// How the blocks of a file are compressed.
@@ -60,9 +60,13 @@ struct Begun {
 
 impl Begun {
     fn new(schema: Arc<Schema>) -> Result<Self> {
-        let text = avro_schema(Some(&schema), AvroMapping::FILES)?.to_string();
-        let avro = AvroSchema::parse(&text, &[], AvroMapping::FILES)?;
-        let plan = AvroPlan::new(&avro, Some(&schema), AvroMapping::FILES)?;
+        let valid = file_schema::with_valid_unions(&schema);
+        let mut json = avro_schema(Some(&valid), AvroMapping::FILES)?;
+        let avro = AvroSchema::parse(&json.to_string(), &[], AvroMapping::FILES)?;
+        let plan = AvroPlan::new(&avro, Some(&valid), AvroMapping::FILES)?;
+        // Logical types do not change the encoding, so the plan holds for the final schema too.
+        file_schema::declare_native_types(&mut json);
+        let text = json.to_string();
         Ok(Self { schema, plan, sync: marker(text.as_bytes()), text })
     }
 }
@@ -127,31 +131,13 @@ fn packed(codec: AvroCodec, block: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// The schema of values that come without one: only those of simple types say it themselves.
-fn schema_of(value: &Value) -> Option<Arc<Schema>> {
-    let kind = match value {
-        Value::Boolean(_) => SchemaType::Boolean,
-        Value::Int8(_) => SchemaType::Int8,
-        Value::Int16(_) => SchemaType::Int16,
-        Value::Int32(_) => SchemaType::Int32,
-        Value::Int64(_) => SchemaType::Int64,
-        Value::Float32(_) => SchemaType::Float32,
-        Value::Float64(_) => SchemaType::Float64,
-        Value::String(_) => SchemaType::String,
-        Value::Bytes(_) => SchemaType::Bytes,
-        Value::Struct(structure) => return Some(Arc::clone(&structure.schema)),
-        Value::Null | Value::Array(_) | Value::Map(_) => return None,
-    };
-    Some(Arc::new(Schema::new(kind)))
-}
-
 impl FormatWriter for AvroWriter {
     fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let new = match (schema, &self.begun) {
             (Some(given), Some(begun)) if Arc::ptr_eq(given, &begun.schema) || **given == *begun.schema => None,
             (Some(_), Some(_)) => return Err(FormatError::record("the record's schema is not that of its file")),
             (None, Some(_)) => None,
-            (given, None) => Some(Begun::new(given.cloned().or_else(|| schema_of(value)).ok_or_else(no_schema)?)?),
+            (given, None) => Some(Begun::new(given.cloned().or_else(|| implied_schema(value)).ok_or_else(no_schema)?)?),
         };
         let Some(begun) = new.as_ref().or(self.begun.as_ref()) else { return Err(no_schema()) };
         let before = self.block.len();

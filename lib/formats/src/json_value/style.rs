@@ -16,6 +16,8 @@ pub struct JsonStyle {
     pub validate: bool,
     /// With `validate`: whether a null is replaced by the default of its schema.
     pub replace_null_with_default: bool,
+    /// Whether a string with the schema parameter [`crate::NESTED_JSON`] is written as the document that it holds.
+    pub nest_json: bool,
     /// Deeper values are rejected, because the writer recurses (invariant 9).
     pub max_depth: u32,
 }
@@ -28,6 +30,7 @@ impl JsonStyle {
         maps: Maps::ByKeySchema,
         validate: false,
         replace_null_with_default: false,
+        nest_json: false,
         max_depth: 128,
     };
 }

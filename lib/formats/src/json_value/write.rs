@@ -1,6 +1,7 @@
 //! Walks a value and appends its JSON to a buffer.
 
 use super::{Decimals, JsonStyle, Maps, Notation, validate, write_jackson_string};
+use crate::native_type::{is_json, is_nested_json};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{
     Schema, SchemaType, Struct, Value,
@@ -64,6 +65,9 @@ impl JsonStyle {
             Value::Int64(number) => integer(*number, out),
             Value::Float32(number) => self.notation.float(*number, out),
             Value::Float64(number) => self.notation.double(*number, out),
+            Value::String(text) if self.nest_json && schema.is_some_and(is_nested_json) && is_json(text) => {
+                document(text, out);
+            }
             Value::String(text) => self.notation.string(text, out),
             Value::Bytes(bytes) => return self.bytes(bytes, schema, out),
             Value::Array(items) => return self.array(items, schema, out, depth),
@@ -195,6 +199,11 @@ impl Notation {
             (_, false) => display(format_args!("\"{}\"", Double(number)), out),
         }
     }
+}
+
+/// Appends valid JSON on one line. Its line breaks can only be white space.
+fn document(json: &str, out: &mut Vec<u8>) {
+    out.extend(json.bytes().map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { byte }));
 }
 
 fn comma(index: usize, out: &mut Vec<u8>) {

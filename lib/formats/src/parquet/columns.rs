@@ -79,6 +79,10 @@ impl Values {
                 values.push(decimal(unscaled)?.into());
                 return Ok(DECIMAL_BYTES + size_of::<ByteArray>());
             }
+            (Self::Fixed(values), Value::String(text)) => {
+                values.push(uuid(text)?.to_vec().into());
+                return Ok(16 + size_of::<ByteArray>());
+            }
             _ => return Err(FormatError::record("a value is not of its schema's type")),
         }
         Ok(8)
@@ -95,6 +99,13 @@ impl Values {
             Self::Fixed(values) => drop(values.pop()),
         }
     }
+}
+
+fn uuid(text: &str) -> Result<[u8; 16]> {
+    let mut digits = text.chars().filter(|character| *character != '-');
+    let number = digits.try_fold(0_u128, |number, digit| Some(number << 4 | u128::from(digit.to_digit(16)?)));
+    let number = number.filter(|_| text.len() == 36);
+    number.map(u128::to_be_bytes).ok_or_else(|| FormatError::record("the value is not a valid UUID"))
 }
 
 /// Greatest number of as many digits as a column has.
@@ -173,6 +184,9 @@ impl Columns {
                         .map_err(|error| inside(name, error))?;
                 }
             }
+            (Kind::Empty(node), Value::Struct(structure)) if structure.values.is_empty() => {
+                self.null(node, definition, repetition);
+            }
             (Kind::List(_, node), Value::Array(items)) if items.is_empty() => self.null(node, definition, repetition),
             (Kind::List(level, node), Value::Array(items)) => {
                 let element = part(schema.value_schema.as_deref())?;
@@ -208,7 +222,7 @@ impl Columns {
                 }
             }
             Kind::Struct(nodes) => nodes.iter().for_each(|(_, node)| self.null(node, definition, repetition)),
-            Kind::List(_, node) => self.null(node, definition, repetition),
+            Kind::Empty(node) | Kind::List(_, node) => self.null(node, definition, repetition),
             Kind::Map(_, nodes) => {
                 self.null(&nodes.0, definition, repetition);
                 self.null(&nodes.1, definition, repetition);
@@ -265,7 +279,7 @@ fn part(schema: Option<&Schema>) -> Result<&Schema> {
     schema.ok_or_else(|| FormatError::record("the schema of a list or map does not say what is in it"))
 }
 
-fn inside(field: &str, error: FormatError) -> FormatError {
+pub(super) fn inside(field: &str, error: FormatError) -> FormatError {
     match error {
         FormatError::Record(text) if text.starts_with("field ") => FormatError::Record(text),
         FormatError::Record(text) => FormatError::Record(format!("field {field:?}: {text}")),

@@ -1,6 +1,7 @@
 //! Connect's schemas as Parquet's, with the tree by which values find their columns.
 
-use crate::{FormatError, Result};
+use super::columns::inside;
+use crate::{Clock, FormatError, NativeType, Result, native_type::is_nested_json};
 use levada_connector_api::{Schema, SchemaType, logical};
 use parquet::{
     basic::{LogicalType, Repetition, TimeUnit, Type as Physical},
@@ -14,6 +15,9 @@ pub(crate) const DECIMAL_DIGITS: i32 = 38;
 pub(crate) const DECIMAL_BYTES: usize = 16;
 /// Deeper schemas are refused, since they are written by recursion (invariant 9).
 const MAX_DEPTH: u32 = 64;
+
+/// The only column of a struct without fields, which Parquet does not allow. It is always null.
+const PLACEHOLDER: &str = "__empty";
 
 /// Where the values of a schema go.
 #[derive(Debug)]
@@ -31,6 +35,8 @@ pub(super) enum Kind {
     Leaf(usize),
     /// Fields, in the schema's order.
     Struct(Vec<(String, Node)>),
+    /// A struct without fields, and its placeholder column.
+    Empty(Box<Node>),
     /// Items, at this repetition level.
     List(i16, Box<Node>),
     /// Keys and values, at this repetition level.
@@ -51,10 +57,10 @@ pub(super) struct Leaf {
 /// The file's schema, its tree and its columns.
 pub(crate) fn parquet_schema(schema: &Schema) -> Result<(TypePtr, Node, Vec<Leaf>)> {
     let mut builder = Builder { leaves: Vec::new() };
-    let (fields, nodes) = builder.fields(schema, Levels { definition: 0, repetition: 0, depth: 0 })?;
+    let (fields, kind) = builder.fields(schema, Levels { definition: 0, repetition: 0, depth: 0 })?;
     let name = schema.name.as_deref().and_then(|name| name.rsplit('.').next()).unwrap_or("ConnectDefault");
     let root = Type::group_type_builder(name).with_fields(fields).build().map_err(refused)?;
-    Ok((Arc::new(root), Node { optional: false, kind: Kind::Struct(nodes) }, builder.leaves))
+    Ok((Arc::new(root), Node { optional: false, kind }, builder.leaves))
 }
 
 fn refused(cause: parquet::errors::ParquetError) -> FormatError {
@@ -73,18 +79,19 @@ struct Builder {
 }
 
 impl Builder {
-    #[expect(clippy::type_complexity, reason = "two lists that belong together")]
-    fn fields(&mut self, schema: &Schema, levels: Levels) -> Result<(Vec<TypePtr>, Vec<(String, Node)>)> {
+    fn fields(&mut self, schema: &Schema, levels: Levels) -> Result<(Vec<TypePtr>, Kind)> {
         if schema.fields.is_empty() {
-            return Err(FormatError::record("Parquet has no place for a struct without fields"));
+            let (column, node) = self.node(PLACEHOLDER, &Schema::new(SchemaType::Boolean).optional(), levels)?;
+            return Ok((vec![column], Kind::Empty(Box::new(node))));
         }
         let (mut types, mut nodes) = (Vec::new(), Vec::new());
         for field in &schema.fields {
-            let (kind, node) = self.node(&field.name, &field.schema, levels)?;
+            let (kind, node) =
+                self.node(&field.name, &field.schema, levels).map_err(|error| inside(&field.name, error))?;
             types.push(kind);
             nodes.push((field.name.clone(), node));
         }
-        Ok((types, nodes))
+        Ok((types, Kind::Struct(nodes)))
     }
 
     fn node(&mut self, name: &str, schema: &Schema, mut levels: Levels) -> Result<(TypePtr, Node)> {
@@ -106,8 +113,8 @@ impl Builder {
         };
         let (kind, node) = match schema.kind {
             SchemaType::Struct => {
-                let (types, nodes) = self.fields(schema, levels)?;
-                (group(None, types)?, Kind::Struct(nodes))
+                let (types, kind) = self.fields(schema, levels)?;
+                (group(None, types)?, kind)
             }
             SchemaType::Array => {
                 let (element, node) = self.node("element", part(schema.value_schema.as_deref())?, items)?;
@@ -133,6 +140,9 @@ impl Builder {
                     column = column.with_length(DECIMAL_BYTES as i32);
                     column = column.with_precision(decimal.precision).with_scale(decimal.scale);
                 }
+                if logical == Some(LogicalType::Uuid) {
+                    column = column.with_length(16);
+                }
                 self.leaves.push(Leaf { physical, definition: levels.definition, repetition: levels.repetition });
                 (Arc::new(column.build().map_err(refused)?), Kind::Leaf(self.leaves.len() - 1))
             }
@@ -145,7 +155,25 @@ fn part(schema: Option<&Schema>) -> Result<&Schema> {
     schema.ok_or_else(|| FormatError::record("the schema of a list or map does not say what is in it"))
 }
 
+fn native(native: NativeType) -> (Physical, LogicalType) {
+    let parquet_unit = |unit| match unit {
+        crate::TimeUnit::Millis => TimeUnit::MILLIS,
+        crate::TimeUnit::Micros => TimeUnit::MICROS,
+        crate::TimeUnit::Nanos => TimeUnit::NANOS,
+    };
+    let number = if native.kind() == SchemaType::Int32 { Physical::INT32 } else { Physical::INT64 };
+    match native {
+        NativeType::Date => (number, LogicalType::Date),
+        NativeType::Time(unit, clock) => (number, LogicalType::time(clock == Clock::Utc, parquet_unit(unit))),
+        NativeType::Timestamp(unit, clock) => (number, LogicalType::timestamp(clock == Clock::Utc, parquet_unit(unit))),
+        NativeType::Uuid => (Physical::FIXED_LEN_BYTE_ARRAY, LogicalType::Uuid),
+    }
+}
+
 fn primitive(schema: &Schema) -> Result<(Physical, Option<LogicalType>)> {
+    if let Some((physical, logical)) = NativeType::of(schema).map(native) {
+        return Ok((physical, Some(logical)));
+    }
     let name = schema.name.as_deref();
     Ok(match schema.kind {
         SchemaType::Boolean => (Physical::BOOLEAN, None),
@@ -162,6 +190,7 @@ fn primitive(schema: &Schema) -> Result<(Physical, Option<LogicalType>)> {
         SchemaType::Int64 => (Physical::INT64, None),
         SchemaType::Float32 => (Physical::FLOAT, None),
         SchemaType::Float64 => (Physical::DOUBLE, None),
+        SchemaType::String if is_nested_json(schema) => (Physical::BYTE_ARRAY, Some(LogicalType::Json)),
         SchemaType::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         SchemaType::Bytes if name == Some(logical::DECIMAL) => {
             let scale = schema.scale().filter(|scale| (0..=DECIMAL_DIGITS).contains(scale)).ok_or_else(|| {

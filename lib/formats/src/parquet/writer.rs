@@ -7,7 +7,7 @@ use super::{
 use crate::{FormatError, FormatWriter, Result};
 use levada_connector_api::{ConfigEnum, Schema, Value};
 use parquet::{
-    basic::{Compression, GzipLevel, ZstdLevel},
+    basic::{BrotliLevel, Compression, GzipLevel, ZstdLevel},
     errors::ParquetError,
     file::{
         properties::{EnabledStatistics, WriterProperties},
@@ -28,6 +28,10 @@ pub enum ParquetCodec {
     Snappy,
     /// Zstandard.
     Zstd,
+    /// LZ4, as Parquet's `LZ4_RAW`.
+    Lz4,
+    /// Brotli.
+    Brotli,
 }
 
 /// Options of Parquet files.
@@ -53,6 +57,8 @@ impl ParquetOptions {
             ParquetCodec::Gzip => ".gz.parquet",
             ParquetCodec::Snappy => ".snappy.parquet",
             ParquetCodec::Zstd => ".zstd.parquet",
+            ParquetCodec::Lz4 => ".lz4.parquet",
+            ParquetCodec::Brotli => ".br.parquet",
         }
     }
 }
@@ -87,6 +93,8 @@ impl ParquetWriter {
             ParquetCodec::Gzip => Compression::GZIP(GzipLevel::default()),
             ParquetCodec::Snappy => Compression::SNAPPY,
             ParquetCodec::Zstd => Compression::ZSTD(ZstdLevel::default()),
+            ParquetCodec::Lz4 => Compression::LZ4_RAW,
+            ParquetCodec::Brotli => Compression::BROTLI(BrotliLevel::default()),
         };
         let properties = WriterProperties::builder()
             .set_compression(compression)

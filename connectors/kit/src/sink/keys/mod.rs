@@ -1,10 +1,13 @@
 //! Keys that sinks of files share: those of Confluent's storage connectors, and Levada's own.
 
+mod advice;
 mod read;
 pub mod rules;
 
+pub use advice::advice;
 pub use read::{Errors, Packing, TASKS, settings};
 
+use super::SchemaAffix;
 use levada_connector_api::ConnectorConfig;
 use levada_formats::{DecimalFormat, ParquetCodec, Typing, avro::AvroCodec};
 
@@ -161,14 +164,33 @@ pub struct LayoutKeys {
     /// Where a record's time comes from: `Wallclock`, `Record`, `RecordField`.
     #[config(key = "timestamp.extractor", default = "Wallclock", check = rules::extractor, group = "Partitioner")]
     pub extractor: String,
-    /// `timestamp.extractor=RecordField`: the field.
+    /// `timestamp.extractor=RecordField`: the field. It is read by its logical type; a plain number is in milliseconds.
     #[config(key = "timestamp.field", default = "timestamp", group = "Partitioner")]
     pub time_field: String,
+    /// `PREFIX` or `SUFFIX` adds the directory `schema_name=NAME`, with the name of the value's schema, before or after
+    /// those of the partitioner.
+    #[config(key = "s3.schema.partition.affix.type", default = "NONE", importance = "low", group = "Partitioner")]
+    pub schema_affix: SchemaAffix,
 }
 
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub struct OwnKeys {
+    /// Whether the dates, times, decimals, UUIDs and JSON of Debezium and Avro get the file format's own types. In JSON and
+    /// CSV files they become ISO 8601 strings and exact numbers. Changes the schema of the files.
+    #[config(key = "native.types", default = "false", group = "Levada")]
+    pub native_types: bool,
+    /// With `native.types`: digits after the decimal point, out of 38, for a `numeric` without a scale in Parquet and Avro.
+    /// A value that does not fit is an error; it is never rounded.
+    #[config(
+        key = "native.types.decimal.scale",
+        default = "9",
+        min = 0,
+        max = 38,
+        importance = "low",
+        group = "Levada"
+    )]
+    pub decimal_scale: i32,
     /// Memory for records that wait to be written, shared by the connector's tasks. What does not fit waits in files.
     #[config(key = "buffer.memory.bytes", default = "67108864", min = 16777216, importance = "low", group = "Levada")]
     pub memory: i64,

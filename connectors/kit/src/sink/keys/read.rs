@@ -3,8 +3,8 @@
 use super::{ContentKeys, LayoutKeys, OwnKeys, rules::simple};
 use crate::{
     TypingRule,
-    partition::{DatePattern, FieldPath, Partitioner, TimeRule, TimestampExtractor, Zone},
-    sink::{Compatibility, Content, FileKind, Layout, Nulls, Rotation, Settings},
+    partition::{DatePattern, FieldPath, FieldRule, Partitioner, TimeRule, TimestampExtractor, Zone},
+    sink::{Compatibility, Content, FileKind, Layout, NativeTypes, Nulls, Rotation, Settings},
 };
 use levada_connector_api::{
     Bytes, Config,
@@ -15,6 +15,9 @@ use std::{path::PathBuf, time::Duration};
 
 /// Task configurations say by this key how many tasks share the connector's memory.
 pub const TASKS: &str = "levada.tasks";
+
+/// Higher levels of zstd take several hundred megabytes for each open file (invariant 9).
+const MAX_LEVEL: i32 = 19;
 
 /// How files are compressed whose format does not do so itself.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +71,7 @@ pub fn settings(
     config: &Config,
 ) -> Result<Settings, ConfigErrors> {
     let mut errors = Errors::new(config);
-    let partitioner = partitioner(layout, &mut errors);
+    let partitioner = partitioner(layout, own.native_types, &mut errors);
     let zone = Zone::named(if layout.zone.is_empty() { "UTC" } else { &layout.zone }).unwrap_or(Zone::utc());
     let positive = |number: i64| (number > 0).then_some(number);
     let nulls = match content.nulls.as_str() {
@@ -94,6 +97,7 @@ pub fn settings(
             file_delimiter: layout.file_delimiter.clone(),
             pad_width: layout.pad_width.max(0) as usize,
             partitioner: partitioner.unwrap_or(Partitioner::Topic),
+            schema_affix: layout.schema_affix,
         },
         rotation: Rotation {
             records: u64::try_from(layout.flush_size).ok(),
@@ -113,6 +117,7 @@ pub fn settings(
             _ => Compatibility::None,
         },
         typing: TypingRule::None,
+        native_types: None,
         closes_by_schema: true,
         latest_only: false,
         retry_backoff: Duration::from_secs(5),
@@ -133,6 +138,7 @@ impl Settings {
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(crate::spill_directory, PathBuf::from);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer);
+        self.native_types = own.native_types.then_some(NativeTypes { decimal_scale: own.decimal_scale });
         // Several row groups must fit at the same time.
         for kind in &mut self.kinds {
             if let Format::Parquet(options) = &mut kind.format {
@@ -143,7 +149,7 @@ impl Settings {
     }
 }
 
-fn partitioner(layout: &LayoutKeys, errors: &mut Errors<'_>) -> Option<Partitioner> {
+fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) -> Option<Partitioner> {
     let class = simple(&layout.partitioner);
     let (format, duration) = match class {
         "DefaultPartitioner" => return Some(Partitioner::Topic),
@@ -152,7 +158,8 @@ fn partitioner(layout: &LayoutKeys, errors: &mut Errors<'_>) -> Option<Partition
                 errors.add("partition.field.name", "FieldPartitioner needs the names of one or more fields");
             }
             let fields = layout.fields.iter().map(FieldPath::new).collect();
-            return Some(Partitioner::Fields(fields, layout.directory_delimiter.clone()));
+            let delimiter = layout.directory_delimiter.clone();
+            return Some(Partitioner::Fields(FieldRule { fields, delimiter, iso_times }));
         }
         "DailyPartitioner" => ("'year'=YYYY/'month'=MM/'day'=dd", 86_400_000),
         "HourlyPartitioner" => ("'year'=YYYY/'month'=MM/'day'=dd/'hour'=HH", 3_600_000),
@@ -197,7 +204,13 @@ fn kinds(content: &ContentKeys, packing: Packing) -> Vec<FileKind> {
         let compression = if format.compresses() { Compression::None } else { packing.compression };
         let own = if matches!(format, Format::Bytes { .. }) { &content.bytes_extension } else { format.extension() };
         let extension = format!("{middle}{own}{}", compression.extension());
-        FileKind { extension, format, compression, level: packing.level, content: part }
+        FileKind {
+            extension,
+            format,
+            compression,
+            level: packing.level.map(|level| level.min(MAX_LEVEL)),
+            content: part,
+        }
     };
     let mut kinds = vec![kind(&content.format, "", Content::Value)];
     if content.keys {

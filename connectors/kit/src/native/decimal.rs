@@ -1,0 +1,77 @@
+//! Connect's Decimal and Debezium's `VariableScaleDecimal`, as plain digits or with a fixed scale.
+
+use super::error::Unfit;
+use levada_connector_api::{Schema, SchemaType, Value, java_text, logical};
+use levada_java::decimal::{rescale, write_plain};
+
+/// Digits of a decimal column in Parquet, and the most that common readers accept.
+pub(super) const DIGITS: i32 = 38;
+/// Longer numbers are rejected, because their conversion takes quadratic time (invariant 9). About 10,000 digits.
+const MAX_BYTES: usize = 4152;
+/// The largest scale of PostgreSQL's `numeric`.
+const MAX_SCALE: u32 = 16_383;
+
+/// Where the scale of a decimal is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DecimalField {
+    /// In the schema.
+    Fixed(i32),
+    /// In each value.
+    Variable,
+}
+
+impl DecimalField {
+    pub(super) fn of(schema: &Schema) -> Option<Self> {
+        match (schema.kind, schema.name.as_deref()?) {
+            (SchemaType::Bytes, logical::DECIMAL) => schema.scale().map(Self::Fixed),
+            (SchemaType::Struct, "io.debezium.data.VariableScaleDecimal") => Some(Self::Variable),
+            _ => None,
+        }
+    }
+
+    /// The unscaled value and the scale.
+    fn read(self, value: &Value) -> Result<(&[u8], i32), Unfit> {
+        let (unscaled, scale) = match (self, value) {
+            (Self::Fixed(scale), Value::Bytes(unscaled)) => (unscaled, scale),
+            (Self::Variable, Value::Struct(parts)) => match parts.values.as_slice() {
+                [Value::Int32(scale), Value::Bytes(unscaled)] | [Value::Bytes(unscaled), Value::Int32(scale)] => {
+                    (unscaled, *scale)
+                }
+                _ => return Err(Unfit::Type),
+            },
+            _ => return Err(Unfit::Type),
+        };
+        if unscaled.len() > MAX_BYTES || scale.unsigned_abs() > MAX_SCALE {
+            return Err(Unfit::DecimalSize);
+        }
+        Ok((unscaled, scale))
+    }
+
+    /// All digits, without an exponent.
+    pub(super) fn text(self, value: &Value) -> Result<String, Unfit> {
+        let (unscaled, scale) = self.read(value)?;
+        let mut text = Vec::new();
+        write_plain(unscaled, scale, &mut text);
+        String::from_utf8(text).map_err(|_| Unfit::Type)
+    }
+
+    /// The unscaled value of the same number at `scale`. A variable decimal must fit into [`DIGITS`] digits.
+    pub(super) fn rescaled(self, value: &Value, scale: i32) -> Result<Value, Unfit> {
+        let (unscaled, own) = self.read(value)?;
+        let failed = if own > scale { Unfit::DecimalScale(scale) } else { Unfit::DecimalSize };
+        let unscaled = rescale(unscaled.to_vec(), own, scale).ok_or(failed)?;
+        // Fifteen bytes hold at most 36 digits.
+        if self == Self::Variable && unscaled.len() > 15 {
+            let digits = java_text::integer(&unscaled).map(|text| text.trim_start_matches('-').len());
+            if digits.is_none_or(|digits| digits > DIGITS as usize) {
+                return Err(Unfit::DecimalDigits(DIGITS - scale));
+            }
+        }
+        Ok(Value::Bytes(unscaled.into()))
+    }
+}
+
+/// The digits of a decimal; `None` for any other value.
+pub(crate) fn decimal_text(schema: &Schema, value: &Value) -> Option<String> {
+    DecimalField::of(schema)?.text(value).ok()
+}

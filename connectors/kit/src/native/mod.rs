@@ -1,0 +1,16 @@
+//! `native.types`: rewrites records so that Debezium's and Avro's logical types become those of the file format.
+//!
+//! A value is converted exactly or rejected with the name of its field. It is never rounded.
+
+mod decimal;
+mod error;
+mod plan;
+mod rewriter;
+#[cfg(test)]
+mod tests;
+mod time;
+
+pub(crate) use decimal::decimal_text;
+pub use rewriter::NativeTypes;
+pub(crate) use rewriter::Rewriter;
+pub(crate) use time::{Moment, TimeField, parse_iso};

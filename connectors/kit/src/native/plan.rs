@@ -1,0 +1,212 @@
+//! Works out once for a schema what it becomes in a file format, and how its values are converted.
+
+use super::{
+    decimal::{DIGITS, DecimalField},
+    error::{FieldError, Unfit},
+    time::{AVRO_LOGICAL_TYPE, TimeField},
+};
+use levada_connector_api::{Schema, SchemaType, Value, logical};
+use levada_formats::{DecimalFormat, NESTED_JSON, NativeType, TimeUnit, is_json, write_json};
+use std::sync::Arc;
+
+const JSON: &str = "io.debezium.data.Json";
+const PRECISION: &str = "connect.decimal.precision";
+/// Deeper schemas are rejected, because planning and conversion recurse (invariant 9). No writer accepts them either.
+const MAX_DEPTH: u32 = 128;
+
+/// The types that a file format has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Parquet,
+    Avro,
+    /// JSON and CSV: ISO 8601 strings and exact numbers.
+    Text,
+}
+
+/// What plans are made for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Planner {
+    pub target: Target,
+    /// The scale of decimals that have none in their schema.
+    pub decimal_scale: i32,
+}
+
+/// The new schema of values, and their conversion.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub schema: Arc<Schema>,
+    step: Step,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Only the schema changes.
+    Keep,
+    TimeText(TimeField),
+    TimeNumber {
+        from: TimeField,
+        to: NativeType,
+        infinite: bool,
+    },
+    DecimalText(DecimalField),
+    Rescale(DecimalField, i32),
+    Json,
+    Uuid,
+    Array(Box<Plan>),
+    Map(Box<[Option<Plan>; 2]>),
+    Struct(Vec<Option<Plan>>),
+}
+
+impl Planner {
+    /// `None` if nothing in the schema changes.
+    pub(super) fn plan(self, schema: &Schema) -> Result<Option<Plan>, FieldError> {
+        self.plan_at(schema, 0)
+    }
+
+    fn plan_at(self, schema: &Schema, depth: u32) -> Result<Option<Plan>, FieldError> {
+        if depth > MAX_DEPTH {
+            return Err(Unfit::Depth(MAX_DEPTH).into());
+        }
+        let planned = match (TimeField::of(schema), DecimalField::of(schema)) {
+            (Some(time), _) => Some(self.time(schema, time)),
+            (_, Some(decimal)) => self.decimal(schema, decimal),
+            _ if schema.kind == SchemaType::String => self.string(schema),
+            _ => self.container(schema, depth)?,
+        };
+        let Some((new, step)) = planned else { return Ok(None) };
+        let new = Schema { optional: schema.optional, default: None, ..new };
+        let mut plan = Plan { schema: Arc::new(new), step };
+        // A default that the new type cannot hold is dropped: the file has every value anyway.
+        if let Some(default) = schema.default.as_ref().and_then(|default| plan.apply(default).ok()) {
+            Arc::make_mut(&mut plan.schema).default = Some(default);
+        }
+        Ok(Some(plan))
+    }
+
+    fn time(self, schema: &Schema, from: TimeField) -> (Schema, Step) {
+        let to = match (self.target, from.native) {
+            (Target::Text, _) => return (Schema::new(SchemaType::String), Step::TimeText(from)),
+            (Target::Avro, NativeType::Time(TimeUnit::Nanos, clock)) => NativeType::Time(TimeUnit::Micros, clock),
+            (_, native) => native,
+        };
+        let mut new = to.schema();
+        // Where the numbers stay the same, Avro files keep the name for a restore.
+        if to == from.native && new.kind == schema.kind {
+            (new.name, new.version) = (schema.name.clone(), schema.version);
+        }
+        (new, Step::TimeNumber { from, to, infinite: self.target == Target::Parquet })
+    }
+
+    fn decimal(self, schema: &Schema, from: DecimalField) -> Option<(Schema, Step)> {
+        let declared = schema.parameters.get(PRECISION).and_then(|text| text.parse::<i32>().ok());
+        let (scale, precision) = match (self.target, from) {
+            (Target::Text, _) => return Some((nested_json(), Step::DecimalText(from))),
+            (_, DecimalField::Variable) => (self.decimal_scale, Some(DIGITS)),
+            // PostgreSQL allows a negative scale, and one above the precision. The file formats do not.
+            (_, DecimalField::Fixed(scale @ ..0)) => (0, declared.map(|digits| digits.saturating_sub(scale))),
+            (_, DecimalField::Fixed(scale)) if declared.is_some_and(|digits| digits < scale) => (scale, Some(scale)),
+            (_, DecimalField::Fixed(_)) => return None,
+        };
+        let mut new = Schema { version: Some(1), ..Schema::new(SchemaType::Bytes).named(logical::DECIMAL) };
+        new.parameters.insert("scale".to_owned(), scale.to_string());
+        new.parameters.extend(precision.map(|digits| (PRECISION.to_owned(), digits.to_string())));
+        Some((new, Step::Rescale(from, scale)))
+    }
+
+    fn string(self, schema: &Schema) -> Option<(Schema, Step)> {
+        let name = schema.name.as_deref();
+        let is_uuid = name == Some("io.debezium.data.Uuid")
+            || schema.parameters.get(AVRO_LOGICAL_TYPE).is_some_and(|logical| logical == "uuid");
+        match self.target {
+            Target::Text if name == Some(JSON) => Some((nested_json(), Step::Keep)),
+            Target::Parquet if name == Some(JSON) => Some((nested_json(), Step::Json)),
+            Target::Parquet | Target::Avro if is_uuid => {
+                Some((Schema { name: schema.name.clone(), ..NativeType::Uuid.schema() }, Step::Uuid))
+            }
+            _ => None,
+        }
+    }
+
+    fn container(self, schema: &Schema, depth: u32) -> Result<Option<(Schema, Step)>, FieldError> {
+        let inner = |part: Option<&Schema>| part.map_or(Ok(None), |part| self.plan_at(part, depth + 1));
+        let adopt = |part: &mut Arc<Schema>, plan: Option<&Plan>| {
+            if let Some(plan) = plan {
+                *part = Arc::clone(&plan.schema);
+            }
+        };
+        if schema.kind == SchemaType::Struct {
+            let plans =
+                schema.fields.iter().map(|field| inner(Some(&field.schema)).map_err(|error| error.within(&field.name)));
+            let plans = plans.collect::<Result<Vec<_>, _>>()?;
+            if plans.iter().all(Option::is_none) {
+                return Ok(None);
+            }
+            let mut new = schema.clone();
+            new.fields.iter_mut().zip(&plans).for_each(|(field, plan)| adopt(&mut field.schema, plan.as_ref()));
+            return Ok(Some((new, Step::Struct(plans))));
+        }
+        let (keys, values) = (inner(schema.key_schema.as_deref())?, inner(schema.value_schema.as_deref())?);
+        if keys.is_none() && values.is_none() {
+            return Ok(None);
+        }
+        let mut new = schema.clone();
+        new.key_schema.iter_mut().for_each(|part| adopt(part, keys.as_ref()));
+        new.value_schema.iter_mut().for_each(|part| adopt(part, values.as_ref()));
+        let step = match values {
+            Some(items) if schema.kind == SchemaType::Array => Step::Array(Box::new(items)),
+            values => Step::Map(Box::new([keys, values])),
+        };
+        Ok(Some((new, step)))
+    }
+}
+
+/// A string that JSON files write without quotes.
+fn nested_json() -> Schema {
+    let mut schema = Schema::new(SchemaType::String).named(JSON);
+    schema.parameters.insert(NESTED_JSON.to_owned(), "true".to_owned());
+    schema
+}
+
+impl Plan {
+    /// Converts a value of the schema that the plan was made for.
+    pub(super) fn apply(&self, value: &Value) -> Result<Value, FieldError> {
+        let part = |plan: &Option<Self>, value: &Value| match plan {
+            Some(plan) => plan.apply(value),
+            None => Ok(value.clone()),
+        };
+        Ok(match (&self.step, value) {
+            (Step::Keep, _) | (_, Value::Null) => value.clone(),
+            (Step::TimeText(from), _) => Value::string(from.text(value)?),
+            (Step::TimeNumber { from, to, infinite }, _) => from.read(value)?.number(*to, *infinite)?,
+            (Step::DecimalText(from), _) => Value::string(from.text(value)?),
+            (Step::Rescale(from, scale), _) => from.rescaled(value, *scale)?,
+            (Step::Json, Value::String(text)) if is_json(text) => value.clone(),
+            // Such as Debezium's placeholder for an unchanged value. Readers reject a JSON column that holds anything else.
+            (Step::Json, Value::String(_)) => {
+                let mut quoted = Vec::new();
+                write_json(None, value, DecimalFormat::default(), &mut quoted).map_err(|_| Unfit::Type)?;
+                Value::string(String::from_utf8(quoted).map_err(|_| Unfit::Type)?)
+            }
+            (Step::Uuid, Value::String(text)) if text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() => {
+                value.clone()
+            }
+            (Step::Uuid, _) => return Err(Unfit::InvalidUuid.into()),
+            (Step::Array(plan), Value::Array(items)) => {
+                Value::Array(items.iter().map(|item| plan.apply(item)).collect::<Result<_, _>>()?)
+            }
+            (Step::Map(plans), Value::Map(entries)) => {
+                let [keys, values] = &**plans;
+                let entry = |(key, value): &(Value, Value)| Ok((part(keys, key)?, part(values, value)?));
+                Value::Map(entries.iter().map(entry).collect::<Result<_, FieldError>>()?)
+            }
+            (Step::Struct(plans), Value::Struct(given)) if given.values.len() == plans.len() => {
+                let mut values = Vec::with_capacity(plans.len());
+                for ((plan, value), field) in plans.iter().zip(&given.values).zip(&self.schema.fields) {
+                    values.push(part(plan, value).map_err(|error| error.within(&field.name))?);
+                }
+                Value::structure(Arc::clone(&self.schema), values)
+            }
+            _ => return Err(Unfit::Type.into()),
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Applies plans to the parts of a record that a file holds.
+
+use super::plan::{Plan, Planner, Target};
+use crate::sink::{Content, Field, FileKind};
+use levada_connector_api::{Schema, SinkRecord, Value};
+use levada_formats::{Format, Result};
+use std::sync::Arc;
+
+/// The settings of `native.types=true`.
+#[derive(Clone, Copy, Debug)]
+pub struct NativeTypes {
+    /// The scale of decimals that have none in their schema.
+    pub decimal_scale: i32,
+}
+
+/// Rewrites the records of one file.
+#[derive(Debug)]
+pub(crate) struct Rewriter {
+    key: Option<Part>,
+    value: Option<Part>,
+}
+
+/// Rewrites keys or values.
+#[derive(Debug)]
+struct Part {
+    planner: Planner,
+    /// The last schema and its plan.
+    last: Option<(Arc<Schema>, Option<Plan>)>,
+}
+
+impl Rewriter {
+    /// `None` for files that have no types to convert.
+    pub(crate) fn new(settings: NativeTypes, kind: &FileKind) -> Option<Self> {
+        let target = match (&kind.format, &kind.content) {
+            (Format::Parquet(_), _) => Target::Parquet,
+            (Format::Avro(_), _) => Target::Avro,
+            (Format::Bytes { .. }, Content::Key | Content::Value) => return None,
+            _ => Target::Text,
+        };
+        let planner = Planner { target, decimal_scale: settings.decimal_scale };
+        let part = |field| kind.content.has(field).then_some(Part { planner, last: None });
+        let (key, value) = (part(Field::Key), part(Field::Value));
+        (key.is_some() || value.is_some()).then_some(Self { key, value })
+    }
+
+    /// The record with native types.
+    pub(crate) fn rewrite(&mut self, record: &SinkRecord) -> Result<SinkRecord> {
+        let mut record = record.clone();
+        if let Some(part) = &mut self.key {
+            part.rewrite(&mut record.key_schema, &mut record.key)?;
+        }
+        if let Some(part) = &mut self.value {
+            part.rewrite(&mut record.value_schema, &mut record.value)?;
+        }
+        Ok(record)
+    }
+}
+
+impl Part {
+    fn rewrite(&mut self, schema: &mut Option<Arc<Schema>>, value: &mut Value) -> Result<()> {
+        let given = match (&*schema, &*value) {
+            (Some(schema), _) => schema,
+            (None, Value::Struct(structure)) => &structure.schema,
+            (None, _) => return Ok(()),
+        };
+        match &mut self.last {
+            Some((known, _)) if Arc::ptr_eq(known, given) => {}
+            Some((known, _)) if **known == **given => *known = Arc::clone(given),
+            last => *last = Some((Arc::clone(given), self.planner.plan(given)?)),
+        }
+        if let Some((_, Some(plan))) = &self.last {
+            *value = plan.apply(value)?;
+            *schema = Some(Arc::clone(&plan.schema));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Schema parameters that tell the writers of files which of their own types a value has.
+
+use levada_connector_api::{Schema, SchemaType};
+
+/// Schema parameter that holds the name of a [`NativeType`].
+pub(crate) const NATIVE_TYPE: &str = "levada.native.type";
+/// Schema parameter of a string that holds a JSON document. JSON files nest it, and Parquet files give it a JSON column.
+pub const NESTED_JSON: &str = "levada.json.nested";
+
+/// Whether a string has the parameter [`NESTED_JSON`].
+#[inline]
+pub(crate) fn is_nested_json(schema: &Schema) -> bool {
+    schema.name.is_some() && schema.parameters.get(NESTED_JSON).is_some_and(|value| value == "true")
+}
+
+/// Whether a string is one valid JSON document.
+pub fn is_json(text: &str) -> bool {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+}
+
+/// The unit in which a time is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeUnit {
+    /// Milliseconds.
+    Millis,
+    /// Microseconds.
+    Micros,
+    /// Nanoseconds.
+    Nanos,
+}
+
+/// The clock that a time refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clock {
+    /// UTC.
+    Utc,
+    /// An unspecified time zone.
+    Local,
+}
+
+/// A logical type of Parquet and Avro.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NativeType {
+    /// Days since 1970-01-01.
+    Date,
+    /// Time since midnight.
+    Time(TimeUnit, Clock),
+    /// Time since 1970-01-01T00:00.
+    Timestamp(TimeUnit, Clock),
+    /// A UUID as a string.
+    Uuid,
+}
+
+/// Avro's names, and more for the times that Avro does not distinguish.
+const NAMES: [(&str, NativeType); 14] = {
+    use {
+        Clock::{Local, Utc},
+        TimeUnit::{Micros, Millis, Nanos},
+    };
+    [
+        ("date", NativeType::Date),
+        ("uuid", NativeType::Uuid),
+        ("time-millis", NativeType::Time(Millis, Local)),
+        ("time-micros", NativeType::Time(Micros, Local)),
+        ("time-nanos", NativeType::Time(Nanos, Local)),
+        ("utc-time-millis", NativeType::Time(Millis, Utc)),
+        ("utc-time-micros", NativeType::Time(Micros, Utc)),
+        ("utc-time-nanos", NativeType::Time(Nanos, Utc)),
+        ("timestamp-millis", NativeType::Timestamp(Millis, Utc)),
+        ("timestamp-micros", NativeType::Timestamp(Micros, Utc)),
+        ("timestamp-nanos", NativeType::Timestamp(Nanos, Utc)),
+        ("local-timestamp-millis", NativeType::Timestamp(Millis, Local)),
+        ("local-timestamp-micros", NativeType::Timestamp(Micros, Local)),
+        ("local-timestamp-nanos", NativeType::Timestamp(Nanos, Local)),
+    ]
+};
+
+impl NativeType {
+    /// The type that Avro calls `name`.
+    pub fn named(name: &str) -> Option<Self> {
+        NAMES.iter().find(|(known, _)| *known == name).map(|(_, native)| *native)
+    }
+
+    fn name(self) -> &'static str {
+        NAMES.iter().find(|(_, known)| *known == self).map_or("", |(name, _)| name)
+    }
+
+    /// Its `logicalType` in Avro.
+    pub(crate) fn avro_name(self) -> &'static str {
+        self.name().trim_start_matches("utc-")
+    }
+
+    /// The Connect type of its values.
+    pub const fn kind(self) -> SchemaType {
+        match self {
+            Self::Date | Self::Time(TimeUnit::Millis, _) => SchemaType::Int32,
+            Self::Time(..) | Self::Timestamp(..) => SchemaType::Int64,
+            Self::Uuid => SchemaType::String,
+        }
+    }
+
+    /// A schema whose values are written as this type.
+    pub fn schema(self) -> Schema {
+        let mut schema = Schema::new(self.kind());
+        schema.parameters.insert(NATIVE_TYPE.to_owned(), self.name().to_owned());
+        schema
+    }
+
+    /// The type of a schema from [`NativeType::schema`].
+    pub fn of(schema: &Schema) -> Option<Self> {
+        Self::named(schema.parameters.get(NATIVE_TYPE)?).filter(|native| native.kind() == schema.kind)
+    }
+}
