@@ -232,8 +232,8 @@ impl Broker {
         Box::pin(self.inner.services.cluster.transfer_leadership(OFFSETS_TOPIC))
     }
 
-    /// Begins a graceful shutdown: other nodes take over this node's partitions and groups, while it keeps serving requests. Does nothing
-    /// on a single node.
+    /// The first step of [`Broker::shutdown`]: other nodes take over this node's partitions and groups, while it keeps serving requests.
+    /// Does nothing on a single node.
     pub async fn hand_over(&self) {
         self.inner.services.cluster.hand_over().await;
     }

@@ -168,6 +168,8 @@ def restart_each(cluster, load, change):
         change(node)
         start()
         cluster.wait_until_whole()
+        # A metadata change that nodes before and after the restart have to understand.
+        cluster.create(f"after-{time.time_ns()}")
         load.wait_for_more(200, f"records are acknowledged with node {number}")
 
 
@@ -182,8 +184,6 @@ def test_a_rolling_upgrade_under_load_loses_nothing(previous_release, cluster):
 
     def upgrade(node):
         node.binary = levada.BINARY
-        # A metadata change that both releases have to understand.
-        cluster.create(f"before-{node.kafka_port}")
 
     restart_each(cluster, load, upgrade)
     load.stop()

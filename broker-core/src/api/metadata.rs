@@ -48,7 +48,7 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
     MetadataResponse {
         brokers: brokers(services, ctx, &image),
         cluster_id: Some(image.cluster_id.to_string()),
-        controller_id: services.quorum.controller_id(),
+        controller_id: admin_node(services, &image),
         topics,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             services.authorizer.authorized_operations(&ctx.principal, Resource::CLUSTER)
@@ -57,6 +57,12 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
         },
         ..MetadataResponse::default()
     }
+}
+
+/// Where clients are to send admin requests: any node serves them. librdkafka does not ask again while it waits for a controller that is
+/// unknown or has just stopped, so this node stands in during an election.
+fn admin_node(services: &Services, image: &MetadataImage) -> i32 {
+    Some(services.quorum.controller_id()).filter(|id| image.is_active(*id)).unwrap_or(services.config.node_id)
 }
 
 /// Whether clients can reach the broker.

@@ -270,6 +270,8 @@ async fn a_leader_without_a_controller_serves_records_but_not_its_end() {
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
     let answer = two.ask(ListOffsetsRequest { topics, ..Default::default() }).await;
     assert_eq!(answer.topics[0].partitions[0].error_code, not_leader);
+    let metadata = two.ask(levada_wire::messages::MetadataRequest::default()).await;
+    assert_eq!(metadata.controller_id, 2, "admin clients are not sent to the stopped controller");
     assert_eq!(read_all(&*two.transport, topic, 0).await[0], (0, "a".to_owned()));
     for node in [two, restart(one).await] {
         node.broker.shutdown().await;

@@ -1,6 +1,10 @@
 //! Heartbeats of a group member, in the background.
 
-use crate::{Transport, call::call};
+use crate::{
+    Transport,
+    call::{call, retrying},
+    error::check,
+};
 use levada_env::time;
 use levada_wire::{
     ErrorCode,
@@ -12,6 +16,9 @@ use levada_wire::{
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Notify, watch};
+
+/// How long a LeaveGroup is retried: the coordinator may have just moved, or the connection to it may be stale.
+const LEAVE_RETRIES: Duration = Duration::from_secs(1);
 
 /// What the coordinator last said to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +132,7 @@ async fn until_true(flag: &mut watch::Receiver<bool>) {
     }
 }
 
-/// Leaves a group; nobody cares whether it works, since sessions end by themselves.
+/// Leaves a group. If that fails, the next rebalance waits until the session ends.
 pub(super) async fn leave(
     transport: &dyn Transport,
     group: &str,
@@ -139,7 +146,37 @@ pub(super) async fn leave(
         reason: Some(reason.to_owned()),
     };
     let request = LeaveGroupRequest { group_id: group.to_owned(), members: vec![identity], ..Default::default() };
-    if let Err(error) = call(transport, request, Duration::from_secs(5)).await {
+    let attempt = || async {
+        let response = call(transport, request.clone(), Duration::from_secs(5)).await?;
+        check(|| format!("group {group}"), response.error_code, None)
+    };
+    if let Err(error) = retrying(LEAVE_RETRIES, attempt).await {
         tracing::warn!(group, %error, "could not leave the group; it goes on when the session ends");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BoxFuture, TransportError};
+    use levada_wire::{RequestKind, ResponseKind, messages::leave_group::LeaveGroupResponse};
+
+    /// The error codes of the coming responses, the next one last; `None` for a broken connection.
+    struct Script(Mutex<Vec<Option<ErrorCode>>>);
+
+    impl Transport for Script {
+        fn call(&self, _: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
+            let broken = || TransportError::Connection { address: "test".into(), cause: "closed".into() };
+            let code = self.0.lock().pop().expect("no further request").ok_or_else(broken);
+            let response = code.map(|code| LeaveGroupResponse { error_code: code.code(), ..Default::default() }.into());
+            Box::pin(async move { response })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leave_outlasts_a_stale_connection_and_a_coordinator_that_moves() {
+        let script = Script(Mutex::new(vec![Some(ErrorCode::None), Some(ErrorCode::NotCoordinator), None]));
+        leave(&script, "g", "m", None, "test").await;
+        assert!(script.0.lock().is_empty());
     }
 }

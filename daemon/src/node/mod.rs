@@ -203,9 +203,6 @@ impl Node {
         }
         // Tasks before partitions: if several nodes stop at once, their last commits need the ISRs that the hand-over shrinks.
         self.herder.shutdown().await;
-        if let Some(broker) = &self.broker {
-            broker.hand_over().await;
-        }
         self.membership.leave().await;
         if let Some(broker) = self.broker {
             broker.shutdown().await;

@@ -4,7 +4,7 @@ use super::protocol::{Claim, PROTOCOL, PROTOCOL_TYPE, Plan};
 use bytes::Bytes;
 use levada_bus::BusError;
 use levada_client::{ClientError, Transport, call};
-use levada_env::time::Duration;
+use levada_env::time::{self, Duration, Instant};
 use levada_wire::{
     ErrorCode,
     messages::{
@@ -20,6 +20,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Deadline of requests whose failure does no harm.
 const BRIEF: Duration = Duration::from_secs(2);
+
+/// How long, and how often, a request is repeated while the coordinator moves or the connection to it is stale.
+const RETRY_FOR: Duration = Duration::from_millis(500);
+const RETRY_EVERY: Duration = Duration::from_millis(20);
 
 /// The worker's keys for its group.
 #[derive(Clone, Debug)]
@@ -148,7 +152,8 @@ impl Coordinator {
 
     /// Asks whether the coordinator still knows the member; [`BusError::Revoked`] if it does not.
     pub(super) async fn confirm(&self, member_id: String) -> levada_bus::Result<()> {
-        let answer = self.send_heartbeat(Identity { member_id, ..self.identity() }).await;
+        let identity = Identity { member_id, ..self.identity() };
+        let answer = retrying(|| self.send_heartbeat(identity.clone())).await;
         let cause = match answer.map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)) {
             // A coordinator looks for the member first, and a member keeps its tasks through a rebalance.
             Ok(ErrorCode::None | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => return Ok(()),
@@ -177,7 +182,8 @@ impl Coordinator {
         }
         let members = vec![MemberIdentity { member_id, ..Default::default() }];
         let request = LeaveGroupRequest { group_id: self.options.group_id.clone(), members, ..Default::default() };
-        if let Err(error) = call(&*self.transport, request, BRIEF).await {
+        let attempt = || async { Ok(call(&*self.transport, request.clone(), BRIEF).await?.error_code) };
+        if let Err(error) = retrying(attempt).await.map_err(GroupError::from).and_then(|code| self.check(code)) {
             tracing::warn!(%error, "the worker could not leave its group; its tasks move when its session ends");
         }
     }
@@ -193,6 +199,22 @@ impl Coordinator {
             *self.identity.lock() = Identity::default();
         }
         if code == ErrorCode::None { Ok(()) } else { Err(GroupError::Refused(code)) }
+    }
+}
+
+/// Repeats a request briefly while it fails for a transient reason. `attempt` returns the error code of the response.
+async fn retrying<F: Future<Output = Result<i16, ClientError>>>(attempt: impl Fn() -> F) -> Result<i16, ClientError> {
+    let end = Instant::now() + RETRY_FOR;
+    loop {
+        let result = attempt().await;
+        let is_transient = match &result {
+            Ok(code) => ErrorCode::from_code(*code).is_some_and(ErrorCode::is_retriable),
+            Err(error) => error.is_retriable(),
+        };
+        if !is_transient || Instant::now() >= end {
+            return result;
+        }
+        time::sleep(RETRY_EVERY).await;
     }
 }
 
