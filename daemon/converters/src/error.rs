@@ -1,6 +1,7 @@
 //! Why a value can't be converted.
 
 use levada_connector_api::ConnectorError;
+use levada_formats::{FormatError, limits::LimitError};
 
 /// A failed conversion: of the kind that Java reports as `DataException` or `SerializationException`, where trying again
 /// does not help, or a retriable one.
@@ -37,6 +38,18 @@ impl ConvertError {
         let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
         self.field = format!("{part}{dot}{}", self.field);
         self
+    }
+}
+
+impl From<FormatError> for ConvertError {
+    fn from(error: FormatError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+impl From<LimitError> for ConvertError {
+    fn from(error: LimitError) -> Self {
+        Self::new(error.to_string())
     }
 }
 

@@ -11,15 +11,17 @@ mod bytes_format;
 mod compression;
 mod csv;
 pub mod csv_read;
+pub mod embedded_json;
 mod encoder;
 mod error;
 mod json;
 pub mod json_value;
+pub mod limits;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod read;
 pub mod text;
-mod typing;
+pub mod typing;
 
 pub use compression::Compression;
 pub(crate) use compression::Compressor;

@@ -3,6 +3,10 @@
 use crate::Parsed;
 use std::fmt;
 
+/// Most problems that one comparison reports (invariant 9).
+pub(crate) const MAX_PROBLEMS: usize = 100;
+const TOO_COMPLEX: &str = "SCHEMA_TOO_COMPLEX";
+
 /// What a new schema must be able to do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
@@ -92,6 +96,15 @@ pub struct Problem {
 impl Problem {
     pub(crate) fn new(kind: &'static str, path: &str, text: impl Into<String>) -> Self {
         Self { kind, path: path.to_owned(), text: text.into(), by_old: false }
+    }
+
+    /// The comparison has reached its limit of depth or steps.
+    pub(crate) fn too_complex(path: &str) -> Self {
+        Self::new(TOO_COMPLEX, path, "the schemas are too large to compare: set the subject's compatibility to NONE")
+    }
+
+    pub(crate) fn is_too_complex(&self) -> bool {
+        self.kind == TOO_COMPLEX
     }
 }
 

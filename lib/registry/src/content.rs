@@ -100,6 +100,19 @@ impl Content {
         out.insert("schema".into(), json!(self.schema));
     }
 
+    /// Takes `metadata` and `ruleSet` from the previous version unless this one, which becomes `version`, has its own.
+    pub(crate) fn inherit(&mut self, previous: &Self, version: i32) {
+        if self.metadata.is_none() {
+            self.metadata.clone_from(&previous.metadata);
+            if let Some(own) = self.metadata.as_mut().and_then(|it| it.pointer_mut("/properties/confluent:version")) {
+                *own = json!(version.to_string());
+            }
+        }
+        if self.rule_set.is_none() {
+            self.rule_set.clone_from(&previous.rule_set);
+        }
+    }
+
     /// An id that is the same wherever the same schema is registered.
     pub fn guid(&self) -> String {
         hash::uuid(&hash::md5(self))

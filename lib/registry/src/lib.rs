@@ -8,7 +8,7 @@
 //!
 //! The daemon owns the topic, answers the REST interface and gives its converters the same state.
 
-mod avro;
+pub mod avro;
 mod compatible;
 mod content;
 mod error;
@@ -28,8 +28,8 @@ mod tests;
 
 pub(crate) use compatible::{Level, Problem};
 pub use content::{Content, Reference, SchemaType};
-pub use error::RegistryError;
-pub use json::{JsonNode, JsonSchema};
+pub use error::{RegistryError, SchemaError};
+pub use json::{JsonNode, JsonSchema, JsonValidator, Violation};
 pub(crate) use parsed::Parsed;
 pub use proposal::Proposal;
 pub use protobuf::{ProtobufSchema, declared_fields, declared_oneof};

@@ -1,8 +1,6 @@
 //! A schema that was read, whatever its language.
 
-use crate::{
-    Content, JsonSchema, Problem, ProtobufSchema, Reference, SchemaType, avro, avro::AvroSchema, json, protobuf,
-};
+use crate::{Content, JsonSchema, Problem, ProtobufSchema, Reference, SchemaError, SchemaType, avro, json, protobuf};
 
 /// See the module's documentation.
 #[derive(Clone, Debug)]
@@ -10,7 +8,7 @@ pub struct Parsed(Language);
 
 #[derive(Clone, Debug)]
 enum Language {
-    Avro(AvroSchema),
+    Avro(avro::Printed),
     Json(JsonSchema),
     Protobuf(ProtobufSchema),
 }
@@ -26,12 +24,21 @@ impl Parsed {
         let language = match content.schema_type {
             SchemaType::Avro => {
                 let texts: Vec<&str> = named.iter().map(|(_, text)| *text).collect();
-                Language::Avro(AvroSchema::parse(&content.schema, &texts)?)
+                Language::Avro(avro::Printed::parse(&content.schema, &texts).map_err(|error| error.to_string())?)
             }
             SchemaType::Json => Language::Json(JsonSchema::parse(&content.schema, &named)?),
             SchemaType::Protobuf => Language::Protobuf(ProtobufSchema::parse(&content.schema, &named)?),
         };
         Ok(Self(language))
+    }
+
+    /// The checks that only a new schema must pass. Stored and imported schemas may be older than these rules.
+    pub(crate) fn check_new(&self) -> Result<(), SchemaError> {
+        match &self.0 {
+            Language::Avro(schema) => schema.defect.clone().map_or(Ok(()), |defect| Err(SchemaError::Invalid(defect))),
+            Language::Json(schema) => schema.check_meta_schema(),
+            Language::Protobuf(_) => Ok(()),
+        }
     }
 
     /// The text that is kept: two texts that say the same in other words, such as with other blanks, have one.
@@ -64,7 +71,7 @@ impl Parsed {
     /// Why data of `old` can't be read with this schema.
     pub(crate) fn problems_with(&self, old: &Self) -> Vec<Problem> {
         match (&self.0, &old.0) {
-            (Language::Avro(new), Language::Avro(old)) => avro::problems(new, old),
+            (Language::Avro(new), Language::Avro(old)) => avro::problems(&new.schema, &old.schema),
             (Language::Json(new), Language::Json(old)) => json::problems(new, old),
             (Language::Protobuf(new), Language::Protobuf(old)) => protobuf::problems(new, old),
             _ => vec![Problem::new("SCHEMA_TYPE", "/", "the schemas are of different types")],

@@ -1,10 +1,10 @@
 //! Registering a schema, looking one up, and the check before it.
 
 use crate::{
-    Change, Content, Level, Mode, Parsed, Record, Reference, RegistryError, Result, SchemaType, SchemaVersion, State,
-    Subject, Which, state::Entry,
+    Change, Content, Level, Mode, Parsed, Problem, Record, Reference, RegistryError, Result, SchemaType, SchemaVersion,
+    State, Subject, Which, compatible::MAX_PROBLEMS, state::Entry,
 };
-use std::sync::Arc;
+use std::{fmt::Display, ops::ControlFlow, sync::Arc};
 
 /// Largest schema, in bytes.
 const LARGEST: usize = 1 << 20;
@@ -45,7 +45,7 @@ impl State {
             (content.metadata, content.rule_set) = (metadata.or(content.metadata), rule_set.or(content.rule_set));
         }
         let normalize = self.normalizes(subject, new.normalize);
-        let (content, parsed) = self.prepare(content, normalize)?;
+        let (mut content, parsed) = self.prepare(content, normalize)?;
         if let Some(known) = self.find(subject, &content, normalize, false)
             && new.id.is_none_or(|id| id == known.id)
         {
@@ -54,6 +54,7 @@ impl State {
         // Producers register their schema at each start, so a known schema is answered in every mode.
         let importing = allowed?;
         if !importing {
+            self.complete_new(subject, &mut content, &parsed)?;
             let checked = self.compare(subject, &content, &parsed, None);
             if !checked.is_compatible {
                 let (subject, level) = (subject.to_string(), self.level(Some(subject)));
@@ -64,7 +65,7 @@ impl State {
             Some(id) => self.imported(subject, id, &content)?,
             None => self.id_of(subject.context(), &content).unwrap_or_else(|| self.next_id(subject.context())),
         };
-        let next = self.entries(subject.as_str()).next_back().map_or(1, |(version, _)| version.saturating_add(1));
+        let next = self.next_version(subject);
         let version = match new.version.filter(|version| *version > 0) {
             Some(wanted) if wanted != next && !importing => {
                 return Err(RegistryError::InvalidSchema(format!(
@@ -85,6 +86,19 @@ impl State {
         let answer =
             SchemaVersion { subject: subject.to_string(), version, id, content: Arc::new(content), deleted: false };
         Ok(Change { records, answer })
+    }
+
+    fn next_version(&self, subject: &Subject) -> i32 {
+        self.entries(subject.as_str()).next_back().map_or(1, |(version, _)| version.saturating_add(1))
+    }
+
+    /// Checks a schema that is neither known nor imported, and adds what it inherits from the latest version.
+    fn complete_new(&self, subject: &Subject, content: &mut Content, parsed: &Parsed) -> Result<()> {
+        parsed.check_new().map_err(|cause| invalid(content.schema_type, cause))?;
+        if let Ok(latest) = self.version(subject, Which::Latest, false) {
+            content.inherit(&latest.content, self.next_version(subject));
+        }
+        Ok(())
     }
 
     /// The version of a subject that has this schema.
@@ -111,7 +125,8 @@ impl State {
         content: Content,
         normalize: Option<bool>,
     ) -> Result<Checked> {
-        let (content, parsed) = self.prepare(content, self.normalizes(subject, normalize))?;
+        let (mut content, parsed) = self.prepare(content, self.normalizes(subject, normalize))?;
+        self.complete_new(subject, &mut content, &parsed)?;
         let one = match which {
             None => None,
             Some(which) => match (self.version(subject, which, false), which) {
@@ -129,7 +144,10 @@ impl State {
         let mut messages = Vec::new();
         if level != Level::None {
             for (version, old) in self.compared(subject, content, level, one) {
-                self.against(version, old, content, parsed, level, &mut messages);
+                let flow = self.against(version, old, content, parsed, level, &mut messages);
+                if flow.is_break() || messages.len() >= MAX_PROBLEMS {
+                    break;
+                }
             }
         }
         Checked { is_compatible: messages.is_empty(), messages }
@@ -150,6 +168,7 @@ impl State {
         }
     }
 
+    /// Adds the problems with one version. Breaks when comparing further versions would take too long.
     fn against(
         &self,
         version: i32,
@@ -158,20 +177,20 @@ impl State {
         parsed: &Parsed,
         level: Level,
         messages: &mut Vec<String>,
-    ) {
+    ) -> ControlFlow<()> {
         if old.content.schema_type != content.schema_type {
             let (new, was) = (content.schema_type.name(), old.content.schema_type.name());
             messages.push(format!(
                 "{{errorType:'SCHEMA_TYPE', description:'the type is {new}, and version {version} is {was}'}}"
             ));
-            return;
+            return ControlFlow::Continue(());
         }
         // A schema that is kept was read once; one of another registry may be beyond this one.
         let problems = match self.parse(&old.content) {
             Ok(old) => level.problems(parsed, &old),
             Err(cause) => {
                 messages.push(format!("{{description:'version {version} can't be read: {cause}'}}"));
-                return;
+                return ControlFlow::Continue(());
             }
         };
         if !problems.is_empty() {
@@ -180,6 +199,7 @@ impl State {
             messages.push(format!("{{oldSchema: '{}'}}", old.content.schema));
             messages.push(format!("{{compatibility: '{level}'}}"));
         }
+        if problems.iter().any(Problem::is_too_complex) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     fn normalizes(&self, subject: &Subject, asked: Option<bool>) -> bool {
@@ -194,10 +214,7 @@ impl State {
         for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
             reference.version = self.version(&Subject::parse(&reference.subject)?, Which::Latest, false)?.version;
         }
-        let parsed = self.parse(&content).map_err(|cause| {
-            let kind = content.schema_type.name();
-            RegistryError::InvalidSchema(format!("Invalid schema of type {kind}, details: {cause}"))
-        })?;
+        let parsed = self.parse(&content).map_err(|cause| invalid(content.schema_type, cause))?;
         let text = if normalize { parsed.normalized() } else { parsed.canonical() };
         text.clone_into(&mut content.schema);
         Ok((content, parsed))
@@ -211,22 +228,20 @@ impl State {
         Parsed::parse(content, &references)
     }
 
-    /// The newest version with the same schema.
+    /// The newest version with the same schema. Without `metadata` or `ruleSet`, a schema also finds a version that has them.
     fn find(&self, subject: &Subject, content: &Content, normalize: bool, with_deleted: bool) -> Option<SchemaVersion> {
-        // A schema that another registry stored has that registry's canonical text, which differs for Protobuf.
-        let reprint = normalize || content.schema_type == SchemaType::Protobuf;
-        let same_when_printed = |old: &Content| {
+        let is_equivalent = |old: &Content| {
             let new = content;
-            (old.schema_type, &old.references, &old.metadata, &old.rule_set)
-                == (new.schema_type, &new.references, &new.metadata, &new.rule_set)
-                && self
-                    .parse(old)
-                    .is_ok_and(|old| new.schema == if normalize { old.normalized() } else { old.canonical() })
+            let reprinted = |old: Parsed| new.schema == if normalize { old.normalized() } else { old.canonical() };
+            (old.schema_type, &old.references) == (new.schema_type, &new.references)
+                && (new.metadata.is_none() || new.metadata == old.metadata)
+                && (new.rule_set.is_none() || new.rule_set == old.rule_set)
+                // A schema that another registry stored has that registry's canonical text.
+                && (new.schema == old.schema || self.parse(old).is_ok_and(reprinted))
         };
         let shown = || self.entries(subject.as_str()).rev().filter(|(_, entry)| with_deleted || !entry.deleted);
         let exact = shown().find(|(_, entry)| *entry.content == *content);
-        let (version, entry) =
-            exact.or_else(|| shown().find(|(_, entry)| reprint && same_when_printed(&entry.content)))?;
+        let (version, entry) = exact.or_else(|| shown().find(|(_, entry)| is_equivalent(&entry.content)))?;
         Some(entry.version(subject.as_str(), version))
     }
 
@@ -264,4 +279,8 @@ impl State {
             _ => Ok(id),
         }
     }
+}
+
+fn invalid(schema_type: SchemaType, cause: impl Display) -> RegistryError {
+    RegistryError::InvalidSchema(format!("Invalid schema of type {}, details: {cause}", schema_type.name()))
 }

@@ -63,7 +63,7 @@ pub(crate) struct Entry {
 }
 
 /// The ids of a context.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Ids {
     last: i32,
     schemas: BTreeMap<i32, Arc<Content>>,
@@ -72,7 +72,7 @@ struct Ids {
 }
 
 /// See the module's documentation.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct State {
     pub(crate) subjects: BTreeMap<String, BTreeMap<i32, Entry>>,
     /// By subject; those of all under the empty name.

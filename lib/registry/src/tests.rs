@@ -253,3 +253,69 @@ fn deleting_the_latest_version_twice_deletes_two_versions() {
         assert_eq!(registry.made(deleted).unwrap(), version);
     }
 }
+
+#[test]
+fn a_new_version_inherits_metadata_and_rules_and_the_text_alone_finds_a_version() {
+    let metadata = |version: &str| Some(json!({"properties": {"owner": "billing", "confluent:version": version}}));
+    let rules = Some(json!({"domainRules": [{"name": "hide", "type": "ENCRYPT"}]}));
+    let plain = |fields| Content::new(SchemaType::Avro, record(fields));
+    let mut registry = Registry::default();
+    let mut register = |content| {
+        let change = registry.state.register(&subject("s"), Registration { content, ..Registration::default() });
+        registry.made(change).unwrap()
+    };
+    let first = register(Content { metadata: metadata("1"), rule_set: rules.clone(), ..plain(&["a"]) });
+    assert_eq!(register(plain(&["a"])), first);
+    let second = register(plain(&["a", "b?"]));
+    assert_eq!((&second.content.metadata, &second.content.rule_set), (&metadata("2"), &rules));
+    assert_eq!(register(plain(&["a", "b?"])), second);
+    let cleared = register(Content { rule_set: Some(json!({})), ..plain(&["a", "b?"]) });
+    assert_eq!((cleared.version, &cleared.content.rule_set), (3, &Some(json!({}))));
+    assert_eq!(registry.state.look_up(&subject("s"), plain(&["a"]), None, false), Ok(first));
+}
+
+#[test]
+fn a_schema_that_is_invalid_today_can_be_imported_found_and_succeeded() {
+    let avro = |space: &str, default: Json| {
+        let fields = json!([{"name": "a", "type": "string", "default": default}]);
+        (SchemaType::Avro, json!({"namespace": space, "type": "record", "name": "R", "fields": fields}))
+    };
+    let bounded = |length: i32| (SchemaType::Json, json!({"maxLength": length}));
+    for (old, fixed, said) in [
+        (avro("shop", Json::Null), avro("shop", json!("")), "field shop.R.a: the default null"),
+        (avro("my-shop", json!("")), avro("my_shop", json!("")), "not a valid Avro name"),
+        (bounded(-1), bounded(1), "#/maxLength is not valid JSON Schema"),
+    ] {
+        let [old, fixed] = [old, fixed].map(|(kind, json)| Content::new(kind, json.to_string()));
+        let new = |content: &Content, id| Registration { content: content.clone(), id, ..Registration::default() };
+        let mut registry = Registry::default();
+        let error = registry.state.register(&subject("s"), new(&old, None)).unwrap_err().to_string();
+        assert!(error.contains(said), "{error}");
+        registry.made(registry.state.put_mode(Some(&subject("imported")), "IMPORT", false)).unwrap();
+        assert_eq!(registry.made(registry.state.register(&subject("imported"), new(&old, Some(7)))).unwrap().id, 7);
+
+        let copied = Record::schema("s", 1, 17, &old, false);
+        registry.state.apply(&copied.key, copied.value.as_deref());
+        assert_eq!(registry.state.look_up(&subject("s"), old.clone(), None, false).unwrap().id, 17);
+        assert_eq!(registry.made(registry.state.register(&subject("s"), new(&old, None))).unwrap().id, 17);
+        assert_eq!(registry.made(registry.state.register(&subject("s"), new(&fixed, None))).unwrap().version, 2);
+    }
+}
+
+#[test]
+fn a_new_json_schema_is_checked_against_the_meta_schema_of_its_draft() {
+    let register = |draft: &str, limit: Json| {
+        let text = json!({"$schema": draft, "minimum": 0, "exclusiveMinimum": limit, "pattern": r"\p{javaLowerCase}"});
+        let content = Content::new(SchemaType::Json, text.to_string());
+        State::default().register(&subject("s"), Registration { content, ..Registration::default() }).is_ok()
+    };
+    assert!(register("http://json-schema.org/draft-04/schema#", json!(true)));
+    for draft in [
+        "http://json-schema.org/draft-06/schema#",
+        "https://json-schema.org/draft/2019-09/schema",
+        "https://json-schema.org/draft/2020-12/schema",
+        "urn:custom",
+    ] {
+        assert_eq!((register(draft, json!(1)), register(draft, json!(true))), (true, false), "{draft}");
+    }
+}

@@ -46,17 +46,18 @@ impl Registry for BlockingRegistry {
         let subject = subject_of(subject)?;
         let normalize = normalize.then_some(true);
         let new = Registration { content: content.clone(), normalize, ..Registration::default() };
-        let made = block_on(&self.runtime, self.schemas.change(|state| state.register(&subject, new.clone())))
-            .map_err(failed)?;
+        let made = block_on(&self.runtime, self.schemas.register(subject, new)).map_err(failed)?;
         self.read(|state| known(state, made.id, Some(made.version), &made.content))
     }
 
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
         let subject = subject_of(subject)?;
-        self.read(|state| {
-            let found = state.look_up(&subject, content.clone(), normalize.then_some(true), false)?;
+        let content = content.clone();
+        let found = self.schemas.compute(move |state| {
+            let found = state.look_up(&subject, content, normalize.then_some(true), false)?;
             known(state, found.id, Some(found.version), &found.content)
-        })
+        });
+        block_on(&self.runtime, found).map_err(failed)
     }
 
     fn latest(&self, subject: &str) -> Result<Known, ConvertError> {

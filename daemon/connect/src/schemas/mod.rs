@@ -2,6 +2,8 @@
 //!
 //! Decisions are made by `levada-registry`; this module appends what they come to and reads it back before it answers, so
 //! that an answer is always what a restart would find. Asked by the REST interface and by converters.
+//!
+//! Parsing and comparing schemas can take long. It works on a snapshot, on a blocking thread, and holds up no lookup.
 
 mod blocking;
 mod error;
@@ -15,8 +17,9 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_registry::{Change, Proposal, Record, State};
+use levada_registry::{Change, Proposal, Record, Registration, RegistryError, SchemaVersion, State, Subject};
 use std::sync::Arc;
+use tokio::sync::{Mutex, Semaphore};
 
 /// The topic's name in Confluent's registry.
 pub const TOPIC: &str = "_schemas";
@@ -25,11 +28,16 @@ const MAX_ATTEMPTS: u64 = 100;
 /// How long a node has to complete its accepted proposal before another node does.
 const COMPLETION_WAIT: Duration = Duration::from_secs(3);
 const COMPLETION_POLL: Duration = Duration::from_millis(5);
+/// Threads that parse or compare schemas at the same time.
+const MAX_COMPUTATIONS: usize = 2;
 
 /// See the module's documentation.
 pub struct SchemaRegistry {
     topic: InternalTopic,
-    replay: tokio::sync::Mutex<Replay>,
+    replay: Mutex<Replay>,
+    /// Held for a whole change, so that the changes of this node do not invalidate each other.
+    changing: Mutex<()>,
+    computations: Arc<Semaphore>,
     enabled: bool,
 }
 
@@ -37,7 +45,8 @@ pub struct SchemaRegistry {
 #[derive(Default)]
 struct Replay {
     reader: Option<Box<dyn TopicReader>>,
-    state: State,
+    /// Copied on a change while a snapshot is in use.
+    state: Arc<State>,
     /// The accepted proposal whose records have not all followed yet.
     open: Option<Proposal>,
 }
@@ -54,7 +63,13 @@ impl SchemaRegistry {
     pub fn new(bus: Arc<dyn Bus>, replication_factor: i16) -> Self {
         let name = TOPIC.to_owned();
         let spec = TopicSpec { name, partitions: 1, replication_factor, exact_partitions: true };
-        Self { topic: InternalTopic::new(bus, spec), replay: tokio::sync::Mutex::default(), enabled: true }
+        Self {
+            topic: InternalTopic::new(bus, spec),
+            replay: Mutex::default(),
+            changing: Mutex::default(),
+            computations: Arc::new(Semaphore::new(MAX_COMPUTATIONS)),
+            enabled: true,
+        }
     }
 
     /// `schema.registry.enable`: a registry that is off refuses every request and never touches the topic.
@@ -62,27 +77,80 @@ impl SchemaRegistry {
         Self { enabled, ..self }
     }
 
-    /// Answers from all that the topic says now.
+    /// Answers from all that the topic says now. `answer` must be quick; see [`Self::compute`].
     pub async fn read<T>(&self, answer: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, SchemasError> {
         let mut replay = self.replay.lock().await;
         self.refresh(&mut replay, None).await?;
         Ok(answer(&replay.state)?)
     }
 
-    /// Decides on what the topic says now, and makes the decision true before it is answered. Calls `decide` again when
-    /// another node's change came first: see [`Proposal`].
+    /// As [`Self::read`], for work that parses or compares schemas.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        answer: impl FnOnce(&State) -> levada_registry::Result<T> + Send + 'static,
+    ) -> Result<T, SchemasError> {
+        let mut replay = self.replay.lock().await;
+        self.refresh(&mut replay, None).await?;
+        let state = Arc::clone(&replay.state);
+        drop(replay);
+        self.on_thread(move || answer(&state)).await
+    }
+
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> levada_registry::Result<T> + Send + 'static,
+    ) -> Result<T, SchemasError> {
+        // The thread keeps the permit, because it runs on when a client disconnects.
+        let permit = Arc::clone(&self.computations).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        match done.await {
+            Ok(result) => Ok(result?),
+            Err(cause) if cause.is_panic() => {
+                Err(RegistryError::InvalidSchema(format!("the schema could not be processed: {cause}")).into())
+            }
+            Err(_) => Err(levada_bus::BusError::Closed.into()),
+        }
+    }
+
+    /// Makes a schema a version of a subject, unless it is one.
+    pub async fn register(&self, subject: Subject, new: Registration) -> Result<SchemaVersion, SchemasError> {
+        self.commit(|state| {
+            let (subject, new) = (subject.clone(), new.clone());
+            self.on_thread(move || state.register(&subject, new))
+        })
+        .await
+    }
+
+    /// Makes a change that is quick to decide.
     pub async fn change<T>(
         &self,
         decide: impl Fn(&State) -> levada_registry::Result<Change<T>>,
     ) -> Result<T, SchemasError> {
-        let mut replay = self.replay.lock().await;
+        self.commit(|state| std::future::ready(decide(&state).map_err(SchemasError::from))).await
+    }
+
+    /// Decides on what the topic says now, and makes the decision true before it is answered. Calls `decide` again when
+    /// another node's change came first: see [`Proposal`].
+    async fn commit<T, F>(&self, decide: impl Fn(Arc<State>) -> F) -> Result<T, SchemasError>
+    where
+        F: Future<Output = Result<Change<T>, SchemasError>>,
+    {
+        let _changing = self.changing.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
+            let mut replay = self.replay.lock().await;
             self.settle(&mut replay).await?;
-            let Change { records, answer } = decide(&replay.state)?;
+            let (state, offset) = (Arc::clone(&replay.state), replay.end_offset());
+            drop(replay);
+            let Change { records, answer } = decide(state).await?;
             if records.is_empty() {
                 return Ok(answer);
             }
-            let proposal = Proposal { offset: replay.end_offset(), records };
+            let proposal = Proposal { offset, records };
+            // Whoever reads the proposal learns whether it was accepted, so nobody else may read until then.
+            let mut replay = self.replay.lock().await;
             self.write(vec![proposal.record()]).await?;
             if self.refresh(&mut replay, Some(&proposal)).await? {
                 if replay.open.as_ref() == Some(&proposal) {
@@ -90,6 +158,7 @@ impl SchemaRegistry {
                 }
                 return Ok(answer);
             }
+            drop(replay);
             time::sleep(Duration::from_millis(attempt)).await;
         }
         let (action, cause) = ("the change".to_owned(), "other changes kept coming first; try again".to_owned());
@@ -134,7 +203,7 @@ impl SchemaRegistry {
         // What was read counts even when the reading ends early: the reader will not give it again.
         let apply = &mut |record: levada_bus::TopicRecord| {
             let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
-            state.apply(key, value);
+            Arc::make_mut(state).apply(key, value);
             Proposal::follow(open, record.offset, key, value);
             accepted |= own.is_some() && open.as_ref() == own;
         };
@@ -148,7 +217,7 @@ impl SchemaRegistry {
         }
         // An accepted change counts even before its records follow. Applying them again changes nothing.
         for record in open.iter().flat_map(|proposal| &proposal.records) {
-            state.apply(&record.key, record.value.as_deref());
+            Arc::make_mut(state).apply(&record.key, record.value.as_deref());
         }
         Ok(accepted)
     }
@@ -158,13 +227,13 @@ impl SchemaRegistry {
 mod tests {
     use super::*;
     use crate::testing::MemoryBus;
-    use levada_registry::{Content, Registration, SchemaType, SchemaVersion, Subject};
+    use levada_registry::{Content, SchemaType};
 
     async fn register(schemas: &SchemaRegistry, subject: &str, text: &str) -> Result<SchemaVersion, SchemasError> {
         let content = Content::new(SchemaType::Avro, text);
         let subject = Subject::parse(subject).unwrap();
         let new = Registration { content, ..Registration::default() };
-        schemas.change(|state| state.register(&subject, new.clone())).await
+        schemas.register(subject, new).await
     }
 
     #[tokio::test]
@@ -193,6 +262,26 @@ mod tests {
         assert_eq!((found.id, found.version), (2, 2));
         let versions = bus.records(TOPIC).iter().filter(|(key, _)| key.contains("SCHEMA")).count();
         assert_eq!(versions, 2, "the next try has completed the accepted proposal");
+    }
+
+    #[tokio::test]
+    async fn a_long_computation_keeps_its_snapshot_and_holds_up_nothing() {
+        let schemas = SchemaRegistry::new(MemoryBus::new(), 1);
+        register(&schemas, "a", r#""int""#).await.unwrap();
+        let ((started, has_started), (finish, may_finish)) =
+            (tokio::sync::oneshot::channel(), std::sync::mpsc::channel());
+        let computation = schemas.compute(move |state| {
+            started.send(()).unwrap();
+            may_finish.recv().unwrap();
+            Ok(state.last_id("."))
+        });
+        let others = async {
+            has_started.await.unwrap();
+            assert_eq!(register(&schemas, "b", r#""long""#).await.unwrap().id, 2);
+            assert_eq!(schemas.read(|state| Ok(state.last_id("."))).await, Ok(2));
+            finish.send(()).unwrap();
+        };
+        assert_eq!(tokio::join!(computation, others).0, Ok(1));
     }
 
     #[tokio::test]

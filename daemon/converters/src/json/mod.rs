@@ -162,7 +162,7 @@ impl JsonConverter {
         }
         let json = Json::parse(&bytes).map_err(|error| other_format(error, &bytes))?.unwrap_or(Json::Null);
         if !self.options.schemas_enable {
-            return Ok(SchemaAndValue { schema: None, value: read::schemaless(&json) });
+            return Ok(SchemaAndValue { schema: None, value: read::schemaless(&json)? });
         }
         if let Some(schema) = &self.options.schema_content {
             return with_schema(schema.clone(), &json);
@@ -181,7 +181,7 @@ impl JsonConverter {
                 }
                 with_schema(schema, payload)
             }
-            None => Ok(SchemaAndValue { schema: None, value: read::schemaless(payload) }),
+            None => Ok(SchemaAndValue { schema: None, value: read::schemaless(payload)? }),
         }
     }
 }

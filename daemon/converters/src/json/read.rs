@@ -4,7 +4,8 @@ use super::{tree::Json, write::type_name};
 use crate::ConvertError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use levada_connector_api::{Schema, SchemaType, Value, schema::logical};
+use levada_connector_api::{Schema, SchemaType, Value, java_text, schema::logical};
+use levada_formats::limits::ValueCount;
 use levada_java::decimal;
 use std::sync::Arc;
 
@@ -14,10 +15,20 @@ pub(crate) fn with_schema(
     schema: &Arc<Schema>,
     replace_null_with_default: bool,
 ) -> Result<Value, ConvertError> {
-    let read = |json: &Json, schema: &Arc<Schema>| with_schema(json, schema, replace_null_with_default);
+    counted(json, schema, replace_null_with_default, &ValueCount::default())
+}
+
+/// As [`with_schema`], for a part of a record. Missing fields and defaults make many values of few bytes (invariant 9).
+pub(crate) fn counted(
+    json: &Json,
+    schema: &Arc<Schema>,
+    replace_null_with_default: bool,
+    count: &ValueCount,
+) -> Result<Value, ConvertError> {
+    let read = |json: &Json, schema: &Arc<Schema>| counted(json, schema, replace_null_with_default, count);
     if *json == Json::Null {
         return match &schema.default {
-            Some(default) if replace_null_with_default => Ok(default.clone()),
+            Some(default) if replace_null_with_default => Ok(count.clone_of(default)?),
             _ if schema.optional => Ok(Value::Null),
             _ => Err(ConvertError::new(format!(
                 "the payload has no value, and the schema requires one of type {}",
@@ -30,11 +41,11 @@ pub(crate) fn with_schema(
     }
     let value = match (schema.kind, json) {
         (SchemaType::Boolean, Json::Bool(value)) => Some(Value::Boolean(*value)),
-        (SchemaType::Int8, Json::Number(text)) => whole(text).map(|value| Value::Int8(value as i8)),
-        (SchemaType::Int16, Json::Number(text)) => whole(text).map(|value| Value::Int16(value as i16)),
-        (SchemaType::Int32, Json::Number(text)) => whole(text).map(|value| Value::Int32(value as i32)),
-        (SchemaType::Int64, Json::Number(text)) => whole(text).map(Value::Int64),
-        (SchemaType::Float32, json) => float(json).map(|value| Value::Float32(value as f32)),
+        (SchemaType::Int8, Json::Number(text)) => integer(text).map(Value::Int8),
+        (SchemaType::Int16, Json::Number(text)) => integer(text).map(Value::Int16),
+        (SchemaType::Int32, Json::Number(text)) => integer(text).map(Value::Int32),
+        (SchemaType::Int64, Json::Number(text)) => integer(text).map(Value::Int64),
+        (SchemaType::Float32, json) => float(json).and_then(narrowed).map(Value::Float32),
         (SchemaType::Float64, json) => float(json).map(Value::Float64),
         (SchemaType::String, Json::Text(text)) => Some(Value::String(text.clone())),
         (SchemaType::Bytes, Json::Text(text)) => {
@@ -47,6 +58,7 @@ pub(crate) fn with_schema(
         }
         (SchemaType::Map, json) => read_map(json, schema, read)?,
         (SchemaType::Struct, Json::Object(_)) => {
+            count.add_struct(schema.fields.len())?;
             let mut values = Vec::with_capacity(schema.fields.len());
             for field in &schema.fields {
                 let value = read(json.get(&field.name).unwrap_or(&Json::Null), &field.schema);
@@ -121,21 +133,23 @@ fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     })
 }
 
-/// Integer value as Java's `longValue` gives it: fractions are cut, and what is too large wraps.
-fn whole(text: &str) -> Option<i64> {
-    if let Ok(value) = text.parse::<i64>() {
-        return Some(value);
-    }
-    if text.contains(['.', 'e', 'E']) {
-        return text.parse::<f64>().ok().map(|value| value as i64);
-    }
-    let bytes = decimal::integer_bytes(text)?;
-    Some(bytes.iter().fold(0i64, |value, byte| (value << 8) | i64::from(*byte)))
+/// An integer, also when it is written as `1.0` or `1e3`. Where Java would cut a fraction or wrap around, there is none.
+fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
+    let number: i64 = text.parse().ok().or_else(|| {
+        let (unscaled, scale) = decimal::parse(text).filter(|(_, scale)| *scale > -20)?;
+        java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
+    })?;
+    T::try_from(number).ok()
+}
+
+/// The nearest 32-bit number, unless that would be infinite.
+pub(crate) fn narrowed(number: f64) -> Option<f32> {
+    Some(number as f32).filter(|narrow| narrow.is_finite() || !number.is_finite())
 }
 
 fn float(json: &Json) -> Option<f64> {
     match json {
-        Json::Number(text) => text.parse().ok(),
+        Json::Number(text) => text.parse().ok().filter(|number: &f64| number.is_finite()),
         Json::Text(text) => match text.as_str() {
             "NaN" => Some(f64::NAN),
             "Infinity" => Some(f64::INFINITY),
@@ -147,17 +161,73 @@ fn float(json: &Json) -> Option<f64> {
 }
 
 /// Reads `json` without a schema: whole numbers are INT64, others FLOAT64, objects are maps.
-pub(crate) fn schemaless(json: &Json) -> Value {
-    match json {
+pub(crate) fn schemaless(json: &Json) -> Result<Value, ConvertError> {
+    let out_of_range = |kind: &str| {
+        ConvertError::new(format!(
+            "the payload has a number that is out of range for {kind}; produce it as a string, or copy the records unparsed with StringConverter"
+        ))
+    };
+    Ok(match json {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Boolean(*value),
-        Json::Number(text) if text.contains(['.', 'e', 'E']) => Value::Float64(text.parse().unwrap_or(f64::NAN)),
-        Json::Number(text) => whole(text).map_or(Value::Null, Value::Int64),
-        Json::Text(text) => Value::String(text.clone()),
-        Json::Array(items) => Value::Array(items.iter().map(schemaless).collect()),
-        Json::Object(entries) => {
-            let entries = entries.iter().map(|(key, value)| (Value::String(key.clone()), schemaless(value)));
-            Value::Map(entries.collect())
+        Json::Number(text) if text.contains(['.', 'e', 'E']) => {
+            Value::Float64(float(json).ok_or_else(|| out_of_range("double"))?)
         }
+        Json::Number(text) => Value::Int64(text.parse().map_err(|_| out_of_range("int64"))?),
+        Json::Text(text) => Value::String(text.clone()),
+        Json::Array(items) => {
+            let mut values = Vec::with_capacity(items.len());
+            for item in items {
+                values.push(schemaless(item)?);
+            }
+            Value::Array(values)
+        }
+        Json::Object(entries) => {
+            let mut values = Vec::with_capacity(entries.len());
+            for (key, value) in entries {
+                values.push((Value::String(key.clone()), schemaless(value).map_err(|error| error.within(key))?));
+            }
+            Value::Map(values)
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Json {
+        Json::parse(&Bytes::copy_from_slice(text.as_bytes())).unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_number_is_neither_wrapped_nor_cut() {
+        let read = |text, kind| with_schema(&parse(text), &Arc::new(Schema::new(kind)), true).ok();
+        assert_eq!(
+            [read("1.0", SchemaType::Int8), read("1e3", SchemaType::Int32)],
+            [Some(Value::Int8(1)), Some(Value::Int32(1000))]
+        );
+        for (text, kind) in [
+            ("128", SchemaType::Int8),
+            ("2147483648", SchemaType::Int32),
+            ("9223372036854775808", SchemaType::Int64),
+            ("1.5", SchemaType::Int64),
+            ("1e-999999999", SchemaType::Int64),
+            ("1e39", SchemaType::Float32),
+            ("1e309", SchemaType::Float64),
+        ] {
+            assert_eq!(read(text, kind), None, "{text}");
+        }
+        let error = schemaless(&parse(r#"{"id": 18446744073709551615}"#)).unwrap_err().to_string();
+        assert!(error.starts_with("field id: ") && error.contains("int64"), "{error}");
+    }
+
+    #[test]
+    fn missing_fields_count_as_values() {
+        let field = Arc::new(Schema::new(SchemaType::Int8).optional());
+        let row = Schema::structure((0..5000).map(|at| (format!("f{at}"), Arc::clone(&field))));
+        let rows = parse(&format!("[{}]", ["{}"; 1000].join(",")));
+        let error = with_schema(&rows, &Arc::new(Schema::array(Arc::new(row))), true).unwrap_err();
+        assert!(error.message.contains("more than 4000000 values"), "{error}");
     }
 }

@@ -51,9 +51,10 @@ pub(super) fn write(schema: &Schema, field: Option<&str>, style: Style, out: &mu
         out.extend_from_slice(b",\"doc\":");
         text(doc, out);
     }
-    if !schema.parameters.is_empty() {
+    let parameters = || schema.parameters.iter().filter(|(key, _)| *key != levada_formats::avro::LOGICAL_TYPE);
+    if parameters().next().is_some() {
         out.extend_from_slice(b",\"parameters\":{");
-        for (index, (key, value)) in schema.parameters.iter().enumerate() {
+        for (index, (key, value)) in parameters().enumerate() {
             if index > 0 {
                 out.push(b',');
             }

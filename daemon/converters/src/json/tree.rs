@@ -271,6 +271,7 @@ impl Parser<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     fn parse(text: &str) -> Result<Option<Json>, ConvertError> {
         Json::parse(&Bytes::copy_from_slice(text.as_bytes()))
@@ -306,5 +307,41 @@ mod tests {
         assert!(parse(&"[".repeat(1_000_000)).is_err());
         let deep = format!("{}{}", "[".repeat(900), "]".repeat(900));
         assert!(parse(&deep).is_ok());
+    }
+
+    fn as_serde(json: &Json) -> Option<serde_json::Value> {
+        Some(match json {
+            Json::Null => serde_json::Value::Null,
+            Json::Bool(truth) => (*truth).into(),
+            Json::Number(text) => serde_json::from_str(text).ok()?,
+            Json::Text(text) => text.as_str().into(),
+            Json::Array(items) => items.iter().map(as_serde).collect::<Option<_>>()?,
+            Json::Object(entries) => {
+                entries.iter().map(|(name, json)| Some((name.as_str(), as_serde(json)?))).collect::<Option<_>>()?
+            }
+        })
+    }
+
+    const DOCUMENT: &str = r#"{"a":[1,-2.50,1e3,true,null,{}],"b":"x\"\u00e9\ud83d\ude00é","c":{"a":[[]]}}"#;
+    const PIECES: &[&[u8]] =
+        &[b"", b"[", b"]", b"{", b"\"", b"\\", b"\\u", b"\\ud800", b",", b"-", b"9", b"e", b" ", b"\xc3", b"\0"];
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 5000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_mutated_document_that_is_valid_has_the_value_that_serde_json_finds(
+            edits in prop::collection::vec((any::<prop::sample::Index>(), 0..4_usize, prop::sample::select(PIECES)), 1..4),
+        ) {
+            let mut bytes = DOCUMENT.as_bytes().to_vec();
+            for (at, length, piece) in edits {
+                let at = at.index(bytes.len());
+                bytes.splice(at..bytes.len().min(at + length), piece.iter().copied());
+            }
+            let found = Json::parse(&bytes.clone().into()).ok().flatten();
+            if let Ok(expected) = serde_json::from_slice::<serde_json::Value>(&bytes) {
+                prop_assert_eq!(found.as_ref().and_then(as_serde), Some(expected));
+            }
+        }
     }
 }

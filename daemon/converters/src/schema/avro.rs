@@ -4,19 +4,12 @@ use super::{Format, ReadValue, WriteValue, options::flag, registry::Known};
 use crate::{ConvertError, SchemaAndValue};
 use bytes::Bytes;
 use levada_connector_api::{Config, Schema, Value};
-use levada_formats::{
-    FormatError,
-    avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema},
-};
+use levada_formats::avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema};
 use levada_registry::{Content, SchemaType};
 
 /// Avro by Confluent's AvroData.
 pub(crate) struct AvroFormat {
     mapping: AvroMapping,
-}
-
-fn failed(error: FormatError) -> ConvertError {
-    ConvertError::new(error.to_string())
 }
 
 impl Format for AvroFormat {
@@ -39,7 +32,7 @@ impl Format for AvroFormat {
     }
 
     fn schema(&self, schema: Option<&Schema>) -> Result<(Content, Option<String>), ConvertError> {
-        let json = avro_schema(schema, self.mapping).map_err(failed)?;
+        let json = avro_schema(schema, self.mapping)?;
         let text = |key: &str| json.get(key).and_then(serde_json::Value::as_str);
         let name = text("name").map(|name| match text("namespace") {
             Some(space) if !space.is_empty() => format!("{space}.{name}"),
@@ -51,13 +44,13 @@ impl Format for AvroFormat {
     fn writer(&self, known: &Known, schema: Option<&Schema>) -> Result<Box<dyn WriteValue>, ConvertError> {
         // The plan compares units of time by the names of the types.
         let with_units = AvroMapping { named_microseconds: true, ..self.mapping };
-        let avro = AvroSchema::parse(&known.content.schema, &known.used(), with_units).map_err(failed)?;
-        let plan = AvroPlan::new(&avro, schema, self.mapping).map_err(failed)?;
+        let avro = AvroSchema::parse(&known.content.schema, &known.used(), with_units)?;
+        let plan = AvroPlan::new(&avro, schema, self.mapping)?;
         Ok(Box::new(plan.for_message()))
     }
 
     fn reader(&self, known: &Known) -> Result<Box<dyn ReadValue>, ConvertError> {
-        let avro = AvroSchema::parse(&known.content.schema, &known.used(), self.mapping).map_err(failed)?;
+        let avro = AvroSchema::parse(&known.content.schema, &known.used(), self.mapping)?;
         Ok(Box::new(match known.version {
             Some(version) => avro.with_version(version),
             None => avro,
@@ -67,14 +60,14 @@ impl Format for AvroFormat {
 
 impl WriteValue for AvroPlan {
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
-        Self::write(self, value, out).map_err(failed)
+        Ok(Self::write(self, value, out)?)
     }
 }
 
 impl ReadValue for AvroSchema {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         // A value that is bytes alone comes without its length.
-        let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::read(self, bytes).map_err(failed)? };
+        let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::read(self, bytes)? };
         Ok(SchemaAndValue { schema: self.connect(), value })
     }
 }

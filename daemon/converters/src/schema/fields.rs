@@ -1,6 +1,8 @@
 //! Finds the parts of a Connect value for a registered schema, which may differ from the value's own schema.
 
+use crate::ConvertError;
 use levada_connector_api::{Schema, Value};
+use levada_formats::embedded_json::value_type;
 
 /// A value with its own schema, if it has one.
 #[derive(Clone, Copy)]
@@ -51,6 +53,13 @@ impl<'a> Typed<'a> {
     /// The name of the schema; empty without one.
     pub(super) fn name(self) -> &'a str {
         self.schema.and_then(|schema| schema.name.as_deref()).unwrap_or_default()
+    }
+
+    /// The error for a value that the registered schema's type `wanted` cannot hold.
+    pub(super) fn misfit(self, wanted: &str) -> ConvertError {
+        let name = if self.name().is_empty() { String::new() } else { format!(" ({})", self.name()) };
+        let found = value_type(self.value);
+        ConvertError::new(format!("the value of type {found}{name} does not fit the registered schema's type {wanted}"))
     }
 
     /// An integer of any width.

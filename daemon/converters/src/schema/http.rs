@@ -237,6 +237,8 @@ impl Registry for HttpRegistry {
         let answer = self.ask(&Method::POST, &path, &[("normalize", &normalize)], Some(&request(content)))?;
         // Older registries answer with the id alone.
         let mut known = json!({ "id": answer.get("id"), "guid": answer.get("guid"), "version": answer.get("version") });
+        // A new version inherits the rules of the one before it.
+        known["ruleSet"] = answer.get("ruleSet").cloned().unwrap_or_default();
         if let (Some(known), Json::Object(schema)) = (known.as_object_mut(), request(content)) {
             known.extend(schema);
         }

@@ -1,32 +1,54 @@
 //! The keys of these converters, for validation and for those who list them.
 
+use crate::ConvertError;
 use levada_connector_api::{
-    ConfigDef,
+    Config, ConfigDef,
     config::{Check, Importance, Key, Type},
 };
 
 const STRATEGIES: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.NullContextNameStrategy";
+/// The documentation of a key that changes the data in Confluent's converter, and is not implemented.
+const ONLY_DEFAULT: &str = "Only the default is supported.";
 
-/// The keys of a class; `None` when it is none of these converters.
-pub fn definition(class: &str) -> Option<ConfigDef> {
-    let own: &[Row] = match class {
+/// Rejects a value that would be ignored although it changes the data.
+pub(super) fn check_supported(class: &str, config: &Config) -> Result<(), ConvertError> {
+    let simple = |value: &str| value.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
+    for (key, _, default, _) in rows(class).into_iter().flatten().filter(|(.., doc)| *doc == ONLY_DEFAULT) {
+        let (value, default) = (config.get(*key).map_or("", |value| value.trim()), default.unwrap_or_default());
+        if !value.is_empty() && simple(value) != simple(default) {
+            return Err(ConvertError::new(format!(
+                "{key} is \"{value}\"; only {default} is supported, so remove the key"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn rows(class: &str) -> Option<impl Iterator<Item = &'static Row>> {
+    let own: &'static [Row] = match class {
         "io.confluent.connect.avro.AvroConverter" => &AVRO,
         "io.confluent.connect.json.JsonSchemaConverter" => &JSON_SCHEMA,
         "io.confluent.connect.protobuf.ProtobufConverter" => &PROTOBUF,
         _ => return None,
     };
+    Some(COMMON.iter().chain(own))
+}
+
+/// The keys of a class; `None` when it is none of these converters.
+pub fn definition(class: &str) -> Option<ConfigDef> {
     let key = |(name, kind, default, doc): &Row| Key {
         default: default.map(str::to_owned),
         check: Check::Any,
         ..Key::new(*name, *kind, Importance::Low, *doc)
     };
-    Some(ConfigDef { keys: COMMON.iter().chain(own).map(key).collect(), ..ConfigDef::default() })
+    Some(ConfigDef { keys: rows(class)?.map(key).collect(), ..ConfigDef::default() })
 }
 
 /// Name, type, default, documentation.
 type Row = (&'static str, Type, Option<&'static str>, &'static str);
 
-const COMMON: [Row; 27] = [
+static COMMON: [Row; 33] = [
     (
         "schema.registry.url",
         Type::List,
@@ -53,6 +75,17 @@ const COMMON: [Row; 27] = [
         "Accepted; values that do not fit the latest schema are always refused.",
     ),
     ("use.schema.id", Type::Int, Some("-1"), "Write with the schema of this id; needs auto.register.schemas=false."),
+    ("use.schema.guid", Type::String, None, "Write with the schema of this guid; needs auto.register.schemas=false."),
+    ("context.name.strategy", Type::Class, Some(NO_CONTEXT), ONLY_DEFAULT),
+    ("propagate.schema.tags", Type::Boolean, Some("false"), ONLY_DEFAULT),
+    ("validation.rules.execution", Type::String, Some("DISABLED"), ONLY_DEFAULT),
+    (
+        "rule.executors._default_.disabled",
+        Type::Boolean,
+        Some("false"),
+        "Ignore the rules of a schema instead of rejecting it. A rule's name or _TYPE_ in place of _default_ selects rules.",
+    ),
+    ("schemas.cache.config", Type::Int, Some("1000"), "Accepted; max.schemas.per.subject counts."),
     ("id.compatibility.strict", Type::Boolean, Some("true"), "Accepted; values that do not fit are always refused."),
     ("use.latest.with.metadata", Type::String, None, "Not supported."),
     ("key.subject.name.strategy", Type::Class, Some(STRATEGIES), "How the subject of a key's schema is named."),
@@ -86,7 +119,7 @@ const COMMON: [Row; 27] = [
     ),
 ];
 
-const AVRO: [Row; 6] = [
+static AVRO: [Row; 6] = [
     (
         "connect.meta.data",
         Type::Boolean,
@@ -110,7 +143,7 @@ const AVRO: [Row; 6] = [
     ("discard.type.doc.default", Type::Boolean, Some("false"), "Accepted without effect."),
 ];
 
-const JSON_SCHEMA: [Row; 4] = [
+static JSON_SCHEMA: [Row; 7] = [
     ("object.additional.properties", Type::Boolean, Some("true"), "Whether generated objects allow other properties."),
     (
         "use.optional.for.nonrequired",
@@ -119,10 +152,18 @@ const JSON_SCHEMA: [Row; 4] = [
         "Whether a property that is not required may be missing.",
     ),
     ("decimal.format", Type::String, Some("BASE64"), "How a Decimal is written: BASE64 or NUMERIC."),
-    ("json.fail.invalid.schema", Type::Boolean, Some("false"), "Not supported; types are always checked."),
+    (
+        "json.fail.invalid.schema",
+        Type::Boolean,
+        Some("false"),
+        "Whether each record is validated against its JSON Schema.",
+    ),
+    ("flatten.singleton.unions", Type::Boolean, Some("true"), ONLY_DEFAULT),
+    ("ignore.modern.dialects", Type::Boolean, Some("false"), ONLY_DEFAULT),
+    ("preserve.additional.properties", Type::Boolean, Some("false"), ONLY_DEFAULT),
 ];
 
-const PROTOBUF: [Row; 9] = [
+static PROTOBUF: [Row; 10] = [
     ("enhanced.protobuf.schema.support", Type::Boolean, Some("false"), "Whether names keep their package."),
     (
         "scrub.invalid.names",
@@ -136,5 +177,11 @@ const PROTOBUF: [Row; 9] = [
     ("wrapper.for.nullables", Type::Boolean, Some("false"), "Whether nullable fields are wrapper messages."),
     ("wrapper.for.raw.primitives", Type::Boolean, Some("true"), "Whether a plain value is a wrapper message."),
     ("generate.index.for.unions", Type::Boolean, Some("true"), "Whether the field of a oneof ends with an index."),
+    (
+        "generate.struct.for.nulls",
+        Type::Boolean,
+        Some("false"),
+        "Whether an unset field is read as its empty value instead of null.",
+    ),
     ("flatten.unions", Type::Boolean, Some("false"), "Whether the fields of a oneof are read as plain fields."),
 ];

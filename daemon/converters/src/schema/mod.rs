@@ -5,7 +5,6 @@
 
 mod avro;
 mod cache;
-mod expansion;
 mod fields;
 mod framing;
 mod http;
@@ -14,6 +13,7 @@ mod keys;
 mod options;
 mod protobuf;
 mod registry;
+mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +31,7 @@ use framing::{Id, Placement};
 use levada_connector_api::{Config, RawHeader, Schema, Value};
 use levada_registry::{Content, SchemaType};
 use options::{Choice, Options};
+use rules::Direction;
 use std::sync::Arc;
 
 /// How values of one language of schemas become bytes.
@@ -97,6 +98,7 @@ impl<F: Format> SchemaConverter<F> {
         config: &Config,
         builtin: Option<&BuiltinRegistry>,
     ) -> Result<Arc<dyn Converter>, ConvertError> {
+        keys::check_supported(F::CLASS, config)?;
         let (format, options) = (F::from_config(config)?, Options::from_config(is_key, config)?);
         let registry = registry::of_config(config, builtin)?;
         let (writers, readers) = (Cache::new(options.cache_size), Cache::new(options.cache_size));
@@ -123,7 +125,7 @@ impl<F: Format> SchemaConverter<F> {
         let plain = schema.map(AsRef::as_ref);
         let (content, name) = match (self.format.schema(plain), self.options.choice) {
             // These choices write with a registered schema, so the format need not be able to make one.
-            (Err(_), Choice::Latest | Choice::Id(_)) => {
+            (Err(_), Choice::Latest | Choice::Id(_) | Choice::Guid(_)) => {
                 (Content::default(), plain.and_then(|schema| schema.name.clone()))
             }
             (generated, _) => generated?,
@@ -133,11 +135,17 @@ impl<F: Format> SchemaConverter<F> {
         let known = match self.options.choice {
             Choice::Register => registry.register(&subject, &content, normalize),
             Choice::Id(id) => registry.by_id(id, &subject),
+            Choice::Guid(guid) => registry.by_guid(&framing::guid_text(&guid)).and_then(|known| {
+                // The response for a guid may lack the id, which the prefix needs.
+                let lacks_id = known.id <= 0 && self.options.placement == Placement::Prefix;
+                if lacks_id { registry.look_up(&subject, &known.content, false) } else { Ok(known) }
+            }),
             Choice::Latest => registry.latest(&subject),
             Choice::LookUp => registry.look_up(&subject, &content, normalize),
         };
         let known = known.map_err(|error| self.explained(error, &subject))?;
         known.expect(F::TYPE, F::CLASS)?;
+        self.options.rules.check(&known, Direction::Write)?;
         let value = self.format.writer(&known, plain).map_err(|mut error| {
             error.message = format!("{}; the schema is that of subject {subject}, id {}", error.message, known.id);
             error
@@ -160,7 +168,7 @@ impl<F: Format> SchemaConverter<F> {
                 Choice::Register if error.message.contains("ADDED_TO_OPEN_CONTENT_MODEL") => {
                     "; set the subject's compatibility to FORWARD, or start a new subject with object.additional.properties=false"
                 }
-                Choice::Register | Choice::Id(_) => "",
+                Choice::Register | Choice::Id(_) | Choice::Guid(_) => "",
             };
             error.message = format!("subject {subject}: {}{mend}", error.message);
         }
@@ -178,6 +186,7 @@ impl<F: Format> SchemaConverter<F> {
             Id::Guid(guid) => self.registry.by_guid(&framing::guid_text(guid))?,
         };
         known.expect(F::TYPE, F::CLASS)?;
+        self.options.rules.check(&known, Direction::Read)?;
         let reader = Arc::new(self.format.reader(&known)?);
         self.readers.put(id, topic, Arc::clone(&reader), None, None);
         Ok(reader)

@@ -1,6 +1,6 @@
 //! The keys that all of these converters have.
 
-use super::framing::Placement;
+use super::{framing::Placement, rules::Rules};
 use crate::ConvertError;
 use levada_connector_api::Config;
 use std::time::Duration;
@@ -14,6 +14,7 @@ pub(super) struct Options {
     /// `normalize.schemas`.
     pub normalize: bool,
     pub placement: Placement,
+    pub rules: Rules,
     /// Schemas that are kept.
     pub cache_size: usize,
     /// `latest.cache.ttl.sec`.
@@ -31,6 +32,8 @@ pub(super) enum Choice {
     Latest,
     /// That of an id.
     Id(i32),
+    /// That of a guid.
+    Guid([u8; 16]),
 }
 
 /// `key.subject.name.strategy` and `value.subject.name.strategy`.
@@ -70,6 +73,10 @@ impl Options {
             Choice::Register
         } else if id >= 0 {
             Choice::Id(i32::try_from(id).unwrap_or(i32::MAX))
+        } else if let Some(guid) = config.get("use.schema.guid").map(|guid| guid.trim()).filter(|guid| !guid.is_empty())
+        {
+            let wrong = |_| ConvertError::new(format!("use.schema.guid is \"{guid}\"; it must be a UUID"));
+            Choice::Guid(uuid::Uuid::parse_str(guid).map_err(wrong)?.into_bytes())
         } else if flag(config, "use.latest.version", false)? {
             Choice::Latest
         } else {
@@ -109,6 +116,7 @@ impl Options {
             choice,
             normalize: flag(config, "normalize.schemas", false)?,
             placement,
+            rules: Rules::from_config(config)?,
             cache_size: usize::try_from(number("max.schemas.per.subject", 1000)?).unwrap_or(1),
             latest_life: u64::try_from(life).ok().map(Duration::from_secs).filter(|_| latest),
         })
@@ -157,6 +165,7 @@ mod tests {
         assert_eq!(choice(&[off, ("use.latest.version", "true")]), Choice::Latest);
         assert_eq!(choice(&[off, ("use.schema.id", "7")]), Choice::Id(7));
         assert_eq!(choice(&[off]), Choice::LookUp);
+        assert_eq!(choice(&[off, ("use.schema.guid", "07070707-0707-0707-0707-070707070707")]), Choice::Guid([7; 16]));
         assert!(read(false, &[("use.schema.id", "x")]).is_err());
     }
 }

@@ -86,7 +86,7 @@ fn json_that_does_not_fit_is_refused_with_its_field() {
         refused(read(&json, schema, bytes.as_bytes()), "field a:");
     }
     refused(read(&json, schema, b"{}"), "use.optional.for.nonrequired");
-    refused(read(&json, r##"{"properties": {"next": {"$ref": "#"}}}"##, b"{}"), "contains itself");
+    refused(read(&json, r##"{"allOf": [{"$ref": "#"}]}"##, b"{}"), "levels deep");
     let doubling =
         |at: usize| (at.to_string(), json!({"anyOf": vec![json!({"$ref": format!("#/$defs/{}", at - 1)}); 2]}));
     let definitions: Json = (1..=30).map(doubling).chain([("0".to_owned(), json!({}))]).collect();
@@ -139,7 +139,6 @@ fn protobuf_refuses_what_does_not_fit() {
     let protobuf = format::<ProtobufFormat>(&[]);
     refused(read(&protobuf, EVENT, &[0, 0x1a, 0x7f]), "message Event");
     refused(read(&protobuf, EVENT, &[2, 8]), "indexes [4]");
-    refused(read(&protobuf, EVENT, &[2, 2]), "contains itself");
     refused(write(&protobuf, EVENT, &connect(Json::Null, json!({"kind": "B"}))), "field kind:");
     refused(write(&protobuf, EVENT, &connect(Json::Null, json!({"name": "a", "id": 1}))), "oneof by");
     refused(protobuf.schema(None), "use.latest.version");
@@ -177,4 +176,103 @@ fn avro_writes_the_branch_of_the_values_own_type() {
         assert_eq!(write(&avro, &registered, &created).unwrap(), [2, 14]);
     }
     assert_eq!(write(&avro, r#"["float", "long"]"#, &connect(json!({"type": "int64"}), json!(7))).unwrap(), [2, 14]);
+}
+
+#[test]
+fn json_schema_validates_in_both_directions_when_asked() {
+    let schema = r#"{"properties": {"small": {"type": "integer", "minimum": 0}}}"#;
+    let (lenient, strict) =
+        (format::<JsonSchemaFormat>(&[]), format::<JsonSchemaFormat>(&["json.fail.invalid.schema"]));
+    let bytes = write(&lenient, schema, &row()).unwrap();
+    assert_eq!(payload(&read(&lenient, schema, &bytes).unwrap()), json!({"small": -3}));
+    let said = r#""/small" violates the keyword "minimum""#;
+    refused(write(&strict, schema, &row()), said);
+    refused(read(&strict, schema, &bytes), said);
+    let valid = read(&strict, schema, br#"{"small":3}"#).unwrap();
+    assert_eq!(write(&strict, schema, &valid).unwrap(), br#"{"small":3}"#);
+}
+
+#[test]
+fn json_schema_gives_sinks_no_default_for_a_null_that_is_kept() {
+    let json = format::<JsonSchemaFormat>(&["ignore.default.for.nullables"]);
+    let property = json!({"type": ["string", "null"], "default": "DE"});
+    let schema = json!({"properties": {"null": property, "missing": property}}).to_string();
+    assert_eq!(payload(&read(&json, &schema, br#"{"null": null}"#).unwrap()), json!({"null": null, "missing": "DE"}));
+}
+
+#[test]
+fn the_recursive_part_of_a_json_schema_is_json_and_a_shared_base_is_not() {
+    let json = format::<JsonSchemaFormat>(&["use.optional.for.nonrequired"]);
+    let base = json!({"$ref": "#/definitions/base"});
+    let properties = json!({"owner": base, "children": {"type": "array", "items": {"$ref": "#"}}});
+    let definitions = json!({"base": {"properties": {"id": {"type": "integer"}}}});
+    let schema = json!({"properties": properties, "allOf": [base], "definitions": definitions}).to_string();
+    let bytes = br#"{"owner":{"id":3},"children":[{"id":2,"children":[]}],"id":1}"#;
+    let found = read(&json, &schema, bytes).unwrap();
+    let Value::Struct(root) = &found.value else { panic!("{found:?}") };
+    assert!(matches!(root.values[0], Value::Struct(_)));
+    assert_eq!(root.values[1], Value::Array(vec![Value::string(r#"{"id":2,"children":[]}"#)]));
+    assert_eq!(write(&json, &schema, &found).unwrap(), bytes);
+}
+
+#[test]
+fn protobuf_has_structs_and_recursive_messages_as_json_in_both_directions() {
+    let file = "syntax = 'proto3'; import 'google/protobuf/struct.proto'; message Tree { enum Kind { Z = 0; A = 1; }
+        google.protobuf.Struct extra = 1; Tree left = 2; Kind kind = 3; map<int32, bytes> blobs = 4; repeated uint64 ids = 5; }";
+    let extra = json!({"a": [1, 0.5, null, "x", true], "b": {}});
+    let left = json!({"extra": null, "left": null, "kind": "A", "blobs": {"7": "/w=="}, "ids": [u64::MAX]});
+    let field = |name: &str| json!({"field": name, "type": "string", "name": "io.debezium.data.Json"});
+    let given = |left: Json| {
+        let schema = json!({"type": "struct", "fields": [field("extra"), field("left")]});
+        connect(schema, json!({"extra": extra.to_string(), "left": left.to_string()}))
+    };
+    let protobuf = format::<ProtobufFormat>(&[]);
+    let found = read(&protobuf, file, &write(&protobuf, file, &given(left.clone())).unwrap()).unwrap();
+    let Value::Struct(root) = &found.value else { panic!("{found:?}") };
+    assert_eq!(root.values[..2], [&extra, &left].map(|json| Value::string(json.to_string())));
+    assert!(root.schema.fields[..2].iter().all(|field| levada_formats::embedded_json::is_nested(&field.schema)));
+    assert_eq!(read(&protobuf, file, &write(&protobuf, file, &found).unwrap()).unwrap(), found);
+    refused(write(&protobuf, file, &given(json!({"kind": true}))), "field left.kind: a JSON boolean");
+    refused(write(&protobuf, file, &given(json!({"other": 1}))), "field left.other:");
+}
+
+#[test]
+fn protobuf_is_bounded_through_message_names() {
+    let file = |count: usize, fields: fn(usize) -> String| {
+        let messages: Vec<_> = (0..count).map(|at| format!("message M{at} {{ {} }}", fields(at + 1))).collect();
+        format!("syntax = 'proto3'; {} message M{count} {{}}", messages.concat())
+    };
+    let protobuf = format::<ProtobufFormat>(&[]);
+    refused(read(&protobuf, &file(300, |next| format!("M{next} a = 1;")), &[0]), "levels deep");
+    refused(read(&protobuf, &file(40, |next| format!("M{next} a = 1; M{next} b = 2;")), &[0]), "too large");
+}
+
+#[test]
+fn protobuf_reads_an_unset_message_as_an_empty_one_when_asked() {
+    let file = "syntax = 'proto3'; message A { B b = 1; } message B { int32 n = 1; }";
+    let empty = |keys| payload(&read(&format::<ProtobufFormat>(keys), file, &[0]).unwrap());
+    assert_eq!([empty(&[]), empty(&["generate.struct.for.nulls"])], [json!({"b": null}), json!({"b": {"n": 0}})]);
+}
+
+#[test]
+fn a_key_that_would_change_the_data_is_implemented_or_rejected() {
+    let create = |class: &str, key: &str, value: &str| {
+        crate::create(class, false, &Config::from_iter([(key.to_owned(), value.to_owned())])).map(drop)
+    };
+    refused(create("Avro", "context.name.strategy", "com.example.Mine"), "context.name.strategy is");
+    refused(create("JsonSchema", "preserve.additional.properties", "true"), "only false is supported");
+    refused(create("JsonSchema", "flatten.singleton.unions", "false"), "only true is supported");
+    create("Avro", "flatten.singleton.unions", "false").unwrap();
+    create("Protobuf", "context.name.strategy", "NullContextNameStrategy").unwrap();
+}
+
+#[test]
+fn an_avro_logical_type_does_not_reach_other_schemas() {
+    let avro =
+        read(&format::<AvroFormat>(&[]), r#"{"type": "long", "logicalType": "timestamp-micros"}"#, &[2]).unwrap();
+    let (json, mut scratch) = (JsonConverter::from_config(&Config::new()).unwrap(), Vec::new());
+    let envelope = json.from_connect("t", avro.schema.as_ref(), &avro.value, &mut scratch).unwrap().unwrap();
+    assert_eq!(envelope, br#"{"schema":{"type":"int64","optional":false},"payload":1}"#);
+    let generated = format::<JsonSchemaFormat>(&[]).schema(avro.schema.as_deref()).unwrap().0.schema;
+    assert_eq!(generated, r#"{"type":"integer","connect.type":"int64"}"#);
 }

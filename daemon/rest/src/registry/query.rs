@@ -73,8 +73,9 @@ pub(super) async fn schema_text(rest: &RestState, query: &Query, content: &Conte
     if query.first("format") != Some("serialized") {
         return Ok(content.schema.clone());
     }
-    let text = rest.schemas.read(|state| {
-        state.parse(content).and_then(|parsed| parsed.serialized()).map_err(RegistryError::InvalidSchema)
+    let content = content.clone();
+    let text = rest.schemas.compute(move |state| {
+        state.parse(&content).and_then(|parsed| parsed.serialized()).map_err(RegistryError::InvalidSchema)
     });
     Ok(text.await?)
 }

@@ -35,8 +35,8 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Result 
 
 pub(crate) async fn look_up(State(rest): State<RestState>, params: Params, query: Query, body: Object) -> Result {
     let (subject, content) = (needed(&params)?, body.content()?);
-    let with_deleted = query.flag("deleted", false);
-    let found = rest.schemas.read(|state| state.look_up(&subject, content, normalize(&query), with_deleted)).await?;
+    let (normalize, with_deleted) = (normalize(&query), query.flag("deleted", false));
+    let found = rest.schemas.compute(move |state| state.look_up(&subject, content, normalize, with_deleted)).await?;
     in_format(&rest, &query, &found).await
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn register(State(rest): State<RestState>, params: Params, quer
     let (subject, content) = (needed(&params)?, body.content()?);
     let (id, version) = (body.number("id").filter(|id| *id >= 0), body.number("version"));
     let new = Registration { content, id, version, normalize: normalize(&query) };
-    let made = rest.schemas.change(|state| state.register(&subject, new.clone())).await?;
+    let made = rest.schemas.register(subject, new).await?;
     in_format(&rest, &query, &made).await
 }
 
@@ -113,7 +113,8 @@ pub(crate) async fn delete_version(State(rest): State<RestState>, params: Params
 pub(crate) async fn check(State(rest): State<RestState>, params: Params, query: Query, body: Object) -> Result {
     let (subject, content) = (needed(&params)?, body.content()?);
     let which = if params.get(1).is_empty() { None } else { Some(which(&params)?) };
-    let checked = rest.schemas.read(|state| state.check(&subject, which, content, normalize(&query))).await?;
+    let normalize = normalize(&query);
+    let checked = rest.schemas.compute(move |state| state.check(&subject, which, content, normalize)).await?;
     let mut answer = json!({ "is_compatible": checked.is_compatible });
     if query.flag("verbose", false)
         && let Some(answer) = answer.as_object_mut()

@@ -1,15 +1,23 @@
 //! Reads Avro's binary form out of bytes that nobody vouches for (invariant 9).
 
-use crate::{FormatError, Result};
+use crate::{
+    FormatError, Result,
+    limits::{LimitError, MAX_VALUES},
+};
 use levada_connector_api::{Bytes, Str};
+
+/// Nulls and empty records take no bytes. A record may have this many values, and more in proportion to its bytes.
+const FREE_VALUES: usize = 16_384;
+const VALUES_PER_BYTE: usize = 32;
 
 /// Bytes and a place in them.
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     bytes: Bytes,
     at: usize,
-    /// List items so far that took no byte, in all blocks and lists together.
-    empty_items: usize,
+    /// Where the current record starts, and its values so far.
+    start: usize,
+    values: usize,
 }
 
 fn cut() -> FormatError {
@@ -19,7 +27,31 @@ fn cut() -> FormatError {
 impl Cursor {
     /// At the beginning.
     pub(super) fn new(bytes: Bytes) -> Self {
-        Self { bytes, at: 0, empty_items: 0 }
+        Self { bytes, ..Self::default() }
+    }
+
+    /// Starts to count the values of the next record.
+    pub(super) fn start_record(&mut self) {
+        (self.start, self.values) = (self.at, 0);
+    }
+
+    /// Counts values that were decoded.
+    #[inline]
+    pub(super) fn count(&mut self, values: usize) -> Result<()> {
+        self.values += values;
+        if self.values <= FREE_VALUES { Ok(()) } else { self.check_values() }
+    }
+
+    fn check_values(&self) -> Result<()> {
+        let bytes = self.at - self.start;
+        if self.values > MAX_VALUES {
+            return Err(FormatError::file(LimitError::Values.to_string()));
+        }
+        if self.values > FREE_VALUES + VALUES_PER_BYTE * bytes {
+            let text = format!("the record has too many empty items: {} values in {bytes} bytes", self.values);
+            return Err(FormatError::file(text));
+        }
+        Ok(())
     }
 
     /// How many bytes have not been read.
@@ -28,7 +60,7 @@ impl Cursor {
     }
 
     /// The next byte.
-    pub(super) fn byte(&mut self) -> Result<u8> {
+    fn byte(&mut self) -> Result<u8> {
         let byte = self.bytes.get(self.at).copied().ok_or_else(cut)?;
         self.at += 1;
         Ok(byte)
@@ -40,11 +72,34 @@ impl Cursor {
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             number |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
+            if byte & 0x80 == 0 && (shift < 63 || byte <= 1) {
                 return Ok((number >> 1) as i64 ^ -((number & 1) as i64));
             }
         }
         Err(FormatError::file("the Avro data is damaged: a number is too long"))
+    }
+
+    /// An integer of fewer than 64 bits, whose type is called `name`.
+    pub(super) fn narrow<T: TryFrom<i64>>(&mut self, name: &str) -> Result<T> {
+        let out_of_range =
+            |_| FormatError::file(format!("the Avro data is damaged: a number is out of range for {name}"));
+        T::try_from(self.long()?).map_err(out_of_range)
+    }
+
+    /// A `boolean`.
+    pub(super) fn boolean(&mut self) -> Result<bool> {
+        match self.byte()? {
+            byte @ (0 | 1) => Ok(byte == 1),
+            _ => Err(FormatError::file("the Avro data is damaged: a boolean is neither 0 nor 1")),
+        }
+    }
+
+    /// An index below `count`, into the branches of a union or the symbols of an enum.
+    pub(super) fn index(&mut self, count: usize, of: &str) -> Result<usize> {
+        let index = usize::try_from(self.long()?).ok().filter(|index| *index < count);
+        index.ok_or_else(|| {
+            FormatError::file(format!("the Avro data is damaged: an index is out of range for its {of} of {count}"))
+        })
     }
 
     /// The next `length` bytes, shared.
@@ -83,13 +138,8 @@ impl Cursor {
                 count = count.saturating_neg();
             }
             for _ in 0..count {
-                let before = self.at;
                 item(self)?;
-                // Items without any bytes could be endless.
-                self.empty_items += usize::from(self.at == before);
-                if self.empty_items > 1_000_000 {
-                    return Err(FormatError::file("the Avro data is damaged: a list has too many empty items"));
-                }
+                self.count(1)?;
             }
         }
     }
@@ -101,10 +151,10 @@ mod tests {
 
     #[test]
     fn empty_items_count_over_all_blocks() {
-        // A block of 524,288 items.
-        let block = [0x80_u8, 0x80, 0x40];
+        // A block of 8,192 items.
+        let block = [0x80_u8, 0x80, 0x01];
         let read = |blocks| Cursor::new([block.repeat(blocks), vec![0]].concat().into()).each(|_| Ok(()));
-        read(1).unwrap();
-        assert!(read(2).unwrap_err().to_string().contains("too many empty items"));
+        read(2).unwrap();
+        assert!(read(3).unwrap_err().to_string().contains("too many empty items"));
     }
 }

@@ -5,6 +5,7 @@ use super::{
     node::{Form, Node},
     schema::has_text_keys,
 };
+use crate::limits::{Expansion, VALUE_BYTES};
 use levada_connector_api::{Bytes, Field, Schema, Value};
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
@@ -54,8 +55,15 @@ pub(super) fn to_json(schema: &Schema, value: &Value, mapping: AvroMapping) -> O
     })
 }
 
-/// A default of a type; `None` where it does not fit.
-pub(super) fn from_json(node: &Node, json: &Json) -> Option<Value> {
+/// The bytes of a default, which has one character for each.
+pub(super) fn latin1(text: &str) -> Option<Vec<u8>> {
+    text.chars().map(|character| u8::try_from(character).ok()).collect()
+}
+
+/// A default of a type; `None` if it does not fit, or if it exceeds the limit of `expansion`.
+pub(super) fn from_json(node: &Node, json: &Json, expansion: &mut Expansion) -> Option<Value> {
+    expansion.add(VALUE_BYTES + json.as_str().map_or(0, str::len)).ok()?;
+    let mut part = |node: &Node, json: &Json| from_json(node, json, expansion);
     let whole = || json.as_i64();
     Some(match &*node.form {
         Form::Boolean => Value::Boolean(json.as_bool()?),
@@ -66,36 +74,30 @@ pub(super) fn from_json(node: &Node, json: &Json) -> Option<Value> {
         Form::Float => Value::Float32(json.as_f64()? as f32),
         Form::Double => Value::Float64(json.as_f64()?),
         Form::Text | Form::Enum(_) => Value::string(json.as_str()?),
-        Form::Bytes | Form::Fixed(_) => {
-            let bytes: Option<Vec<u8>> =
-                json.as_str()?.chars().map(|character| u8::try_from(u32::from(character)).ok()).collect();
-            Value::Bytes(Bytes::from(bytes?))
-        }
-        Form::Array(item) => {
-            Value::Array(json.as_array()?.iter().map(|json| from_json(item, json)).collect::<Option<_>>()?)
-        }
+        Form::Bytes | Form::Fixed(_) => Value::Bytes(Bytes::from(latin1(json.as_str()?)?)),
+        Form::Array(item) => Value::Array(json.as_array()?.iter().map(|json| part(item, json)).collect::<Option<_>>()?),
         Form::Map(item) => {
-            let entry = |(name, json): (&String, &Json)| Some((Value::string(name.as_str()), from_json(item, json)?));
+            let entry = |(name, json): (&String, &Json)| Some((Value::string(name.as_str()), part(item, json)?));
             Value::Map(json.as_object()?.iter().map(entry).collect::<Option<_>>()?)
         }
         Form::Entries(key, item) => {
-            let entry = |json: &Json| Some((from_json(key, json.get("key")?)?, from_json(item, json.get("value")?)?));
+            let entry = |json: &Json| Some((part(key, json.get("key")?)?, part(item, json.get("value")?)?));
             Value::Map(json.as_array()?.iter().map(entry).collect::<Option<_>>()?)
         }
         Form::Record(fields) => {
-            let field = |(node, field): (&Arc<Node>, &Field)| match (json.get(&field.name), &field.schema.default) {
-                (Some(json), _) => from_json(node, json),
-                (None, Some(default)) => Some(default.clone()),
-                (None, None) => node.schema.optional.then_some(Value::Null),
+            let object = json.as_object()?;
+            let field = |(node, field): (&Arc<Node>, &Field)| {
+                if let Some(json) = object.get(&field.name) {
+                    return from_json(node, json, expansion);
+                }
+                let default = node.default.as_ref().or(node.schema.optional.then_some(&Value::Null))?;
+                expansion.add_value(default).ok().map(|()| default.clone())
             };
             let values = fields.iter().zip(&node.schema.fields).map(field).collect::<Option<_>>()?;
-            json.as_object()?;
             Value::structure(Arc::clone(&node.schema), values)
         }
-        Form::Optional(_, _) if json.is_null() => Value::Null,
-        Form::Optional(_, other) => from_json(other, json)?,
-        Form::Null if json.is_null() => Value::Null,
-        Form::Union(_) if json.is_null() => Value::Null,
-        Form::Union(_) | Form::Null | Form::Anything => return None,
+        Form::Optional(..) | Form::Null | Form::Union(_) if json.is_null() => Value::Null,
+        Form::Optional(_, other) => part(other, json)?,
+        Form::Union(_) | Form::Null | Form::Anything | Form::Recursive(_) => return None,
     })
 }

@@ -12,8 +12,11 @@ mod node;
 mod parse;
 mod plan;
 mod reader;
+mod recursive;
 mod schema;
 mod schemaless;
+#[cfg(test)]
+mod tests;
 mod units;
 mod writer;
 
@@ -25,6 +28,9 @@ pub use schema::avro_schema;
 pub(crate) use writer::AvroWriter;
 pub use writer::{AvroCodec, AvroOptions};
 
+/// Parameter with an Avro logical type that Connect has no name for, such as `timestamp-micros`. It lets sinks choose a native
+/// type, and is left out wherever a schema is written.
+pub const LOGICAL_TYPE: &str = "levada.avro.logical.type";
 /// Where AvroData puts the names that it makes up.
 const NAMESPACE: &str = "io.confluent.connect.avro";
 /// Struct that stands for a union: a field for each branch, of which one is set.

@@ -1,9 +1,9 @@
 //! An Avro schema that was read: Connect's schema with the tree by which values are read and written.
 
-use super::{AvroMapping, decode::Cursor, parse::Parser, schemaless};
-use crate::{FormatError, Result};
-use levada_connector_api::{Bytes, Schema, Str, Value};
-use serde_json::Value as Json;
+use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
+use crate::{FormatError, Result, limits::STRUCT_VALUES};
+use levada_connector_api::{Bytes, Field, Schema, Str, Value};
+use levada_registry::avro;
 use std::sync::Arc;
 
 /// An Avro schema and what Connect makes of it.
@@ -15,8 +15,8 @@ pub struct AvroSchema(pub(super) Arc<Node>);
 pub(super) struct Node {
     pub schema: Arc<Schema>,
     pub form: Arc<Form>,
-    /// The unit of time that Avro's logical type names. Connect's schemas have no name for most of these types.
-    pub time_unit: Option<&'static str>,
+    /// What a record that lacks this field gets. Connect's schema may omit it, so that it does not replace an explicit null.
+    pub default: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -38,12 +38,28 @@ pub(super) enum Form {
     /// Entries whose keys are no texts.
     Entries(Arc<Node>, Arc<Node>),
     Record(Vec<Arc<Node>>),
-    /// Null and something else: the branch that is null, and the other.
+    /// Null and something else: the branch that is null, and the other. With -1, a union of one type.
     Optional(i64, Arc<Node>),
     /// A struct with a field for each branch that is not null.
     Union(Vec<Arc<Node>>),
     /// A value without a schema.
     Anything,
+    /// A record inside itself, as JSON text.
+    Recursive(Recursive),
+}
+
+/// The same error, about a field. Called from the inside out.
+#[cold]
+pub(super) fn inside(field: &str, error: FormatError) -> FormatError {
+    let within = |text: String| match text.strip_prefix("field ") {
+        Some(rest) => format!("field {field}.{rest}"),
+        None => format!("field {field}: {text}"),
+    };
+    match error {
+        FormatError::Record(text) => FormatError::Record(within(text)),
+        FormatError::File(text) => FormatError::File(within(text)),
+        other @ FormatError::Config(_) => other,
+    }
 }
 
 pub(super) fn wrong(reason: impl std::fmt::Display) -> FormatError {
@@ -53,12 +69,7 @@ pub(super) fn wrong(reason: impl std::fmt::Display) -> FormatError {
 impl AvroSchema {
     /// Reads a schema. Types that it uses may be defined by `others`, which are read first.
     pub fn parse(text: &str, others: &[&str], mapping: AvroMapping) -> Result<Self> {
-        let mut parser = Parser::new(mapping);
-        let parse = |text: &str| serde_json::from_str::<Json>(text).map_err(wrong);
-        for other in others {
-            parser.node(&parse(other)?, "", 0)?;
-        }
-        parser.node(&parse(text)?, "", 0).map(Self)
+        parse::root(avro::Schema::parse(text, others).map_err(wrong)?, mapping).map(Self)
     }
 
     /// The schema as Connect has it; `None` for values without one.
@@ -73,7 +84,7 @@ impl AvroSchema {
             return self;
         }
         let schema = Schema { version: Some(version), ..(*self.0.schema).clone() };
-        Self(Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&self.0.form), ..*self.0 }))
+        Self(Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&self.0.form), default: None }))
     }
 
     /// Whether values are bytes and nothing else: those come without their length in messages.
@@ -93,6 +104,7 @@ impl AvroSchema {
 
     /// The next value.
     pub(super) fn value(&self, cursor: &mut Cursor) -> Result<Value> {
+        cursor.start_record();
         self.0.value(cursor)
     }
 }
@@ -101,20 +113,17 @@ impl Node {
     fn value(&self, cursor: &mut Cursor) -> Result<Value> {
         Ok(match &*self.form {
             Form::Null => Value::Null,
-            Form::Boolean => Value::Boolean(cursor.byte()? != 0),
-            Form::Int8 => Value::Int8(cursor.long()? as i8),
-            Form::Int16 => Value::Int16(cursor.long()? as i16),
-            Form::Int32 => Value::Int32(cursor.long()? as i32),
+            Form::Boolean => Value::Boolean(cursor.boolean()?),
+            Form::Int8 => Value::Int8(cursor.narrow("int8")?),
+            Form::Int16 => Value::Int16(cursor.narrow("int16")?),
+            Form::Int32 => Value::Int32(cursor.narrow("int")?),
             Form::Int64 => Value::Int64(cursor.long()?),
             Form::Float => Value::Float32(f32::from_le_bytes(cursor.array()?)),
             Form::Double => Value::Float64(f64::from_le_bytes(cursor.array()?)),
             Form::Bytes => Value::Bytes(cursor.bytes()?),
             Form::Text => Value::String(cursor.text()?),
             Form::Fixed(length) => Value::Bytes(cursor.take(*length)?),
-            Form::Enum(symbols) => {
-                let symbol = usize::try_from(cursor.long()?).ok().and_then(|index| symbols.get(index));
-                Value::String(symbol.cloned().ok_or_else(|| wrong("a value is none of its enum"))?)
-            }
+            Form::Enum(symbols) => Value::String(symbols[cursor.index(symbols.len(), "enum")?].clone()),
             Form::Array(item) => {
                 let mut items = Vec::new();
                 cursor.each(|cursor| {
@@ -127,7 +136,7 @@ impl Node {
                 let mut entries = Vec::new();
                 cursor.each(|cursor| {
                     entries.push((Value::String(cursor.text()?), item.value(cursor)?));
-                    Ok(())
+                    cursor.count(1)
                 })?;
                 Value::Map(entries)
             }
@@ -135,24 +144,24 @@ impl Node {
                 let mut entries = Vec::new();
                 cursor.each(|cursor| {
                     entries.push((key.value(cursor)?, item.value(cursor)?));
-                    Ok(())
+                    cursor.count(1)
                 })?;
                 Value::Map(entries)
             }
             Form::Record(fields) => {
-                let values = fields.iter().map(|field| field.value(cursor)).collect::<Result<_>>()?;
+                let mut values = Vec::with_capacity(fields.len());
+                for (node, Field { name, .. }) in fields.iter().zip(&self.schema.fields) {
+                    values.push(node.value(cursor).map_err(|error| inside(name, error))?);
+                }
+                cursor.count(fields.len() + STRUCT_VALUES)?;
                 Value::structure(Arc::clone(&self.schema), values)
             }
             Form::Optional(null, other) => {
-                if cursor.long()? == *null {
-                    Value::Null
-                } else {
-                    other.value(cursor)?
-                }
+                let branches = if *null < 0 { 1 } else { 2 };
+                if cursor.index(branches, "union")? as i64 == *null { Value::Null } else { other.value(cursor)? }
             }
             Form::Union(branches) => {
-                let branch = usize::try_from(cursor.long()?).ok().filter(|index| *index < branches.len());
-                let branch = branch.ok_or_else(|| wrong("a value is none of its union"))?;
+                let branch = cursor.index(branches.len(), "union")?;
                 let mut values = Vec::new();
                 for (index, node) in branches.iter().enumerate() {
                     let value = if index == branch { node.value(cursor)? } else { Value::Null };
@@ -160,6 +169,7 @@ impl Node {
                         values.push(value);
                     }
                 }
+                cursor.count(branches.len() + STRUCT_VALUES)?;
                 if values.iter().all(Value::is_null) {
                     Value::Null
                 } else {
@@ -167,6 +177,7 @@ impl Node {
                 }
             }
             Form::Anything => schemaless::read(cursor, 0)?,
+            Form::Recursive(recursive) => recursive.read(cursor)?,
         })
     }
 }

@@ -1,79 +1,142 @@
-//! Avro's schemas as Connect's, with the tree by which values are read.
+//! Maps a parsed Avro schema to Connect's, with the tree by which values are read.
 
 use super::{
-    AvroMapping, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, MAX_DEPTH, NAMESPACE, PRECISION, RECORD_DOC, UNION,
+    AvroMapping, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, LOGICAL_TYPE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
     USUAL_PRECISION, default,
     node::{Form, Node, wrong},
+    recursive::Recursive,
     schemaless::ANYTHING,
     units,
 };
-use crate::Result;
+use crate::{Result, embedded_json, limits::Expansion};
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value, logical};
-use serde_json::{Map, Value as Json};
-use std::{collections::HashMap, sync::Arc};
+use levada_registry::avro::{self, Attributes, Definition, Kind, Named, Type};
+use serde_json::Value as Json;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
-/// Reads schemas that may use each other's types.
-pub(super) struct Parser {
-    /// Records, enums and fixed ones by their full names; `None` while they are read.
-    named: HashMap<String, Option<Arc<Node>>>,
-    mapping: AvroMapping,
+/// The tree of a whole schema. Its depth and its expanded size are bounded, and so is every walk over it (invariant 9).
+pub(super) fn root(schema: avro::Schema, mapping: AvroMapping) -> Result<Arc<Node>> {
+    let schema = Arc::new(schema);
+    let mut mapper =
+        Mapper { source: &schema, named: HashMap::new(), mapping, expansion: Expansion::default(), deepest: 0 };
+    mapper.node(&schema.root, 0)
 }
 
-impl Parser {
-    pub(super) fn new(mapping: AvroMapping) -> Self {
-        Self { named: HashMap::new(), mapping }
+struct Mapper<'a> {
+    source: &'a Arc<avro::Schema>,
+    /// Named types by their index; `None` while a record's fields are mapped.
+    named: HashMap<usize, Option<Mapped>>,
+    mapping: AvroMapping,
+    expansion: Expansion,
+    /// The greatest depth inside the current named type.
+    deepest: usize,
+}
+
+/// A named type. Its uses share the node, and each counts in full.
+#[derive(Clone)]
+struct Mapped {
+    node: Arc<Node>,
+    levels: usize,
+    bytes: usize,
+}
+
+impl Mapper<'_> {
+    fn count(&mut self, depth: usize, bytes: usize) -> Result<()> {
+        self.deepest = self.deepest.max(depth);
+        self.expansion.count(depth, bytes).map_err(wrong)
     }
 
-    pub(super) fn node(&mut self, json: &Json, space: &str, depth: u32) -> Result<Arc<Node>> {
-        if depth > MAX_DEPTH {
-            return Err(wrong(format!("it is nested deeper than {MAX_DEPTH} levels")));
-        }
-        match json {
-            Json::String(name) => match primitive(name) {
-                Some((kind, form)) => Ok(node_of(Schema::new(kind), form)),
-                None => match self.named.get(&full_name(name, space)).or_else(|| self.named.get(name)) {
-                    Some(Some(known)) => Ok(Arc::clone(known)),
-                    Some(None) => Err(wrong(format!("{name} is part of itself, which Connect's schemas can't say"))),
-                    None => Err(wrong(format!("there is no type {name}"))),
-                },
+    /// A new node, with the attributes of its type.
+    fn finish(&mut self, mut schema: Schema, form: Form, attributes: &Attributes) -> Result<Arc<Node>> {
+        self.attributes(attributes, &mut schema);
+        let parameters: usize = schema.parameters.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
+        let texts = [&schema.name, &schema.doc].into_iter().flatten().chain(schema.fields.iter().map(|it| &it.name));
+        self.expansion.add(parameters + texts.map(String::len).sum::<usize>()).map_err(wrong)?;
+        let node = node_of(schema, form);
+        Ok(match self.default(&node, attributes.get("connect.default"))? {
+            Some(default) => {
+                let schema = Schema { default: Some(default.clone()), ..(*node.schema).clone() };
+                Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form), default: Some(default) })
+            }
+            None => node,
+        })
+    }
+
+    /// A default that does not fit its type is ignored, as is a null.
+    fn default(&mut self, node: &Node, json: Option<&Json>) -> Result<Option<Value>> {
+        let default = json.and_then(|json| default::from_json(node, json, &mut self.expansion));
+        self.expansion.add(0).map_err(wrong)?;
+        Ok(default.filter(|default| !default.is_null()))
+    }
+
+    fn node(&mut self, of: &Type, depth: usize) -> Result<Arc<Node>> {
+        self.count(depth, 0)?;
+        let plain = |kind, form| (Schema::new(kind), form);
+        let (schema, form) = match &of.kind {
+            Kind::Null => return Ok(node_of(Schema::new(SchemaType::String).optional(), Form::Null)),
+            Kind::Union(branches) => return self.union(branches, depth),
+            Kind::Named(index) => return self.named(*index, depth),
+            Kind::Boolean => plain(SchemaType::Boolean, Form::Boolean),
+            Kind::Int => match of.attributes.get("connect.type").and_then(Json::as_str) {
+                Some("int8") => plain(SchemaType::Int8, Form::Int8),
+                Some("int16") => plain(SchemaType::Int16, Form::Int16),
+                _ => plain(SchemaType::Int32, Form::Int32),
             },
-            Json::Array(branches) => self.union(branches, space, depth),
-            Json::Object(object) => self.object(object, space, depth),
-            _ => Err(wrong("a type is neither a name, a list nor an object")),
-        }
+            Kind::Long => plain(SchemaType::Int64, Form::Int64),
+            Kind::Float => plain(SchemaType::Float32, Form::Float),
+            Kind::Double => plain(SchemaType::Float64, Form::Double),
+            Kind::Bytes => plain(SchemaType::Bytes, Form::Bytes),
+            Kind::String => plain(SchemaType::String, Form::Text),
+            Kind::Array(items) => self.array(items, depth)?,
+            Kind::Map(values) => {
+                let values = self.node(values, depth + 1)?;
+                let key = Arc::new(Schema::new(SchemaType::String));
+                (Schema::map(key, Arc::clone(&values.schema)), Form::Map(values))
+            }
+        };
+        self.finish(schema, form, &of.attributes)
     }
 
-    fn union(&mut self, branches: &[Json], space: &str, depth: u32) -> Result<Arc<Node>> {
-        let nodes = branches.iter().map(|branch| self.node(branch, space, depth + 1)).collect::<Result<Vec<_>>>()?;
+    fn union(&mut self, branches: &[Type], depth: usize) -> Result<Arc<Node>> {
+        let nodes = branches.iter().map(|branch| self.node(branch, depth + 1)).collect::<Result<Vec<_>>>()?;
         let null = nodes.iter().position(|node| matches!(*node.form, Form::Null));
-        if let ([one, other], Some(null)) = (nodes.as_slice(), null) {
-            let other = if null == 0 { other } else { one };
-            let schema = Schema { optional: true, ..(*other.schema).clone() };
-            return Ok(node_of(schema, Form::Optional(null as i64, Arc::clone(other))));
-        }
-        if let ([one], None, true) = (nodes.as_slice(), null, self.mapping.flatten_singleton_unions) {
+        let (schema, null, inner) = match (nodes.as_slice(), null) {
+            ([_, other], Some(null @ 0)) | ([other, _], Some(null)) => {
+                let default = other.schema.default.clone().filter(|_| !self.mapping.keep_nulls);
+                (Schema { optional: true, default, ..(*other.schema).clone() }, null as i64, other)
+            }
             // Its values have the number of the branch before them: a union of one, whose value is taken out of it.
-            return Ok(node_of((*one.schema).clone(), Form::Optional(-1, Arc::clone(one))));
-        }
-        let mut schema = Schema::new(SchemaType::Struct).named(UNION);
-        schema.optional = null.is_some();
+            ([one], None) if self.mapping.flatten_singleton_unions => ((*one.schema).clone(), -1, one),
+            _ => return self.union_struct(nodes, null.is_some()),
+        };
+        let form = Arc::new(Form::Optional(null, Arc::clone(inner)));
+        Ok(Arc::new(Node { schema: Arc::new(schema), form, default: inner.default.clone() }))
+    }
+
+    fn union_struct(&mut self, nodes: Vec<Arc<Node>>, optional: bool) -> Result<Arc<Node>> {
+        let (mut schema, mut names) =
+            (Schema { optional, ..Schema::new(SchemaType::Struct).named(UNION) }, HashSet::new());
         for node in nodes.iter().filter(|node| !matches!(*node.form, Form::Null)) {
             let name = self.branch_name(node);
-            if schema.field(&name).is_some() {
+            if !names.insert(name.clone()) {
                 return Err(wrong(format!("a union has two types that Connect would name {name}")));
             }
-            let optional = Arc::new(Schema { optional: true, ..(*node.schema).clone() });
+            // A default would make a branch look set.
+            let optional = Arc::new(Schema { optional: true, default: None, ..(*node.schema).clone() });
             schema.fields.push(Field { name, schema: optional });
         }
-        Ok(node_of(schema, Form::Union(nodes)))
+        self.finish(schema, Form::Union(nodes), &Attributes::new())
     }
 
     /// The field that stands for a branch: Avro's name of the type, or a named type's own.
     fn branch_name(&self, node: &Node) -> String {
         let named = match &*node.form {
-            Form::Record(_) => node.schema.name.as_deref(),
+            Form::Record(_) | Form::Fixed(_) => node.schema.name.as_deref(),
             Form::Enum(_) => node.schema.parameters.get(ENUM).map(String::as_str),
-            Form::Fixed(_) => node.schema.name.as_deref(),
+            Form::Recursive(recursive) => Some(recursive.name()),
             _ => None,
         };
         let name = match named {
@@ -84,72 +147,13 @@ impl Parser {
         name.to_owned()
     }
 
-    fn object(&mut self, object: &Map<String, Json>, space: &str, depth: u32) -> Result<Arc<Node>> {
-        let text = |name: &str| object.get(name).and_then(Json::as_str);
-        let name = text("name").map(|name| full_name(name, text("namespace").unwrap_or(space)));
-        let (mut schema, form) = match text("type") {
-            Some("record" | "error") => return self.record(object, space, depth),
-            Some("array") => self.list(object, space, depth)?,
-            Some("map") => {
-                let item = self.node(object.get("values").unwrap_or(&Json::Null), space, depth + 1)?;
-                let key = Arc::new(Schema::new(SchemaType::String));
-                (Schema::map(key, Arc::clone(&item.schema)), Form::Map(item))
-            }
-            Some("enum") => self.symbols(object, name.as_deref().unwrap_or_default()),
-            Some("fixed") => {
-                let size =
-                    object.get("size").and_then(Json::as_u64).ok_or_else(|| wrong("a fixed type has no size"))?;
-                let mut schema = Schema::new(SchemaType::Bytes);
-                schema.name.clone_from(&name);
-                schema.parameters.insert(FIXED_SIZE.to_owned(), size.to_string());
-                (schema, Form::Fixed(size as usize))
-            }
-            _ => {
-                let inner = self.node(object.get("type").unwrap_or(&Json::Null), space, depth + 1)?;
-                let narrow = match text("connect.type") {
-                    Some("int8") => Some((SchemaType::Int8, Form::Int8)),
-                    Some("int16") => Some((SchemaType::Int16, Form::Int16)),
-                    _ => None,
-                };
-                match (narrow, &*inner.form) {
-                    (Some((kind, form)), Form::Int32) => (Schema::new(kind), form),
-                    (_, form) => match simple(form) {
-                        Some(form) => ((*inner.schema).clone(), form),
-                        None => return Ok(inner),
-                    },
-                }
-            }
-        };
-        self.attributes(object, &mut schema);
-        let time_unit = text("logicalType").and_then(|logical| units::of_logical_type(logical, schema.kind));
-        let node = Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), time_unit });
-        let node = with_default(node, object.get("connect.default"));
-        if let Some(name) = name {
-            self.named.insert(name, Some(Arc::clone(&node)));
-        }
-        Ok(node)
-    }
-
-    fn symbols(&self, object: &Map<String, Json>, name: &str) -> (Schema, Form) {
-        let symbols = object.get("symbols").and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str);
-        let symbols: Vec<Str> = symbols.map(Str::from).collect();
-        let mut schema = Schema::new(SchemaType::String).named(name);
-        if self.mapping.connect_meta_data {
-            schema.parameters.insert(ENUM.to_owned(), name.to_owned());
-            for symbol in &symbols {
-                schema.parameters.insert(format!("{ENUM}.{symbol}"), symbol.as_str().to_owned());
-            }
-        }
-        (schema, Form::Enum(symbols))
-    }
-
-    fn list(&mut self, object: &Map<String, Json>, space: &str, depth: u32) -> Result<(Schema, Form)> {
-        let items = object.get("items").unwrap_or(&Json::Null);
-        let item = self.node(items, space, depth + 1)?;
-        let text = |name: &str| items.get(name).and_then(Json::as_str);
-        let own = text("connect.internal.type") == Some("MapEntry")
+    fn array(&mut self, items: &Type, depth: usize) -> Result<(Schema, Form)> {
+        let item = self.node(items, depth + 1)?;
+        let is_marked =
+            |index| self.source.named(index).attributes.get("connect.internal.type") == Some(&"MapEntry".into());
+        let is_entry = matches!(items.kind, Kind::Named(index) if is_marked(index))
             || item.schema.name.as_deref().is_some_and(|name| name.starts_with(&format!("{NAMESPACE}.MapEntry")));
-        if let (true, Form::Record(fields)) = (own, &*item.form)
+        if let (true, Form::Record(fields)) = (is_entry, &*item.form)
             && let [key, value] = fields.as_slice()
         {
             let mut schema = Schema::map(Arc::clone(&key.schema), Arc::clone(&value.schema));
@@ -159,60 +163,93 @@ impl Parser {
         Ok((Schema::array(Arc::clone(&item.schema)), Form::Array(item)))
     }
 
-    fn record(&mut self, object: &Map<String, Json>, space: &str, depth: u32) -> Result<Arc<Node>> {
-        let text = |name: &str| object.get(name).and_then(Json::as_str);
-        let name = full_name(text("name").unwrap_or_default(), text("namespace").unwrap_or(space));
-        if name == ANYTHING {
-            let node = node_of(Schema::new(SchemaType::Struct).named(ANYTHING).optional(), Form::Anything);
-            self.named.insert(name, Some(Arc::clone(&node)));
-            return Ok(node);
-        }
-        let space = name.rsplit_once('.').map_or("", |(space, _)| space).to_owned();
-        self.named.insert(name.clone(), None);
-        let (mut schema, mut nodes) = (Schema::new(SchemaType::Struct), Vec::new());
-        let docs = self.mapping.connect_meta_data;
-        if let Some(doc) = text("doc").filter(|_| docs) {
-            schema.parameters.insert(RECORD_DOC.to_owned(), doc.to_owned());
-        }
-        for field in object.get("fields").and_then(Json::as_array).into_iter().flatten() {
-            let node = self.node(field.get("type").unwrap_or(&Json::Null), &space, depth + 1)?;
-            let name = field.get("name").and_then(Json::as_str).ok_or_else(|| wrong("a field has no name"))?;
-            if let Some(doc) = field.get("doc").and_then(Json::as_str).filter(|_| docs) {
-                schema.parameters.insert(format!("{FIELD_DOC}{name}"), doc.to_owned());
+    fn named(&mut self, index: usize, depth: usize) -> Result<Arc<Node>> {
+        let source = self.source;
+        match self.named.get(&index).cloned() {
+            Some(Some(Mapped { node, levels, bytes })) => return self.count(depth + levels, bytes).map(|()| node),
+            Some(None) => {
+                let form = Form::Recursive(Recursive { schema: Arc::clone(source), index });
+                return Ok(node_of(embedded_json::schema(), form));
             }
-            let node = self.with_field_default(node, field.get("default"));
-            schema.fields.push(Field { name: name.to_owned(), schema: Arc::clone(&node.schema) });
-            nodes.push(node);
-        }
-        // The name that AvroData makes up stands for none.
-        let made_up = name.starts_with(&format!("{NAMESPACE}.ConnectDefault"));
-        schema.name = (!made_up).then(|| name.clone());
-        self.attributes(object, &mut schema);
-        let node = with_default(node_of(schema, Form::Record(nodes)), object.get("connect.default"));
-        self.named.insert(name, Some(Arc::clone(&node)));
+            None => self.named.insert(index, None),
+        };
+        let (outer_deepest, bytes_before) = (std::mem::replace(&mut self.deepest, depth), self.expansion.bytes());
+        let node = self.definition(source.named(index), depth)?;
+        let (levels, bytes) = (self.deepest - depth, self.expansion.bytes() - bytes_before);
+        self.deepest = self.deepest.max(outer_deepest);
+        self.named.insert(index, Some(Mapped { node: Arc::clone(&node), levels, bytes }));
         Ok(node)
     }
 
-    /// A field's type with the field's own default. One that the type does not bring itself is marked, so that the same
-    /// Avro schema is made of Connect's again.
-    fn with_field_default(&self, node: Arc<Node>, default: Option<&Json>) -> Arc<Node> {
-        let Some(default) = default.filter(|default| !default.is_null()) else { return node };
-        if node.schema.default.is_some() {
-            return node;
+    fn definition(&mut self, named: &Named, depth: usize) -> Result<Arc<Node>> {
+        let (schema, form) = match &named.definition {
+            Definition::Record(_) if named.name == ANYTHING => {
+                return Ok(node_of(Schema::new(SchemaType::Struct).named(ANYTHING).optional(), Form::Anything));
+            }
+            Definition::Record(fields) => self.record(named, fields, depth)?,
+            Definition::Enum { symbols, .. } => self.symbols(&named.name, symbols)?,
+            Definition::Fixed(size) => {
+                let mut schema = Schema::new(SchemaType::Bytes).named(&named.name);
+                schema.parameters.insert(FIXED_SIZE.to_owned(), size.to_string());
+                (schema, Form::Fixed(*size as usize))
+            }
+        };
+        self.finish(schema, form, &named.attributes)
+    }
+
+    fn symbols(&mut self, name: &str, symbols: &[String]) -> Result<(Schema, Form)> {
+        self.expansion.add(symbols.iter().map(|symbol| 32 + symbol.len()).sum()).map_err(wrong)?;
+        let mut schema = Schema::new(SchemaType::String).named(name);
+        if self.mapping.connect_meta_data {
+            schema.parameters.insert(ENUM.to_owned(), name.to_owned());
+            schema.parameters.extend(symbols.iter().map(|symbol| (format!("{ENUM}.{symbol}"), symbol.clone())));
         }
-        let node = with_default(node, Some(default));
-        if node.schema.default.is_none() || !self.mapping.connect_meta_data {
-            return node;
+        Ok((schema, Form::Enum(symbols.iter().map(|symbol| Str::from(symbol.as_str())).collect())))
+    }
+
+    fn record(&mut self, named: &Named, fields: &[avro::Field], depth: usize) -> Result<(Schema, Form)> {
+        let (mut schema, mut nodes, mut names) = (Schema::new(SchemaType::Struct), Vec::new(), HashSet::new());
+        let docs = self.mapping.connect_meta_data;
+        schema.parameters.extend(named.doc.clone().filter(|_| docs).map(|doc| (RECORD_DOC.to_owned(), doc)));
+        for avro::Field { name, doc, schema: of, default, .. } in fields {
+            if !names.insert(name) {
+                return Err(wrong(format!("the record {} has two fields {name}", named.name)));
+            }
+            schema.parameters.extend(doc.clone().filter(|_| docs).map(|doc| (format!("{FIELD_DOC}{name}"), doc)));
+            let node = self.node(of, depth + 1)?;
+            let node = self.with_field_default(node, default.as_ref())?;
+            schema.fields.push(Field { name: name.clone(), schema: Arc::clone(&node.schema) });
+            nodes.push(node);
         }
-        let mut schema = (*node.schema).clone();
-        schema.parameters.insert(FIELD_DEFAULT.to_owned(), "true".to_owned());
-        Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form), ..*node })
+        // The name that AvroData makes up stands for none.
+        let made_up = named.name.starts_with(&format!("{NAMESPACE}.ConnectDefault"));
+        schema.name = (!made_up).then(|| named.name.clone());
+        Ok((schema, Form::Record(nodes)))
+    }
+
+    /// A field's type with the field's own default, unless the type has one.
+    ///
+    /// Connect puts a schema's default in place of a null, while Avro uses it only for a missing field. So, as in AvroData, the
+    /// Connect schema of a nullable field does not get it. That of another field is marked, so that the same Avro schema is
+    /// made of it again.
+    fn with_field_default(&mut self, node: Arc<Node>, json: Option<&Json>) -> Result<Arc<Node>> {
+        let Some(default) = self.default(&node, json.filter(|_| node.default.is_none()))? else { return Ok(node) };
+        let mut schema = Arc::clone(&node.schema);
+        if !schema.optional {
+            let schema = Arc::make_mut(&mut schema);
+            schema.default = Some(default.clone());
+            if self.mapping.connect_meta_data {
+                schema.parameters.insert(FIELD_DEFAULT.to_owned(), "true".to_owned());
+            }
+        }
+        Ok(Arc::new(Node { schema, form: Arc::clone(&node.form), default: Some(default) }))
     }
 
     /// What Avro's logical types and AvroData's own attributes say.
-    fn attributes(&self, object: &Map<String, Json>, schema: &mut Schema) {
+    fn attributes(&self, object: &Attributes, schema: &mut Schema) {
         let named_microseconds = self.mapping.named_microseconds;
-        let logical = match (object.get("logicalType").and_then(Json::as_str), schema.kind) {
+        let logical_type = object.get("logicalType").and_then(Json::as_str);
+        let logical = match (logical_type, schema.kind) {
             (Some("decimal"), SchemaType::Bytes) => {
                 let number = |name: &str| object.get(name).and_then(Json::as_i64);
                 schema.parameters.insert("scale".to_owned(), number("scale").unwrap_or(0).to_string());
@@ -229,6 +266,12 @@ impl Parser {
             (Some("timestamp-micros"), SchemaType::Int64) if named_microseconds => "io.debezium.time.MicroTimestamp",
             _ => "",
         };
+        if let Some(name) = logical_type.filter(|_| !logical::is_logical(logical))
+            && (units::of_logical_type(name, schema.kind).is_some()
+                || (name, schema.kind) == ("uuid", SchemaType::String))
+        {
+            schema.parameters.insert(LOGICAL_TYPE.to_owned(), name.to_owned());
+        }
         if !logical.is_empty() {
             (schema.name, schema.version) = (Some(logical.to_owned()), Some(1));
         }
@@ -252,29 +295,7 @@ impl Parser {
 }
 
 fn node_of(schema: Schema, form: Form) -> Arc<Node> {
-    Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), time_unit: None })
-}
-
-/// The same type with a default, where that is one of it.
-fn with_default(node: Arc<Node>, json: Option<&Json>) -> Arc<Node> {
-    let Some(default) = json.and_then(|json| default::from_json(&node, json)) else { return node };
-    let default = Some(default).filter(|default| *default != Value::Null);
-    let schema = Schema { default, ..(*node.schema).clone() };
-    Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&node.form), ..*node })
-}
-
-fn primitive(name: &str) -> Option<(SchemaType, Form)> {
-    Some(match name {
-        "null" => (SchemaType::String, Form::Null),
-        "boolean" => (SchemaType::Boolean, Form::Boolean),
-        "int" => (SchemaType::Int32, Form::Int32),
-        "long" => (SchemaType::Int64, Form::Int64),
-        "float" => (SchemaType::Float32, Form::Float),
-        "double" => (SchemaType::Float64, Form::Double),
-        "bytes" => (SchemaType::Bytes, Form::Bytes),
-        "string" => (SchemaType::String, Form::Text),
-        _ => return None,
-    })
+    Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), default: None })
 }
 
 /// Avro's name of a type.
@@ -291,24 +312,6 @@ pub(super) fn avro_type(kind: SchemaType) -> &'static str {
         SchemaType::Map => "map",
         SchemaType::Struct => "record",
     }
-}
-
-/// The form of a type without parts.
-fn simple(form: &Form) -> Option<Form> {
-    Some(match form {
-        Form::Boolean => Form::Boolean,
-        Form::Int32 => Form::Int32,
-        Form::Int64 => Form::Int64,
-        Form::Float => Form::Float,
-        Form::Double => Form::Double,
-        Form::Bytes => Form::Bytes,
-        Form::Text => Form::Text,
-        _ => return None,
-    })
-}
-
-fn full_name(name: &str, space: &str) -> String {
-    if name.contains('.') || space.is_empty() { name.to_owned() } else { format!("{space}.{name}") }
 }
 
 #[cfg(test)]

@@ -6,11 +6,12 @@
 use super::{
     AvroMapping, UNION,
     encode::{block, bytes, long},
-    node::{AvroSchema, Form, Node},
+    node::{AvroSchema, Form, Node, inside},
+    recursive::Recursive,
     schema::scrubbed,
     schemaless, units,
 };
-use crate::{FormatError, Result};
+use crate::{FormatError, Result, embedded_json};
 use levada_connector_api::{Schema, SchemaType, Str, Value};
 use std::{collections::HashMap, sync::Arc};
 
@@ -31,6 +32,8 @@ enum What {
     Boolean,
     /// An `int` or `long` of any whole number.
     Whole,
+    /// An `int` that Connect reads as an integer of so many bits.
+    Narrow(u32),
     Float,
     Double,
     Bytes,
@@ -50,6 +53,9 @@ enum What {
     /// For each field of the union's struct the number of its branch.
     Union(Option<i64>, Vec<(i64, Step)>),
     Anything,
+    Null,
+    /// With the Connect schema of the values.
+    Recursive(Recursive, Box<Schema>),
 }
 
 /// A field of an Avro record.
@@ -100,6 +106,8 @@ impl Step {
             (What::Whole, Value::Int16(number)) => long(i64::from(*number), out),
             (What::Whole, Value::Int32(number)) => long(i64::from(*number), out),
             (What::Whole, Value::Int64(number)) => long(*number, out),
+            (What::Narrow(bits), Value::Int16(number)) => narrow(i64::from(*number), *bits, out)?,
+            (What::Narrow(bits), Value::Int32(number)) => narrow(i64::from(*number), *bits, out)?,
             (What::Float, Value::Float32(number)) => out.extend_from_slice(&number.to_le_bytes()),
             (What::Float, whole) => out.extend_from_slice(&(number(whole)? as f32).to_le_bytes()),
             (What::Double, Value::Float64(number)) => out.extend_from_slice(&number.to_le_bytes()),
@@ -127,7 +135,7 @@ impl Step {
             (What::Map(item), Value::Map(entries)) => {
                 block(entries.len(), out);
                 for (key, value) in entries {
-                    let Value::String(key) = key else { return Err(unfit("text as the key of a map")) };
+                    let Value::String(key) = key else { return Err(unfit(key, "string as the key of a map")) };
                     bytes(key.as_bytes(), out);
                     item.write(value, out)?;
                 }
@@ -146,7 +154,10 @@ impl Step {
                     match slot {
                         Slot::Constant(bytes) => out.extend_from_slice(bytes),
                         Slot::Field(index, name, step) => {
-                            let value = structure.values.get(*index).ok_or_else(|| unfit("struct of its schema"))?;
+                            let value = structure
+                                .values
+                                .get(*index)
+                                .ok_or_else(|| unfit(value, "a struct with more fields"))?;
                             step.write(value, out).map_err(|error| inside(name, error))?;
                         }
                     }
@@ -170,8 +181,12 @@ impl Step {
                 }
             }
             (What::Anything, value) => schemaless::write(value, 0, out)?,
+            (What::Null, Value::Null) => {}
             (_, Value::Null) => return Err(FormatError::record("a null stands where its schema allows none")),
-            (what, _) => return Err(unfit(what.name())),
+            (What::Recursive(recursive, schema), value) => {
+                recursive.write(&embedded_json::to_json(value, Some(schema))?, out)?;
+            }
+            (what, _) => return Err(unfit(value, what.name())),
         }
         Ok(())
     }
@@ -181,20 +196,30 @@ impl What {
     fn name(&self) -> &'static str {
         match self {
             Self::Boolean => "boolean",
-            Self::Whole => "whole number",
+            Self::Null => "null",
+            Self::Whole | Self::Narrow(_) => "integer",
             Self::Float | Self::Double => "number",
             Self::Bytes | Self::Raw | Self::Fixed(_) | Self::FixedDecimal(_) => "bytes",
-            Self::Text | Self::Enum(_) => "text",
-            Self::Array(_) => "list",
+            Self::Text | Self::Enum(_) => "string",
+            Self::Array(_) => "array",
             Self::Map(_) | Self::Entries(..) => "map",
-            Self::Record(_) | Self::Union(..) => "struct",
+            Self::Record(_) | Self::Union(..) | Self::Recursive(..) => "struct",
             Self::Optional(..) | Self::Anything => "value",
         }
     }
 }
 
-fn unfit(wanted: &str) -> FormatError {
-    FormatError::record(format!("a value is no {wanted}, as its schema says"))
+fn unfit(found: &Value, wanted: &str) -> FormatError {
+    let found = embedded_json::value_type(found);
+    FormatError::record(format!("the value is of type {found}, and its schema requires {wanted}"))
+}
+
+fn narrow(number: i64, bits: u32, out: &mut Vec<u8>) -> Result<()> {
+    if !matches!(number >> (bits - 1), 0 | -1) {
+        return Err(FormatError::record(format!("the number is out of range for the Avro schema's type int{bits}")));
+    }
+    long(number, out);
+    Ok(())
 }
 
 fn number(value: &Value) -> Result<f64> {
@@ -204,7 +229,7 @@ fn number(value: &Value) -> Result<f64> {
         Value::Int32(number) => f64::from(*number),
         Value::Int64(number) => *number as f64,
         Value::Null => return Err(FormatError::record("a null stands where its schema allows none")),
-        _ => return Err(unfit("number")),
+        _ => return Err(unfit(value, "number")),
     })
 }
 
@@ -216,16 +241,6 @@ fn fixed(size: usize, raw: &[u8], out: &mut Vec<u8>) -> Result<()> {
     out.resize(out.len() + missing, sign);
     out.extend_from_slice(raw);
     Ok(())
-}
-
-fn inside(field: &str, error: FormatError) -> FormatError {
-    match error {
-        FormatError::Record(text) => match text.strip_prefix("field ") {
-            Some(rest) => FormatError::Record(format!("field {field}.{rest}")),
-            None => FormatError::Record(format!("field {field}: {text}")),
-        },
-        other => other,
-    }
 }
 
 fn step(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<Step> {
@@ -248,7 +263,13 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
     units::check(schema, node)?;
     use SchemaType::{Array, Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, Map, String, Struct};
     Ok(match (&*node.form, schema.kind) {
+        (Form::Null, _) if schema.optional => What::Null,
+        (Form::Recursive(recursive), kind) if matches!(kind, Struct | Map) || embedded_json::holds_json(schema) => {
+            What::Recursive(recursive.clone(), Box::new(schema.clone()))
+        }
         (Form::Boolean, Boolean) => What::Boolean,
+        (Form::Int8, Int16 | Int32) => What::Narrow(8),
+        (Form::Int16, Int32) => What::Narrow(16),
         (Form::Int8 | Form::Int16 | Form::Int32, Int8 | Int16 | Int32)
         | (Form::Int64, Int8 | Int16 | Int32 | Int64) => What::Whole,
         (Form::Float, Int8 | Int16 | Int32 | Int64 | Float32) => What::Float,
@@ -272,6 +293,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
             let null = branches.iter().position(|branch| matches!(*branch.form, Form::Null)).map(|at| at as i64);
             let fits = |(at, branch): (usize, &Arc<Node>)| Some((at as i64, step(branch, schema, mapping).ok()?));
             let mut ranked: Vec<_> = branches.iter().enumerate().collect();
+            ranked.retain(|(_, branch)| !matches!(*branch.form, Form::Null));
             ranked.sort_by_key(|(_, branch)| (branch.schema.kind != schema.kind, branch.schema.name != schema.name));
             let (branch, step) = ranked.into_iter().find_map(fits).ok_or_else(|| mismatch(node, schema))?;
             What::Optional(null.unwrap_or(-1), branch, Box::new(step))
@@ -295,7 +317,7 @@ fn mismatch(node: &Node, schema: &Schema) -> FormatError {
         Form::Enum(_) => "enum",
         Form::Array(_) | Form::Entries(..) => "array",
         Form::Map(_) => "map",
-        Form::Record(_) => "record",
+        Form::Record(_) | Form::Recursive(_) => "record",
         Form::Optional(..) | Form::Union(_) | Form::Anything => "union",
     };
     FormatError::record(format!("the record has a value of type {found}, and the Avro schema wants {wanted}"))
@@ -303,19 +325,20 @@ fn mismatch(node: &Node, schema: &Schema) -> FormatError {
 
 fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMapping) -> Result<Vec<Slot>> {
     let name_of = |name: &str| if mapping.scrub_invalid_names { scrubbed(name) } else { name.to_owned() };
+    let mut own_fields = HashMap::new();
+    for (index, own) in schema.fields.iter().enumerate() {
+        for name in [own.name.clone(), name_of(&own.name)] {
+            own_fields.entry(name).or_insert((index, own));
+        }
+    }
     let mut slots = Vec::with_capacity(fields.len());
     for (avro, field) in fields.iter().zip(&node.schema.fields) {
-        let same = schema
-            .fields
-            .iter()
-            .enumerate()
-            .find(|(_, own)| own.name == field.name || name_of(&own.name) == field.name);
-        if let Some((index, own)) = same {
+        if let Some(&(index, own)) = own_fields.get(&field.name) {
             let step = step(avro, &own.schema, mapping).map_err(|error| inside(&own.name, error))?;
             slots.push(Slot::Field(index, Str::from(own.name.as_str()), step));
             continue;
         }
-        let default = match &field.schema.default {
+        let default = match &avro.default {
             Some(default) => default,
             None if field.schema.optional => &Value::Null,
             None => {

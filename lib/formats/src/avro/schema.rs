@@ -229,7 +229,8 @@ impl<'a> Writer<'a> {
             if let Some(version) = schema.version {
                 json.insert("connect.version".into(), json!(version));
             }
-            let parameters = schema.parameters.iter().filter(|(key, _)| *key != FIELD_DEFAULT);
+            let parameters =
+                schema.parameters.iter().filter(|(key, _)| *key != FIELD_DEFAULT && *key != super::LOGICAL_TYPE);
             let parameters: Map<String, Json> = parameters.map(|(key, value)| (key.clone(), json!(value))).collect();
             if !parameters.is_empty() {
                 json.insert("connect.parameters".into(), Json::Object(parameters));

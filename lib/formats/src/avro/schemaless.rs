@@ -83,15 +83,15 @@ pub(super) fn read(cursor: &mut Cursor, depth: u32) -> Result<Value> {
     }
     let mut found = Value::Null;
     for field in 0..FIELDS {
-        if cursor.long()? == 0 {
+        if cursor.index(2, "union")? == 0 {
             continue;
         }
         found = match field {
-            0 => Value::Boolean(cursor.byte()? != 0),
+            0 => Value::Boolean(cursor.boolean()?),
             1 => Value::Bytes(cursor.bytes()?),
             2 => Value::Float64(f64::from_le_bytes(cursor.array()?)),
             3 => Value::Float32(f32::from_le_bytes(cursor.array()?)),
-            4 => Value::Int32(cursor.long()? as i32),
+            4 => Value::Int32(cursor.narrow("int")?),
             5 => Value::Int64(cursor.long()?),
             6 => Value::String(cursor.text()?),
             7 => {

@@ -1,13 +1,13 @@
 //! Refuses a value whose bytes would mean another amount under the Avro schema: another scale, or another unit of time.
 
-use super::node::Node;
+use super::{LOGICAL_TYPE, node::Node};
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, logical};
 
 /// Checks the value's schema `own` against the Avro type `avro`.
 pub(super) fn check(own: &Schema, avro: &Node) -> Result<()> {
     let wanted = &*avro.schema;
-    let (found, expected) = match (unit(own), unit(wanted).or_else(|| avro.time_unit.map(str::to_owned))) {
+    let (found, expected) = match (unit(own), unit(wanted)) {
         (Some(found), Some(expected)) if found != expected => (found, expected),
         (None, Some(expected)) if own.kind == SchemaType::String && is_decimal(wanted) => ("text".to_owned(), expected),
         _ => return Ok(()),
@@ -39,12 +39,12 @@ fn unit(schema: &Schema) -> Option<String> {
     if is_decimal(schema) {
         return Some(format!("a Decimal of scale {}", schema.scale().unwrap_or(0)));
     }
-    let unit = match schema.name.as_deref()? {
+    let unit = match schema.name.as_deref().unwrap_or_default() {
         logical::DATE | "io.debezium.time.Date" => "days",
         logical::TIME | logical::TIMESTAMP | "io.debezium.time.Time" | "io.debezium.time.Timestamp" => "milliseconds",
         "io.debezium.time.MicroTime" | "io.debezium.time.MicroTimestamp" => "microseconds",
         "io.debezium.time.NanoTime" | "io.debezium.time.NanoTimestamp" => "nanoseconds",
-        _ => return None,
+        _ => of_logical_type(schema.parameters.get(LOGICAL_TYPE)?, schema.kind)?,
     };
     Some(unit.to_owned())
 }

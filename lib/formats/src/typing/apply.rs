@@ -1,9 +1,51 @@
 //! Plain values as those of a schema.
 
-use crate::{DecimalFormat, FormatError, Result, write_json};
+use super::{Form, Node, Object};
+use crate::{FormatError, Result, embedded_json, json_value::type_name, limits::ValueCount};
 use jiff::{Timestamp, civil::Date};
 use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
 use std::sync::Arc;
+
+/// A plain value as one of a JSON Schema. Properties that the schema allows and does not declare are left out.
+pub(super) fn by_plan(node: &Node, value: &Value, count: &ValueCount) -> Result<Value> {
+    Ok(match (&node.form, value) {
+        (Form::Json, Value::Null) if node.schema.optional => Value::Null,
+        (Form::Json, _) => Value::String(embedded_json::text_of(value, None)?),
+        (Form::Object(object), Value::Map(entries)) => by_properties(&node.schema, object, entries, count)?,
+        (Form::Array(item), Value::Array(items)) => {
+            Value::Array(items.iter().map(|value| by_plan(item, value, count)).collect::<Result<_>>()?)
+        }
+        (Form::Map(item), Value::Map(entries)) => {
+            let entry = |(key, value): &(Value, Value)| Ok((key.clone(), by_plan(item, value, count)?));
+            Value::Map(entries.iter().map(entry).collect::<Result<_>>()?)
+        }
+        _ => typed(&node.schema, value)?,
+    })
+}
+
+fn by_properties(
+    schema: &Arc<Schema>,
+    object: &Object,
+    entries: &[(Value, Value)],
+    count: &ValueCount,
+) -> Result<Value> {
+    count.add_struct(schema.fields.len()).map_err(|error| FormatError::record(error.to_string()))?;
+    let mut values = vec![Value::Null; schema.fields.len()];
+    for (name, value) in entries {
+        let name = name_of(name)?;
+        match object.properties.get_full(name) {
+            Some((index, _, node)) => {
+                values[index] = by_plan(node, value, count).map_err(|error| inside(name, error))?;
+            }
+            None if object.open || value.is_null() || is_empty(value) => {}
+            None => {
+                let fix = "add it, or allow additionalProperties there to leave such fields out";
+                return Err(FormatError::record(format!("field {name:?} is not in the schema; {fix}")));
+            }
+        }
+    }
+    complete(schema, values)
+}
 
 /// A plain value as one of `schema`; an error where it is none.
 pub(super) fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
@@ -38,35 +80,40 @@ pub(super) fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
             Value::Int32(days as i32)
         }
         // Of a field that has had different kinds of values.
-        (SchemaType::String, other) if schema.optional => {
-            let mut text = Vec::new();
-            write_json(None, other, DecimalFormat::default(), &mut text)?;
-            Value::String(Str::from_utf8(text.into()).unwrap_or_default())
+        (SchemaType::String, other) if schema.optional => Value::String(embedded_json::text_of(other, None)?),
+        (kind, _) => {
+            let (found, wanted) = (embedded_json::value_type(value), type_name(kind));
+            return Err(FormatError::record(format!("the value is of type {found}, and its schema requires {wanted}")));
         }
-        (kind, _) => return Err(FormatError::record(format!("a value is no {kind:?}, as its schema says"))),
     })
 }
 
 fn structure(schema: &Arc<Schema>, entries: &[(Value, Value)]) -> Result<Value> {
     let mut values = vec![Value::Null; schema.fields.len()];
     for (name, value) in entries {
-        let Value::String(name) = name else { return Err(FormatError::record("the name of a field is no text")) };
+        let name = name_of(name)?;
         match schema.field(name) {
             Some((place, field)) => {
                 if let Some(slot) = values.get_mut(place) {
                     *slot = typed(&field.schema, value).map_err(|error| inside(name, error))?;
                 }
             }
-            None if value.is_null() || is_empty(value) || schema.parameters.contains_key(super::json_schema::OPEN) => {}
-            None => {
-                let text = format!(
-                    "field {:?} is not in the schema; add it, or set additionalProperties to true there to leave such fields out",
-                    name.as_str()
-                );
-                return Err(FormatError::record(text));
-            }
+            None if value.is_null() || is_empty(value) => {}
+            None => return Err(FormatError::record(format!("field {name:?} is not in the schema"))),
         }
     }
+    complete(schema, values)
+}
+
+fn name_of(key: &Value) -> Result<&str> {
+    match key {
+        Value::String(name) => Ok(name.as_str()),
+        _ => Err(FormatError::record("the name of a field is not a string")),
+    }
+}
+
+/// The struct of `values`, unless a required one is missing.
+fn complete(schema: &Arc<Schema>, values: Vec<Value>) -> Result<Value> {
     let missing = schema.fields.iter().zip(&values).find(|(field, value)| value.is_null() && !field.schema.optional);
     if let Some((field, _)) = missing {
         return Err(FormatError::record(format!("field {:?} is missing, and its schema requires it", field.name)));

@@ -4,10 +4,19 @@
 //! has had, all optional. Whole numbers are int64, and float64 once a number with a fraction has come; lists have one type of
 //! items; a field that has had values of different kinds is text, and holds them as JSON. A field that was never anything but
 //! null is left out.
+//!
+//! [`plan`] maps a JSON Schema to Connect's model, for these sinks and for JsonSchemaConverter.
 
 mod apply;
+mod given;
 mod infer;
 mod json_schema;
+mod merged;
+mod node;
+
+pub use given::Given;
+pub use json_schema::{Dialect, plan};
+pub use node::{ENUM, Form, Node, ONE_OF, Object, SCALARS};
 
 use crate::{Datum, Result};
 use infer::Kind;
@@ -17,8 +26,8 @@ use std::{collections::HashMap, sync::Arc};
 /// Gives values a schema.
 #[derive(Debug)]
 pub enum Typing {
-    /// That of a JSON Schema; with `true`, fields that it does not name are left out.
-    Given(Arc<Schema>),
+    /// That of a JSON Schema.
+    Given(Box<Given>),
     /// Inferred for each topic.
     Inferred(HashMap<Arc<str>, Inferred>),
 }
@@ -33,13 +42,21 @@ pub struct Inferred {
 impl Typing {
     /// By a JSON Schema.
     pub(crate) fn by_schema(text: &str) -> Result<Self> {
-        json_schema::read(text).map(|schema| Self::Given(Arc::new(schema)))
+        Given::parse(text).map(|given| Self::Given(Box::new(given)))
     }
 
     /// By a file with a JSON Schema. An error says what is wrong with the file.
     pub fn of_file(file: &str) -> std::result::Result<Self, String> {
         let text = std::fs::read_to_string(file).map_err(|cause| format!("the file can't be read: {cause}"))?;
         Self::by_schema(&text).map_err(|error| error.to_string())
+    }
+
+    /// With `validate`, a value that violates the JSON Schema is an error before it is mapped.
+    pub fn validating(mut self, validate: bool) -> Result<Self> {
+        if let (Self::Given(given), true) = (&mut self, validate) {
+            given.enable_validation()?;
+        }
+        Ok(self)
     }
 
     /// By what the records have.
@@ -50,7 +67,7 @@ impl Typing {
     /// A value of a topic with its schema.
     pub fn apply(&mut self, topic: &Arc<str>, value: &Value) -> Result<Datum> {
         let schema = match self {
-            Self::Given(schema) => Arc::clone(schema),
+            Self::Given(given) => return given.apply(value),
             Self::Inferred(topics) => {
                 let known = topics.entry(Arc::clone(topic)).or_default();
                 let grown = known.kind.grow(value, 0)?;
@@ -99,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_json_schema_says_what_fields_are() {
-        let schema = r##"{"title": "Order", "type": "object", "required": ["id", "at"], "properties": {
+        let schema = r##"{"title": "Order", "type": "object", "required": ["id", "at"], "additionalProperties": false, "properties": {
             "id": {"type": "integer"}, "at": {"type": "string", "format": "date-time"},
             "price": {"type": ["number", "null"]}, "home": {"$ref": "#/$defs/address"},
             "lines": {"type": "array", "items": {"type": "integer"}},
@@ -124,10 +141,73 @@ mod tests {
             let error = apply(&mut typing, json).unwrap_err();
             assert!(matches!(&error, FormatError::Record(text) if text.contains(reason)), "{json}: {error}");
         }
-        for bad in
-            ["{", r#"{"type":"array"}"#, r##"{"$ref":"#/$defs/x"}"##, r#"{"type":"object","properties":{"a":{}}}"#]
-        {
+        for bad in ["{", r#"{"type":"array"}"#, r##"{"$ref":"#/$defs/x"}"##, r#"{"type":"object"}"#] {
             assert!(matches!(Typing::by_schema(bad), Err(FormatError::Config(_))), "{bad}");
         }
+    }
+
+    /// The row that a JSON Schema makes of a value, as JSON.
+    fn row(schema: serde_json::Value, validate: bool, json: &str) -> Result<String> {
+        let (schema, value) = apply(&mut Typing::by_schema(&schema.to_string())?.validating(validate)?, json)?;
+        Ok(crate::embedded_json::text_of(&value, schema.as_deref())?.to_string())
+    }
+
+    #[test]
+    fn everyday_json_schemas_keep_every_declared_property() {
+        use serde_json::json;
+        let (a, b) = (json!({"properties": {"a": {"type": "integer"}}}), json!({"b": {"type": "string"}}));
+        let both = r#"{"a":1,"b":"x"}"#;
+        for (schema, expected) in [
+            (a.clone(), r#"{"a":1}"#),
+            (json!({"allOf": [a, {"properties": b}]}), both),
+            (json!({"$ref": "#/$defs/a", "properties": b, "$defs": {"a": a}}), r#"{"b":"x","a":1}"#),
+            (
+                json!({"properties": {"a": {"const": 1}, "b": {"enum": ["x", null]}}, "anyOf": [{"required": ["a"]}]}),
+                both,
+            ),
+            (
+                json!({"oneOf": [{"allOf": [a], "required": ["a"]}, {"properties": {"c": {}}, "required": ["c"]}]}),
+                r#"{"a":1,"c":null}"#,
+            ),
+            (
+                json!({"properties": {"a": {"type": ["number", "integer"]}, "b": {"oneOf": [{"const": "x"}, {"const": "y"}]}}}),
+                r#"{"a":1.0,"b":"x"}"#,
+            ),
+        ] {
+            assert_eq!(row(schema.clone(), true, both).unwrap(), expected, "{schema}");
+        }
+    }
+
+    #[test]
+    fn what_has_no_single_type_is_json_text() {
+        let schema =
+            r##"{"properties": {"any": {}, "either": {"type": ["string", "integer"]}, "next": {"$ref": "#"}}}"##;
+        let json = r#"{"any":[1],"either":"x","next":{"next":null}}"#;
+        let (_, Value::Struct(row)) = apply(&mut Typing::by_schema(schema).unwrap(), json).unwrap() else { panic!() };
+        assert_eq!(row.values, ["[1]", "\"x\"", r#"{"next":null}"#].map(Value::string));
+        assert!(row.schema.fields.iter().all(|field| crate::embedded_json::is_nested(&field.schema)));
+    }
+
+    #[test]
+    fn a_schema_file_ignores_the_converters_annotations() {
+        let schema = r#"{"title": "T", "additionalProperties": true, "required": ["b"], "properties": {
+            "a": {"type": "integer", "connect.type": "int8", "title": "A", "default": 1, "description": "d", "connect.index": 1},
+            "b": {"oneOf": [{"enum": ["x"]}], "connect.index": 0}}}"#;
+        let optional = |kind| Arc::new(Schema::new(kind).optional());
+        let mut expected =
+            Schema::structure([("a", optional(SchemaType::Int64)), ("b", optional(SchemaType::String))]).named("T");
+        expected.parameters.insert("additionalProperties".into(), "true".into());
+        assert_eq!(*apply(&mut Typing::by_schema(schema).unwrap(), "{}").unwrap().0.unwrap(), expected);
+    }
+
+    #[test]
+    fn validation_names_the_pointer_and_the_keyword() {
+        let schema = serde_json::json!({"properties": {"a": {"type": "integer", "minimum": 0}}});
+        assert_eq!(row(schema.clone(), false, r#"{"a":-5}"#).unwrap(), r#"{"a":-5}"#);
+        let error = row(schema, true, r#"{"a":-5}"#).unwrap_err();
+        assert!(
+            matches!(&error, FormatError::Record(text) if text.contains(r#""/a" violates the keyword "minimum""#)),
+            "{error}"
+        );
     }
 }

@@ -1,237 +1,280 @@
 //! Whether data of one schema can be read by another, by the rules of Avro's schema resolution as Java's library checks them.
 
-use super::{AvroSchema, Field, Kind, Named, Type};
-use crate::compatible::Problem;
-use std::collections::HashSet;
+use super::{Definition, Field, Kind, Named, Schema, Type};
+use crate::compatible::{MAX_PROBLEMS, Problem};
+use std::{
+    collections::{HashMap, HashSet},
+    mem::discriminant,
+    rc::Rc,
+};
 
-/// Why `reader` can't read what `writer` wrote; nothing where it can.
-pub(crate) fn problems(reader: &AvroSchema, writer: &AvroSchema) -> Vec<Problem> {
-    let mut check = Check { reader: &reader.named, writer: &writer.named, seen: HashSet::new() };
-    let mut found = Vec::new();
-    check.types(&reader.root, &writer.root, "/", &mut found);
-    found
-}
+/// Limits of one comparison: names can make a small schema deep and wide (invariant 9).
+const MAX_DEPTH: usize = 400;
+const MAX_STEPS: usize = 5_000_000;
+const MAX_KEPT_STEPS: usize = 32;
 
-struct Check<'a> {
-    reader: &'a [Named],
-    writer: &'a [Named],
-    /// Pairs of named types that are compared already, or just now: a type may be part of itself.
-    seen: HashSet<(usize, usize)>,
-}
-
-type Found = Vec<Problem>;
-
-impl<'a> Check<'a> {
-    fn types(&mut self, reader: &'a Type, writer: &'a Type, path: &str, found: &mut Found) {
-        match (reader, writer) {
-            (Type::Array(reader), Type::Array(writer)) => self.types(reader, writer, &join(path, "items"), found),
-            (Type::Map(reader), Type::Map(writer)) => self.types(reader, writer, &join(path, "values"), found),
-            (Type::Named(reader), Type::Named(writer)) => self.named(*reader, *writer, path, found),
-            // Each type that may have been written must be readable.
-            (_, Type::Union(branches)) => {
-                for (at, branch) in branches.iter().enumerate() {
-                    if matches!(reader, Type::Union(_)) {
-                        self.branch(reader, branch, &join(path, &at.to_string()), found);
-                    } else {
-                        self.types(reader, branch, path, found);
-                    }
-                }
-            }
-            (Type::Union(_), _) => self.branch(reader, writer, path, found),
-            _ if reader == writer || widens(writer, reader) => {}
-            _ => found.push(Problem::new(
-                "TYPE_MISMATCH",
-                path,
-                format!(
-                    "the type is {} in the new schema and {} in the old one",
-                    self.name(reader, true),
-                    self.name(writer, false)
-                ),
-            )),
-        }
+/// Why `reader` can't read what `writer` wrote; empty if it can.
+pub(crate) fn problems(reader: &Schema, writer: &Schema) -> Vec<Problem> {
+    let (fitting, added, failed) = Default::default();
+    let mut comparison = Comparison { reader, writer, fitting, added, failed, depth: 0, steps: 0 };
+    match comparison.types(&reader.root, &writer.root) {
+        Ok(found) => found.iter().map(Mismatch::problem).collect(),
+        Err(TooComplex) => vec![Problem::too_complex("/")],
     }
+}
 
-    /// Whether one branch of the reader's union takes what was written.
-    fn branch(&mut self, reader: &'a Type, writer: &'a Type, path: &str, found: &mut Found) {
-        let Type::Union(branches) = reader else { return };
-        let takes = branches.iter().any(|branch| {
-            let mut problems = Vec::new();
-            // What an attempt found out about named types holds for that attempt only.
-            let seen = self.seen.clone();
-            self.types(branch, writer, path, &mut problems);
-            self.seen = seen;
-            problems.is_empty()
+struct TooComplex;
+
+/// A problem, relative to the types whose comparison returned it. Shared, so that passing it up copies nothing.
+#[derive(Clone)]
+enum Mismatch<'a> {
+    Here(&'static str, Rc<str>),
+    Inside(Step<'a>, Rc<Self>),
+}
+
+/// A step of the path from a type to one of its parts.
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Keyword(&'static str),
+    Branch(usize),
+    Field(usize),
+    FieldType(usize, &'a str),
+}
+
+impl Mismatch<'_> {
+    /// The same with the innermost steps of its path only. Paths that are remembered and extended could grow without bound.
+    fn shortened(&self) -> Self {
+        let parts = std::iter::successors(Some(self), |part| match part {
+            Self::Inside(_, inner) => Some(&**inner),
+            Self::Here(..) => None,
         });
-        if !takes {
-            let text = format!("the union lacks the type {} of the other schema", self.name(writer, false));
-            found.push(Problem::new("MISSING_UNION_BRANCH", path, text));
-        }
+        let skipped = parts.clone().count().saturating_sub(MAX_KEPT_STEPS);
+        parts.clone().nth(skipped).unwrap_or(self).clone()
     }
 
-    fn named(&mut self, reader: usize, writer: usize, path: &str, found: &mut Found) {
-        if !self.seen.insert((reader, writer)) {
-            return;
+    fn problem(&self) -> Problem {
+        let (mut path, mut fields, mut rest) = (Vec::new(), Vec::new(), self);
+        loop {
+            match rest {
+                Self::Here(kind, text) => {
+                    let place =
+                        if fields.is_empty() { String::new() } else { format!("in field {}, ", fields.join(".")) };
+                    return Problem::new(kind, &format!("/{}", path.join("/")), format!("{place}{text}"));
+                }
+                Self::Inside(step, inner) => {
+                    path.push(match *step {
+                        Step::Keyword(keyword) => keyword.to_owned(),
+                        Step::Branch(index) => index.to_string(),
+                        Step::Field(index) => format!("fields/{index}"),
+                        Step::FieldType(index, name) => {
+                            fields.push(name);
+                            format!("fields/{index}/type")
+                        }
+                    });
+                    rest = &**inner;
+                }
+            }
         }
-        let (Some(new), Some(old)) = (self.reader.get(reader), self.writer.get(writer)) else { return };
-        let same_kind = matches!(
-            (&new.kind, &old.kind),
-            (Kind::Record(_), Kind::Record(_))
-                | (Kind::Enum { .. }, Kind::Enum { .. })
-                | (Kind::Fixed(_), Kind::Fixed(_))
-        );
-        if !same_kind {
-            let text = format!("{} is another kind of type than {}", new.name, old.name);
-            found.push(Problem::new("TYPE_MISMATCH", path, text));
-            return;
+    }
+}
+
+type Found<'a> = Vec<Mismatch<'a>>;
+type Outcome<'a> = Result<Found<'a>, TooComplex>;
+/// Indexes of a named type of the reader and of the writer.
+type Pair = (usize, usize);
+
+fn inside<'a>(step: Step<'a>, found: Found<'a>) -> Found<'a> {
+    found.into_iter().map(|inner| Mismatch::Inside(step, Rc::new(inner))).collect()
+}
+
+fn add<'a>(found: &mut Found<'a>, more: Found<'a>) {
+    found.extend(more.into_iter().take(MAX_PROBLEMS.saturating_sub(found.len())));
+}
+
+struct Comparison<'a> {
+    reader: &'a Schema,
+    writer: &'a Schema,
+    /// Pairs that fit, or that are being compared: a type may contain itself.
+    fitting: HashSet<Pair>,
+    /// The same pairs in order. A pair that fails takes back those after it, which may have assumed that it fits.
+    added: Vec<Pair>,
+    /// The first problem of each pair that does not fit. It holds whatever was assumed.
+    failed: HashMap<Pair, Mismatch<'a>>,
+    depth: usize,
+    steps: usize,
+}
+
+impl<'a> Comparison<'a> {
+    fn count(&mut self, steps: usize) -> Result<(), TooComplex> {
+        self.steps += steps;
+        if self.depth > MAX_DEPTH || self.steps > MAX_STEPS { Err(TooComplex) } else { Ok(()) }
+    }
+
+    /// A mismatch, which costs steps by its memory.
+    fn report(&mut self, kind: &'static str, text: String) -> Found<'a> {
+        self.steps += text.len() / 8;
+        vec![Mismatch::Here(kind, text.into())]
+    }
+
+    fn types(&mut self, reader: &'a Type, writer: &'a Type) -> Outcome<'a> {
+        self.count(1)?;
+        self.depth += 1;
+        let found = match (&reader.kind, &writer.kind) {
+            (Kind::Array(new), Kind::Array(old)) => inside(Step::Keyword("items"), self.types(new, old)?),
+            (Kind::Map(new), Kind::Map(old)) => inside(Step::Keyword("values"), self.types(new, old)?),
+            (Kind::Named(new), Kind::Named(old)) => self.named((*new, *old))?,
+            (_, Kind::Union(branches)) => self.written_union(reader, branches)?,
+            (Kind::Union(branches), _) => self.branch(reader, branches, writer)?,
+            (new, old) if reads(new, old) => Vec::new(),
+            _ => self.type_mismatch(reader, writer),
+        };
+        self.depth -= 1;
+        Ok(found)
+    }
+
+    fn type_mismatch(&mut self, reader: &Type, writer: &Type) -> Found<'a> {
+        let (new, old) = (self.reader.describe(reader), self.writer.describe(writer));
+        self.report("TYPE_MISMATCH", format!("the type is {new} in the new schema and {old} in the old one"))
+    }
+
+    /// Each type that may have been written must be readable.
+    fn written_union(&mut self, reader: &'a Type, branches: &'a [Type]) -> Outcome<'a> {
+        let mut found = Vec::new();
+        for (index, branch) in branches.iter().enumerate() {
+            let more = self.types(reader, branch)?;
+            add(
+                &mut found,
+                if matches!(reader.kind, Kind::Union(_)) { inside(Step::Branch(index), more) } else { more },
+            );
         }
-        if new.short() != old.short() && !new.aliases.contains(&old.name) {
-            let text = format!("the name is {} and was {}, which is none of its aliases", new.name, old.name);
-            found.push(Problem::new("NAME_MISMATCH", &join(path, "name"), text));
+        Ok(found)
+    }
+
+    /// One branch of the reader's union must read what was written. A branch of the same name or kind explains a failure.
+    fn branch(&mut self, union: &'a Type, branches: &'a [Type], writer: &'a Type) -> Outcome<'a> {
+        self.count(branches.len())?;
+        let mut closest = None;
+        for branch in branches {
+            let is_candidate = match (&branch.kind, &writer.kind) {
+                (Kind::Named(new), Kind::Named(old)) => {
+                    let new = self.reader.named(*new);
+                    self.count(new.aliases.len())?;
+                    is_named_as(new, self.writer.named(*old))
+                }
+                (new, old) => reads(new, old),
+            };
+            if is_candidate {
+                let found = self.types(branch, writer)?;
+                if found.is_empty() {
+                    return Ok(found);
+                }
+                closest.get_or_insert(found);
+            }
         }
-        match (&new.kind, &old.kind) {
-            (Kind::Fixed(new), Kind::Fixed(old)) if new != old => {
+        Ok(closest.unwrap_or_else(|| {
+            let (new, old) = (self.reader.describe(union), self.writer.describe(writer));
+            self.report("MISSING_UNION_BRANCH", format!("the union {new} lacks the type {old} of the other schema"))
+        }))
+    }
+
+    fn named(&mut self, pair: Pair) -> Outcome<'a> {
+        if let Some(first) = self.failed.get(&pair) {
+            return Ok(vec![first.clone()]);
+        }
+        if !self.fitting.insert(pair) {
+            return Ok(Vec::new());
+        }
+        let before = self.added.len();
+        self.added.push(pair);
+        let found = self.definitions(self.reader.named(pair.0), self.writer.named(pair.1))?;
+        if let Some(first) = found.first() {
+            for pair in self.added.drain(before..) {
+                self.fitting.remove(&pair);
+            }
+            self.failed.insert(pair, first.shortened());
+        }
+        Ok(found)
+    }
+
+    fn definitions(&mut self, new: &'a Named, old: &'a Named) -> Outcome<'a> {
+        self.count(8 + new.aliases.len())?;
+        let mut found = match (&new.definition, &old.definition) {
+            (Definition::Record(new), Definition::Record(old)) => self.fields(new, old)?,
+            (Definition::Enum { symbols, default: None }, Definition::Enum { symbols: old, .. }) => {
+                self.symbols(symbols, old)?
+            }
+            (Definition::Fixed(new), Definition::Fixed(old)) if new != old => {
                 let text = format!("the size is {new} and was {old}");
-                found.push(Problem::new("FIXED_SIZE_MISMATCH", &join(path, "size"), text));
+                inside(Step::Keyword("size"), self.report("FIXED_SIZE_MISMATCH", text))
             }
-            (Kind::Enum { symbols, default: None }, Kind::Enum { symbols: old, .. }) => {
-                let missing: Vec<&str> =
-                    old.iter().filter(|symbol| !symbols.contains(symbol)).map(String::as_str).collect();
-                if !missing.is_empty() {
-                    let text = format!("the enum lacks the symbols {}", missing.join(", "));
-                    found.push(Problem::new("MISSING_ENUM_SYMBOLS", &join(path, "symbols"), text));
-                }
+            (one, other) if discriminant(one) == discriminant(other) => Vec::new(),
+            _ => {
+                let text = format!("{} is another kind of type than {}", new.name, old.name);
+                return Ok(self.report("TYPE_MISMATCH", text));
             }
-            (Kind::Record(new), Kind::Record(old)) => self.fields(new, old, path, found),
-            _ => {}
+        };
+        if !is_named_as(new, old) {
+            let text = format!("the name is {} and was {}, which is not among its aliases", new.name, old.name);
+            found.splice(..0, inside(Step::Keyword("name"), self.report("NAME_MISMATCH", text)));
         }
+        Ok(found)
     }
 
-    fn fields(&mut self, reader: &'a [Field], writer: &'a [Field], path: &str, found: &mut Found) {
-        for (at, field) in reader.iter().enumerate() {
-            let place = join(path, &format!("fields/{at}"));
-            let by = |name: &str| writer.iter().find(|old| old.name == name);
-            let old = by(&field.name).or_else(|| field.aliases.iter().find_map(|alias| by(alias)));
-            match old {
-                Some(old) => {
-                    let before = found.len();
-                    self.types(&field.kind, &old.kind, &join(&place, "type"), found);
-                    for problem in found.iter_mut().skip(before) {
-                        problem.text = format!("in field {}, {}", field.name, problem.text);
-                    }
-                }
-                None if field.has_default => {}
-                None => {
-                    let text = format!(
-                        "the field {} has no default and is missing in the data of the other schema: give it a default",
-                        field.name
-                    );
-                    found.push(Problem::new("READER_FIELD_MISSING_DEFAULT_VALUE", &place, text));
-                }
-            }
+    fn symbols(&mut self, new: &[String], old: &[String]) -> Outcome<'a> {
+        self.count(new.iter().chain(old).map(|symbol| cost(symbol)).sum())?;
+        let known: HashSet<&String> = new.iter().collect();
+        let missing: Vec<&str> = old.iter().filter(|symbol| !known.contains(symbol)).map(String::as_str).collect();
+        if missing.is_empty() {
+            return Ok(Vec::new());
         }
+        let text = format!("the enum lacks the symbols {}", missing.join(", "));
+        Ok(inside(Step::Keyword("symbols"), self.report("MISSING_ENUM_SYMBOLS", text)))
     }
 
-    fn name(&self, kind: &Type, reader: bool) -> String {
-        match kind {
-            Type::Named(at) => {
-                let types = if reader { self.reader } else { self.writer };
-                types.get(*at).map_or_else(String::new, |named| named.name.clone())
-            }
-            Type::Array(_) => "array".to_owned(),
-            Type::Map(_) => "map".to_owned(),
-            Type::Union(_) => "union".to_owned(),
-            primitive => format!("{primitive:?}").to_lowercase(),
+    fn fields(&mut self, reader: &'a [Field], writer: &'a [Field]) -> Outcome<'a> {
+        let names = |field: &'a Field| std::iter::once(&field.name).chain(&field.aliases);
+        self.count(reader.iter().chain(writer).flat_map(names).map(|name| cost(name)).sum())?;
+        let written: HashMap<&String, &Field> = writer.iter().map(|field| (&field.name, field)).collect();
+        let mut found = Vec::new();
+        for (index, field) in reader.iter().enumerate() {
+            let more = match names(field).find_map(|name| written.get(name).copied()) {
+                Some(old) => inside(Step::FieldType(index, &field.name), self.types(&field.schema, &old.schema)?),
+                None if field.default.is_some() => continue,
+                None => inside(Step::Field(index), self.missing_default(field)),
+            };
+            self.count(more.len())?;
+            add(&mut found, more);
         }
+        Ok(found)
+    }
+
+    fn missing_default(&mut self, field: &Field) -> Found<'a> {
+        let (name, kind) = (&field.name, self.reader.describe(&field.schema));
+        let text = format!(
+            "the field {name} of type {kind} has no default and is missing in the data of the other schema: give it a default"
+        );
+        self.report("READER_FIELD_MISSING_DEFAULT_VALUE", text)
     }
 }
 
-/// Whether what was written as `from` can be read as `to`.
-fn widens(from: &Type, to: &Type) -> bool {
-    matches!(
-        (from, to),
-        (Type::Int, Type::Long | Type::Float | Type::Double)
-            | (Type::Long, Type::Float | Type::Double)
-            | (Type::Float, Type::Double)
-            | (Type::String, Type::Bytes)
-            | (Type::Bytes, Type::String)
-    )
+/// The steps that looking up a name takes.
+fn cost(name: &str) -> usize {
+    1 + name.len() / 64
 }
 
-fn join(path: &str, part: &str) -> String {
-    format!("{}/{part}", path.trim_end_matches('/'))
+fn is_named_as(new: &Named, old: &Named) -> bool {
+    new.short_name() == old.short_name() || new.aliases.contains(&old.name)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn reads(reader: &str, writer: &str) -> Vec<&'static str> {
-        let parse = |text: &str| AvroSchema::parse(text, &[]).unwrap();
-        problems(&parse(reader), &parse(writer)).into_iter().map(|problem| problem.kind).collect()
-    }
-
-    fn record(fields: &str) -> String {
-        format!(r#"{{"type":"record","name":"r","fields":[{fields}]}}"#)
-    }
-
-    #[test]
-    fn rows_of_the_contract() {
-        let (a, b) = (r#"{"name":"a","type":"int"}"#, r#"{"name":"b","type":"int","default":0}"#);
-        assert_eq!(reads(&record(&format!("{a},{b}")), &record(a)), [""; 0]);
-        assert_eq!(reads(&record(a), &record(&format!("{a},{b}"))), [""; 0]);
-        assert_eq!(reads(&record(&format!("{b},{a}")), &record(b)), ["READER_FIELD_MISSING_DEFAULT_VALUE"]);
-        assert_eq!(reads(r#""long""#, r#""int""#), [""; 0]);
-        assert_eq!(reads(r#""int""#, r#""long""#), ["TYPE_MISMATCH"]);
-        assert_eq!(reads(r#""bytes""#, r#""string""#), [""; 0]);
-        assert_eq!(reads(r#"["null","int"]"#, r#""int""#), [""; 0]);
-        assert_eq!(reads(r#""int""#, r#"["null","int"]"#), ["TYPE_MISMATCH"]);
-        assert_eq!(reads(r#"["null","string"]"#, r#"["null","int"]"#), ["MISSING_UNION_BRANCH"]);
-        let suit = |symbols: &str| format!(r#"{{"type":"enum","name":"s","symbols":[{symbols}]}}"#);
-        assert_eq!(reads(&suit(r#""A","B""#), &suit(r#""A""#)), [""; 0]);
-        assert_eq!(reads(&suit(r#""A""#), &suit(r#""A","B""#)), ["MISSING_ENUM_SYMBOLS"]);
-        assert_eq!(reads(&record(a).replace(r#""r""#, r#""other""#), &record(a)), ["NAME_MISMATCH"]);
-        let aliased = record(a).replace(r#""name":"r""#, r#""name":"other","aliases":["r"]"#);
-        assert_eq!(reads(&aliased, &record(a)), [""; 0]);
-    }
-
-    #[test]
-    fn the_default_of_an_enum_is_no_default_of_a_new_field() {
-        let field = r#"{"name":"e","type":{"type":"enum","name":"E","symbols":["A"],"default":"A"}}"#;
-        assert_eq!(reads(&record(field), &record("")), ["READER_FIELD_MISSING_DEFAULT_VALUE"]);
-    }
-
-    #[test]
-    fn a_type_that_is_part_of_itself_ends() {
-        let list = record(r#"{"name":"next","type":["null","r"],"default":null}"#);
-        assert_eq!(reads(&list, &list), [""; 0]);
-    }
-
-    #[test]
-    fn a_schema_is_printed_as_java_prints_it() {
-        let text = r#" {"namespace": "x.y", "fields": [ {"type": {"type": "string"}, "name": "a", "order": "ascending"},
-            {"name": "again", "type": ["null", {"logicalType": "date", "type": "int"}], "default": null} ],
-            "name": "R", "custom": 1, "type": "record", "aliases": ["Old"]}"#;
-        let expected = r#"{"type":"record","name":"R","namespace":"x.y","fields":[{"name":"a","type":"string"},{"name":"again","type":["null",{"type":"int","logicalType":"date"}],"default":null}],"custom":1,"aliases":["Old"]}"#;
-        assert_eq!(AvroSchema::parse(text, &[]).unwrap().text, expected);
-        assert_eq!(AvroSchema::parse(r#"{"type":"string"}"#, &[]).unwrap().text, "\"string\"");
-        let uses = AvroSchema::parse(r#"{"type":"array","items":"x.y.R"}"#, &[text]).unwrap();
-        assert_eq!(uses.text, r#"{"type":"array","items":"x.y.R"}"#);
-    }
-
-    #[test]
-    fn what_is_wrong_with_a_schema_is_said_with_its_place() {
-        for (text, said) in [
-            ("{", "no JSON"),
-            (r#"{"type":"record","name":"r","fields":[{"name":"a-b","type":"int"}]}"#, "\"a-b\""),
-            (r#"{"type":"record","name":"r","fields":[{"name":"a","type":"whole"}]}"#, "field r.a: the type whole"),
-            (r#"{"type":"record","name":"r","fields":[{"name":"a","type":"int","default":"x"}]}"#, "default"),
-            (r#"["int","int"]"#, "twice"),
-            (r#"{"type":"enum","name":"e","symbols":["A","A"]}"#, "twice"),
-        ] {
-            let error = AvroSchema::parse(text, &[]).unwrap_err();
-            assert!(error.contains(said), "{text}: {error}");
-        }
-        let deep = format!("{}\"int\"{}", r#"{"type":"array","items":"#.repeat(100_000), "}".repeat(100_000));
-        assert!(AvroSchema::parse(&deep, &[]).is_err());
-    }
+/// Whether the kinds are the same, or the written one can be promoted. Their parts are not compared.
+fn reads(reader: &Kind, writer: &Kind) -> bool {
+    discriminant(reader) == discriminant(writer)
+        || matches!(
+            (writer, reader),
+            (Kind::Int, Kind::Long | Kind::Float | Kind::Double)
+                | (Kind::Long, Kind::Float | Kind::Double)
+                | (Kind::Float, Kind::Double)
+                | (Kind::String, Kind::Bytes)
+                | (Kind::Bytes, Kind::String)
+        )
 }

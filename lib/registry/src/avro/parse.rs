@@ -1,289 +1,348 @@
 //! From JSON to types, and to the JSON that Java prints for the same schema.
+//!
+//! Older Avro libraries checked neither names nor defaults, and their schemas are still in registries and files. So the parser
+//! rejects only what it cannot interpret, and notes any other violation as a defect, for which a new schema is rejected.
 
-use super::{Field, Kind, Named, Type, defaults};
+use super::{Attributes, Definition, Field, Kind, Named, Schema, Type, defaults};
+use crate::SchemaError;
 use serde_json::{Map, Value as Json, json};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-/// Deeper schemas are refused (invariant 9).
-const MAX_DEPTH: u32 = 200;
+/// Longest full name. Each type inside a namespace keeps a copy of it (invariant 9).
+const MAX_NAME_BYTES: usize = 1024;
 /// Attributes of a type that mean something to Avro itself.
 const OF_TYPES: [&str; 10] =
     ["type", "name", "namespace", "doc", "fields", "items", "values", "symbols", "size", "aliases"];
 const OF_FIELDS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
-/// Reads schemas one after the other; later ones may use the types of earlier ones.
-#[derive(Default)]
-pub(super) struct Parser {
-    pub named: Vec<Named>,
-    places: HashMap<String, usize>,
-    /// Whether attributes are printed in the order of their names.
-    sorts: bool,
+impl Schema {
+    /// Parses a schema that may use the types of `references`. Invalid names and defaults are accepted.
+    pub fn parse(text: &str, references: &[&str]) -> Result<Self, SchemaError> {
+        let mut parser = Parser::default();
+        let (root, _) = parser.read_with(text, references)?;
+        Ok(Self { root, named: parser.named })
+    }
 }
 
-/// Where the parser is: for errors, and for names without a namespace.
-#[derive(Clone, Copy)]
-struct Place<'a> {
-    space: &'a str,
-    depth: u32,
+/// A schema with what the registry needs beside its types.
+#[derive(Clone, Debug)]
+pub(crate) struct Printed {
+    pub schema: Schema,
+    /// Without blanks, in Java's order of attributes.
+    pub text: String,
+    /// The same, without regard to the order of what has no order.
+    pub normalized: String,
+    /// The first violation of the specification that the parser tolerated.
+    pub defect: Option<String>,
 }
 
-type Read = Result<(Type, Json), String>;
-
-impl Parser {
-    pub(crate) fn sorting() -> Self {
-        Self { sorts: true, ..Self::default() }
+impl Printed {
+    /// Parses a schema that may use the types of `references`.
+    pub(crate) fn parse(text: &str, references: &[&str]) -> Result<Self, SchemaError> {
+        let mut parser = Parser { checks_defaults: true, ..Parser::default() };
+        let (root, json) = parser.read_with(text, references)?;
+        let (_, normalized) = Parser { sorts: true, ..Parser::default() }.read_with(text, references)?;
+        let (schema, defect) = (Schema { root, named: parser.named }, parser.defect);
+        Ok(Self { schema, text: json.to_string(), normalized: normalized.to_string(), defect })
     }
 
-    pub(super) fn read(&mut self, text: &str) -> Read {
-        // A name alone is no JSON, and Java takes it.
+    /// The full name of a record, enum or fixed type.
+    pub(crate) fn name(&self) -> Option<&str> {
+        matches!(self.schema.root.kind, Kind::Named(_)).then(|| self.schema.name_of(&self.schema.root))
+    }
+}
+
+/// Reads schemas one after the other; later ones may use the types of earlier ones. It recurses along the JSON only, whose
+/// parser has limited the depth.
+#[derive(Default)]
+struct Parser {
+    named: Vec<Named>,
+    indexes: HashMap<String, usize>,
+    /// Whether attributes are printed in the order of their names.
+    sorts: bool,
+    checks_defaults: bool,
+    default_steps: usize,
+    defect: Option<String>,
+}
+
+/// A type, and its canonical JSON.
+type Read = Result<(Type, Json), SchemaError>;
+
+impl Parser {
+    fn read_with(&mut self, text: &str, references: &[&str]) -> Read {
+        let checks_defaults = std::mem::take(&mut self.checks_defaults);
+        for reference in references {
+            self.read(reference)?;
+        }
+        // A new schema may refer to an old one.
+        (self.defect, self.checks_defaults) = (None, checks_defaults);
+        self.read(text)
+    }
+
+    fn read(&mut self, text: &str) -> Read {
+        // A name alone is not valid JSON, and Java accepts it.
         let json = match serde_json::from_str(text) {
             Ok(json) => json,
             Err(_) if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '_') => {
                 json!(text)
             }
-            Err(cause) => return Err(format!("the schema is no JSON: {cause}")),
+            Err(cause) => return Err(SchemaError::Syntax(cause.to_string())),
         };
-        self.schema(&json, Place { space: "", depth: 0 })
+        self.schema(&json, "")
     }
 
-    fn schema(&mut self, json: &Json, place: Place<'_>) -> Read {
-        if place.depth > MAX_DEPTH {
-            return Err(format!("the schema is nested deeper than {MAX_DEPTH} levels"));
+    fn require(&mut self, holds: bool, defect: impl FnOnce() -> String) {
+        if !holds && self.defect.is_none() {
+            self.defect = Some(defect());
         }
+    }
+
+    /// `space` is the enclosing namespace.
+    fn schema(&mut self, json: &Json, space: &str) -> Read {
         match json {
-            Json::String(name) => self.named_type(name, place),
-            Json::Array(branches) => self.union(branches, place),
-            Json::Object(object) => self.object(object, place),
-            _ => Err(format!("a type must be a name, a list or an object, and {json} is none")),
+            Json::String(name) => self.named_type(name, space),
+            Json::Array(branches) => self.union(branches, space),
+            Json::Object(object) => self.object(object, space),
+            _ => Err(invalid(format!("a type must be a name, a list or an object, not {json}"))),
         }
     }
 
-    fn named_type(&self, name: &str, place: Place<'_>) -> Read {
+    fn named_type(&self, name: &str, space: &str) -> Read {
         if let Some(primitive) = primitive(name) {
-            return Ok((primitive, json!(name)));
+            return Ok((primitive.into(), json!(name)));
         }
-        let full = full_name(name, place.space);
-        let found = self.places.get(&full).or_else(|| self.places.get(name));
-        let at = *found.ok_or_else(|| format!("the type {full} is not defined"))?;
-        let known = self.named.get(at).map_or("", |named| named.name.as_str());
-        let (space, short) = known.rsplit_once('.').unwrap_or(("", known));
-        Ok((Type::Named(at), json!(if space == place.space { short } else { known })))
+        let full = full_name(name, space)?;
+        let found = self.indexes.get(&full).or_else(|| self.indexes.get(name));
+        let index = *found.ok_or_else(|| invalid(format!("the type {full} is not defined")))?;
+        let known = self.named[index].name.as_str();
+        let (own_space, short) = known.rsplit_once('.').unwrap_or(("", known));
+        Ok((Kind::Named(index).into(), json!(if own_space == space { short } else { known })))
     }
 
-    fn union(&mut self, branches: &[Json], place: Place<'_>) -> Read {
-        let (mut types, mut printed): (Vec<Type>, Vec<Json>) = (Vec::new(), Vec::new());
+    fn union(&mut self, branches: &[Json], space: &str) -> Read {
+        let (mut types, mut printed, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         for branch in branches {
-            let (kind, json) = self.schema(branch, Place { depth: place.depth + 1, ..place })?;
-            let same = |other: &Type| match (other, &kind) {
-                (Type::Array(_), Type::Array(_)) | (Type::Map(_), Type::Map(_)) => true,
-                _ => *other == kind,
-            };
-            if matches!(kind, Type::Union(_)) {
-                return Err("a union may not hold another union".to_owned());
-            }
-            if types.iter().any(same) {
-                return Err(format!("a union has {json} twice"));
-            }
-            types.push(kind);
+            let (branch, json) = self.schema(branch, space)?;
+            let index = if let Kind::Named(index) = branch.kind { Some(index) } else { None };
+            self.require(!matches!(branch.kind, Kind::Union(_)), || "a union may not hold another union".to_owned());
+            self.require(seen.insert((branch.kind.keyword(), index)), || format!("a union has {} twice", shown(&json)));
+            types.push(branch);
             printed.push(json);
         }
-        Ok((Type::Union(types), Json::Array(printed)))
+        Ok((Kind::Union(types).into(), Json::Array(printed)))
     }
 
-    fn object(&mut self, object: &Map<String, Json>, place: Place<'_>) -> Read {
-        let inner = Place { depth: place.depth + 1, ..place };
-        let (kind, mut json) = match object.get("type") {
-            None => return Err(format!("a type has no \"type\": {}", shown(object))),
+    fn object(&mut self, object: &Map<String, Json>, space: &str) -> Read {
+        let mut json = Map::new();
+        let kind = match object.get("type") {
+            None => return Err(invalid(format!("a type has no \"type\": {}", shown(&json!(object))))),
             Some(Json::String(kind)) => match kind.as_str() {
-                "record" | "error" | "enum" | "fixed" => return self.definition(kind, object, place),
+                "record" | "error" | "enum" | "fixed" => return self.definition(kind, object, space),
                 "array" | "map" => {
                     let part = if kind == "array" { "items" } else { "values" };
-                    let Some(of) = object.get(part) else { return Err(format!("a type {kind} has no \"{part}\"")) };
-                    let (of, printed) = self.schema(of, inner)?;
-                    let mut json = Map::new();
+                    let of = object.get(part).ok_or_else(|| invalid(format!("a type {kind} has no \"{part}\"")))?;
+                    let (of, printed) = self.schema(of, space)?;
                     json.insert("type".into(), json!(kind));
                     json.insert(part.into(), printed);
-                    (if kind == "array" { Type::Array(Box::new(of)) } else { Type::Map(Box::new(of)) }, json)
+                    if kind == "array" { Kind::Array(Box::new(of)) } else { Kind::Map(Box::new(of)) }
                 }
                 name => {
-                    let (kind, printed) = self.named_type(name, place)?;
-                    if let Type::Named(_) = kind {
-                        return Ok((kind, printed));
+                    let (of, printed) = self.named_type(name, space)?;
+                    if let Kind::Named(_) = of.kind {
+                        return Ok((of, printed));
                     }
-                    let mut json = Map::new();
                     json.insert("type".into(), printed);
-                    (kind, json)
+                    of.kind
                 }
             },
             // {"type": {"type": "string"}} means what is inside.
-            Some(nested) => return self.schema(nested, inner),
+            Some(nested) => {
+                let (mut of, printed) = self.schema(nested, space)?;
+                if primitive(of.kind.keyword()).is_some() {
+                    of.attributes.extend(self.attributes(object, &OF_TYPES));
+                }
+                return Ok((of, printed));
+            }
         };
-        self.attributes(object, &OF_TYPES, &mut json);
+        let attributes = self.attributes(object, &OF_TYPES);
+        json.extend(attributes.clone());
         // The short form of a type without attributes.
-        if json.len() == 1 {
-            return Ok((kind, json.remove("type").unwrap_or_default()));
-        }
-        Ok((kind, Json::Object(json)))
+        let printed = if json.len() == 1 { json.remove("type").unwrap_or_default() } else { Json::Object(json) };
+        Ok((Type { kind, attributes }, printed))
     }
 
     /// A record, an enum or a fixed type.
-    fn definition(&mut self, kind: &str, object: &Map<String, Json>, place: Place<'_>) -> Read {
+    fn definition(&mut self, kind: &str, object: &Map<String, Json>, outer_space: &str) -> Read {
         let text = |key: &str| object.get(key).and_then(Json::as_str);
-        let name = text("name").filter(|name| !name.is_empty()).ok_or_else(|| format!("a {kind} has no name"))?;
-        let name = full_name(name, text("namespace").unwrap_or(place.space));
-        if let Some(wrong) = name.split('.').find(|part| !is_name(part)) {
-            return Err(format!("{wrong:?} in the name {name} is no name in Avro: letters, digits and _ are allowed"));
-        }
-        if self.places.contains_key(&name) {
-            return Err(format!("the type {name} is defined twice"));
+        let name = text("name").filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| invalid(format!("a {kind} has no name")))?;
+        let name = full_name(name, text("namespace").unwrap_or(outer_space))?;
+        for part in name.split('.') {
+            self.require(is_name(part), || format!("{part:?} in the name {name} {NOT_A_NAME}"));
         }
         let (space, short) = name.rsplit_once('.').unwrap_or(("", &name));
-        let aliases: Vec<String> = texts(object.get("aliases")).map(|alias| full_name(alias, space)).collect();
-        let at = self.named.len();
-        self.places.insert(name.clone(), at);
-        self.named.push(Named { name: name.clone(), aliases, kind: Kind::Record(Vec::new()) });
+        let aliases = texts(object.get("aliases")).map(|alias| full_name(alias, space)).collect::<Result<_, _>>()?;
+        let index = self.named.len();
+        let is_new = self.indexes.insert(name.clone(), index).is_none();
+        self.require(is_new, || format!("the type {name} is defined twice"));
+        let mut known: Vec<&str> = OF_TYPES.to_vec();
+        known.extend((kind == "enum").then_some("default"));
+        let attributes = self.attributes(object, &known);
+        self.named.push(Named {
+            name: name.clone(),
+            aliases,
+            doc: text("doc").map(str::to_owned),
+            attributes: attributes.clone(),
+            definition: Definition::Record(Vec::new()),
+        });
 
         let mut json = Map::new();
         json.insert("type".into(), json!(kind));
         json.insert("name".into(), json!(short));
-        if space != place.space {
+        if space != outer_space {
             json.insert("namespace".into(), json!(space));
         }
-        if let Some(doc) = object.get("doc") {
-            json.insert("doc".into(), doc.clone());
-        }
-        let mut known: Vec<&str> = OF_TYPES.to_vec();
+        copy(object, "doc", &mut json);
         let definition = match kind {
-            "enum" => {
-                let symbols: Vec<String> = texts(object.get("symbols")).map(str::to_owned).collect();
-                let default = text("default").map(str::to_owned);
-                check_symbols(&name, &symbols, default.as_deref())?;
-                json.insert("symbols".into(), json!(symbols));
-                if let Some(default) = &default {
-                    json.insert("default".into(), json!(default));
-                }
-                known.push("default");
-                Kind::Enum { symbols, default }
-            }
+            "enum" => self.enumeration(object, &name, &mut json),
             "fixed" => {
                 let size = object.get("size").and_then(Json::as_u64);
-                let size = size.ok_or_else(|| format!("the fixed type {name} has no size"))?;
+                let size = size.ok_or_else(|| invalid(format!("the fixed type {name} has no size")))?;
                 json.insert("size".into(), json!(size));
-                Kind::Fixed(size)
+                Definition::Fixed(size)
             }
-            _ => {
-                let (fields, printed) = self.fields(object, &name, Place { space, depth: place.depth + 1 })?;
-                json.insert("fields".into(), Json::Array(printed));
-                Kind::Record(fields)
-            }
+            _ => self.record(object, &name, space, &mut json)?,
         };
-        if let Some(named) = self.named.get_mut(at) {
-            named.kind = definition;
-        }
-        self.attributes(object, &known, &mut json);
-        if let Some(aliases) = object.get("aliases") {
-            json.insert("aliases".into(), aliases.clone());
-        }
-        Ok((Type::Named(at), Json::Object(json)))
+        self.named[index].definition = definition;
+        json.extend(attributes);
+        copy(object, "aliases", &mut json);
+        Ok((Kind::Named(index).into(), Json::Object(json)))
     }
 
-    fn fields(
+    fn enumeration(&mut self, object: &Map<String, Json>, name: &str, json: &mut Map<String, Json>) -> Definition {
+        let symbols: Vec<String> = texts(object.get("symbols")).map(str::to_owned).collect();
+        let default = object.get("default").and_then(Json::as_str);
+        let mut seen = HashSet::new();
+        for symbol in &symbols {
+            self.require(is_name(symbol), || format!("the symbol {symbol:?} of the enum {name} {NOT_A_NAME}"));
+            self.require(seen.insert(symbol.as_str()), || format!("the enum {name} has the symbol {symbol} twice"));
+        }
+        json.insert("symbols".into(), json!(symbols));
+        if let Some(default) = default {
+            let defect = || format!("the default {default} of the enum {name} is not one of its symbols");
+            self.require(seen.contains(default), defect);
+            json.insert("default".into(), json!(default));
+        }
+        Definition::Enum { symbols, default: default.map(str::to_owned) }
+    }
+
+    fn record(
         &mut self,
         object: &Map<String, Json>,
         record: &str,
-        place: Place<'_>,
-    ) -> Result<(Vec<Field>, Vec<Json>), String> {
-        let Some(list) = object.get("fields").and_then(Json::as_array) else {
-            return Err(format!("the record {record} has no list of fields"));
-        };
-        let (mut fields, mut printed): (Vec<Field>, Vec<Json>) = (Vec::new(), Vec::new());
+        space: &str,
+        json: &mut Map<String, Json>,
+    ) -> Result<Definition, SchemaError> {
+        let list = object.get("fields").and_then(Json::as_array);
+        let list = list.ok_or_else(|| invalid(format!("the record {record} has no list of fields")))?;
+        let (mut fields, mut printed, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         for entry in list {
-            let Json::Object(entry) = entry else { return Err(format!("a field of {record} is no object: {entry}")) };
-            let name = entry.get("name").and_then(Json::as_str).unwrap_or_default();
-            if !is_name(name) {
-                let text = "is no name in Avro: letters, digits and _ are allowed";
-                return Err(format!("the field {name:?} of {record} {text}"));
-            }
-            if fields.iter().any(|field| field.name == name) {
-                return Err(format!("the record {record} has two fields {name}"));
-            }
-            let Some(kind) = entry.get("type") else { return Err(format!("field {record}.{name} has no type")) };
-            let (kind, json) = self.schema(kind, place).map_err(|error| format!("field {record}.{name}: {error}"))?;
-            if let Some(default) = entry.get("default")
-                && !defaults::fits(&kind, &self.named, default)
-            {
-                return Err(format!("field {record}.{name}: the default {default} is no value of the type {json}"));
-            }
-            let mut out = Map::new();
-            out.insert("name".into(), json!(name));
-            out.insert("type".into(), json);
-            for key in ["doc", "default"] {
-                if let Some(value) = entry.get(key) {
-                    out.insert(key.into(), value.clone());
-                }
-            }
-            if let Some(order) = entry.get("order").filter(|order| *order != "ascending") {
-                out.insert("order".into(), order.clone());
-            }
-            if let Some(aliases) = entry.get("aliases") {
-                out.insert("aliases".into(), aliases.clone());
-            }
-            self.attributes(entry, &OF_FIELDS, &mut out);
-            let aliases = texts(entry.get("aliases")).map(str::to_owned).collect();
-            fields.push(Field { name: name.to_owned(), aliases, kind, has_default: entry.contains_key("default") });
-            printed.push(Json::Object(out));
+            let (Some(entry), Some(name)) = (entry.as_object(), entry.get("name").and_then(Json::as_str)) else {
+                return Err(invalid(format!("a field of {record} is not an object with a name: {}", shown(entry))));
+            };
+            self.require(is_name(name), || format!("the field {name:?} of {record} {NOT_A_NAME}"));
+            self.require(seen.insert(name), || format!("the record {record} has two fields {name}"));
+            let (field, json) = self.field(entry, record, name, space)?;
+            fields.push(field);
+            printed.push(json);
         }
-        Ok((fields, printed))
+        json.insert("fields".into(), Json::Array(printed));
+        Ok(Definition::Record(fields))
+    }
+
+    fn field(
+        &mut self,
+        entry: &Map<String, Json>,
+        record: &str,
+        name: &str,
+        space: &str,
+    ) -> Result<(Field, Json), SchemaError> {
+        let schema = entry.get("type").ok_or_else(|| invalid(format!("field {record}.{name} has no type")))?;
+        let was_sound = self.defect.is_none();
+        let (schema, json) =
+            self.schema(schema, space).map_err(|error| invalid(format!("field {record}.{name}: {error}")))?;
+        let default = entry.get("default");
+        if let Some(default) = default.filter(|_| self.checks_defaults && self.defect.is_none())
+            && !defaults::Check::new(&self.named, &mut self.default_steps).fits(&schema, default)
+        {
+            self.defect = Some(if self.default_steps > defaults::MAX_STEPS {
+                format!("the defaults take more than {} steps to check", defaults::MAX_STEPS)
+            } else {
+                format!("the default {} is not a value of the type {}", shown(default), shown(&json))
+            });
+        }
+        if let Some(defect) = self.defect.as_mut().filter(|_| was_sound) {
+            *defect = format!("field {record}.{name}: {defect}");
+        }
+        let mut out = Map::new();
+        out.insert("name".into(), json!(name));
+        out.insert("type".into(), json);
+        copy(entry, "doc", &mut out);
+        copy(entry, "default", &mut out);
+        if entry.get("order").is_some_and(|order| *order != "ascending") {
+            copy(entry, "order", &mut out);
+        }
+        copy(entry, "aliases", &mut out);
+        out.extend(self.attributes(entry, &OF_FIELDS));
+        let aliases = texts(entry.get("aliases")).map(str::to_owned).collect();
+        let doc = entry.get("doc").and_then(Json::as_str).map(str::to_owned);
+        Ok((Field { name: name.to_owned(), aliases, doc, schema, default: default.cloned() }, Json::Object(out)))
     }
 
     /// Attributes that mean nothing to Avro itself.
-    fn attributes(&self, from: &Map<String, Json>, known: &[&str], out: &mut Map<String, Json>) {
+    fn attributes(&self, from: &Map<String, Json>, known: &[&str]) -> Attributes {
         let mut others: Vec<_> = from.iter().filter(|(key, _)| !known.contains(&key.as_str())).collect();
         if self.sorts {
             others.sort_by_key(|(key, _)| *key);
         }
-        for (key, value) in others {
-            out.insert(key.clone(), value.clone());
-        }
+        others.into_iter().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 }
 
-fn primitive(name: &str) -> Option<Type> {
+const NOT_A_NAME: &str = "is not a valid Avro name: letters, digits and _ are allowed";
+
+fn invalid(text: String) -> SchemaError {
+    SchemaError::Invalid(text)
+}
+
+fn copy(from: &Map<String, Json>, key: &str, to: &mut Map<String, Json>) {
+    to.extend(from.get(key).map(|value| (key.to_owned(), value.clone())));
+}
+
+fn primitive(name: &str) -> Option<Kind> {
     Some(match name {
-        "null" => Type::Null,
-        "boolean" => Type::Boolean,
-        "int" => Type::Int,
-        "long" => Type::Long,
-        "float" => Type::Float,
-        "double" => Type::Double,
-        "bytes" => Type::Bytes,
-        "string" => Type::String,
+        "null" => Kind::Null,
+        "boolean" => Kind::Boolean,
+        "int" => Kind::Int,
+        "long" => Kind::Long,
+        "float" => Kind::Float,
+        "double" => Kind::Double,
+        "bytes" => Kind::Bytes,
+        "string" => Kind::String,
         _ => return None,
     })
-}
-
-fn check_symbols(name: &str, symbols: &[String], default: Option<&str>) -> Result<(), String> {
-    if let Some(wrong) = symbols.iter().find(|symbol| !is_name(symbol)) {
-        return Err(format!("the symbol {wrong:?} of the enum {name} is no name in Avro"));
-    }
-    let twice = symbols.iter().enumerate().find(|(at, symbol)| symbols.iter().take(*at).any(|other| other == *symbol));
-    if let Some((_, symbol)) = twice {
-        return Err(format!("the enum {name} has the symbol {symbol} twice"));
-    }
-    match default {
-        Some(default) if !symbols.iter().any(|symbol| symbol == default) => {
-            Err(format!("the default {default} of the enum {name} is none of its symbols"))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn texts(list: Option<&Json>) -> impl Iterator<Item = &str> {
     list.and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str)
 }
 
-fn full_name(name: &str, space: &str) -> String {
-    if name.contains('.') || space.is_empty() { name.to_owned() } else { format!("{space}.{name}") }
+fn full_name(name: &str, space: &str) -> Result<String, SchemaError> {
+    let full = if name.contains('.') || space.is_empty() { name.to_owned() } else { format!("{space}.{name}") };
+    if full.len() > MAX_NAME_BYTES {
+        return Err(SchemaError::TooLarge(format!("a full name is longer than {MAX_NAME_BYTES} bytes")));
+    }
+    Ok(full)
 }
 
 fn is_name(name: &str) -> bool {
@@ -292,7 +351,7 @@ fn is_name(name: &str) -> bool {
         && letters.all(|other| other.is_alphanumeric() || other == '_')
 }
 
-/// The begin of an object, to find it by.
-fn shown(object: &Map<String, Json>) -> String {
-    Json::Object(object.clone()).to_string().chars().take(80).collect()
+/// The start of a value, to find it by.
+fn shown(json: &Json) -> String {
+    json.to_string().chars().take(120).collect()
 }

@@ -12,6 +12,7 @@ use std::collections::{HashMap, HashSet};
 /// Limits of one comparison: `$ref` can make a small schema deep and wide (invariant 9).
 const MAX_DEPTH: usize = 150;
 const MAX_STEPS: usize = 500_000;
+const MAX_KEPT_FAILURES: usize = 10_000;
 
 static ANYTHING: Json = Json::Bool(true);
 
@@ -96,6 +97,8 @@ struct Comparison<'a> {
     fitting: HashSet<Pair<'a>>,
     /// The same pairs in order. A pair that fails takes back all pairs that were added after it.
     added: Vec<Pair<'a>>,
+    /// The problem of pairs that do not fit. It holds whatever was assumed.
+    failed: HashMap<Pair<'a>, Problem>,
     patterns: HashMap<&'a str, Option<Regex>>,
     depth: usize,
     steps: usize,
@@ -107,13 +110,16 @@ impl<'a> Comparison<'a> {
     }
 
     fn parts(&mut self, reader: Part<'a>, writer: Part<'a>, path: &str) -> Outcome {
-        self.steps += 1;
+        self.steps += 1 + path.len() / 256;
         if self.depth > MAX_DEPTH || self.steps > MAX_STEPS {
-            let text = "the schemas are too large to compare: set the subject's compatibility to NONE";
-            return Err(Problem::new("SCHEMA_TOO_COMPLEX", path, text));
+            return Err(Problem::too_complex(path));
         }
         let (reader, writer) = (reader.simplified(), writer.simplified());
         let pair = [reader, writer].map(|part| (std::ptr::from_ref(part.node.json), part.scope));
+        self.steps += (width(reader.node.json) + width(writer.node.json)) / 16;
+        if let Some(problem) = self.failed.get(&pair) {
+            return Err(problem.clone());
+        }
         if !self.fitting.insert(pair) {
             return Ok(());
         }
@@ -122,7 +128,10 @@ impl<'a> Comparison<'a> {
         self.depth += 1;
         let outcome = self.shapes(reader, writer, path);
         self.depth -= 1;
-        if outcome.is_err() {
+        if let Err(problem) = &outcome {
+            if self.failed.len() < MAX_KEPT_FAILURES && !problem.is_too_complex() {
+                self.failed.insert(pair, problem.clone());
+            }
             for pair in self.added.drain(before..) {
                 self.fitting.remove(&pair);
             }
@@ -201,7 +210,10 @@ impl<'a> Comparison<'a> {
                 continue;
             }
             let old = self.undeclared(writer, name);
-            self.schemas(new, old, &path).map_err(|_| {
+            self.schemas(new, old, &path).map_err(|problem| {
+                if problem.is_too_complex() {
+                    return problem;
+                }
                 let text = format!(
                     "the property {name} is new, and the other schema allows other values under that name: \
                      properties can be added where additionalProperties was false"
@@ -211,7 +223,10 @@ impl<'a> Comparison<'a> {
         }
         for (name, old) in writer.named("properties").into_iter().filter(|(name, _)| property(reader, name).is_none()) {
             let (new, path) = (self.undeclared(reader, name), format!("{path}/properties/{name}"));
-            self.schemas(new, old, &path).map_err(|_| {
+            self.schemas(new, old, &path).map_err(|problem| {
+                if problem.is_too_complex() {
+                    return problem;
+                }
                 let text = format!("the property {name} was removed, and additionalProperties does not allow it");
                 Problem::new("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", &path, text)
             })?;
@@ -274,6 +289,16 @@ impl<'a> Comparison<'a> {
         }
         self.schemas(new_rest, old_rest, &format!("{path}/items"))
     }
+}
+
+/// The entries of a schema's keywords: comparing the schema takes time in proportion to them.
+fn width(schema: &Json) -> usize {
+    let entries = |value: &Json| match value {
+        Json::Array(items) => items.len(),
+        Json::Object(members) => members.len(),
+        _ => 1,
+    };
+    schema.as_object().into_iter().flatten().map(|(_, value)| entries(value)).sum()
 }
 
 /// Whether Connect reads the value as bytes. Confluent's converters have declared a decimal as a string and as a number,

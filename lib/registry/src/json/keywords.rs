@@ -65,6 +65,20 @@ pub(super) fn walk<'a>(
     Ok(())
 }
 
+/// The schemas directly inside a schema, each with the keyword that holds it.
+pub(super) fn subschemas(schema: &Json) -> impl Iterator<Item = (&str, &Json)> {
+    schema.as_object().into_iter().flatten().flat_map(|(keyword, value)| {
+        let keyword = keyword.as_str();
+        let inner: Vec<&Json> = match value {
+            Json::Array(list) if WITH_SCHEMAS.contains(&keyword) => list.iter().collect(),
+            _ if WITH_SCHEMAS.contains(&keyword) => vec![value],
+            Json::Object(named) if WITH_NAMED_SCHEMAS.contains(&keyword) => named.values().collect(),
+            _ => Vec::new(),
+        };
+        inner.into_iter().map(move |json| (keyword, json))
+    })
+}
+
 /// What the keyword takes, if `value` is something else.
 fn expected_instead(keyword: &str, value: &Json) -> Option<&'static str> {
     let is_type = |name: &Json| name.as_str().is_some_and(|name| TYPES.contains(&name));

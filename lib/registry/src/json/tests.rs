@@ -76,3 +76,49 @@ fn an_invalid_schema_is_refused_with_the_place() {
         assert!(error.contains(said), "{text}: {error}");
     }
 }
+
+#[test]
+fn a_ref_is_relative_to_the_enclosing_id() {
+    let inner = json!({"$id": "v2/", "properties": {"n": {"$ref": "n.json"}}});
+    let number = |id: &str, kind: &str| json!({"$id": id, "type": kind});
+    let definitions = json!({"old": number("n.json", "string"), "new": number("v2/n.json", "integer")});
+    let schema = parse(&json!({"$id": "http://shop.test/", "properties": {"a": inner}, "definitions": definitions}));
+    let reference =
+        ["properties", "a", "properties", "n"].iter().fold(schema.root(), |node, key| node.get(key).unwrap());
+    assert_eq!(reference.target().unwrap().unwrap().types(), ["integer"]);
+}
+
+#[test]
+fn a_violation_has_its_pointer_and_keyword_and_no_value() {
+    let line = json!({"type": "object", "properties": {"count": {"minimum": 1}}}).to_string();
+    let lines = json!({"items": {"oneOf": [{"type": "null"}, {"$ref": "./line.json"}]}});
+    let order = json!({"$id": "http://shop.test/order.json", "properties": {"lines": lines}}).to_string();
+    let validator = JsonSchema::parse(&order, &[("line.json", &line)]).unwrap().validator().unwrap();
+    assert_eq!(validator.validate(&json!({"lines": [null, {"count": 1}]})), Ok(()));
+    let error = validator.validate(&json!({"lines": [null, {"count": -77}]})).unwrap_err().to_string();
+    assert!(error.contains(r#""/lines/1/count" violates the keyword "minimum""#) && !error.contains("77"), "{error}");
+}
+
+#[test]
+fn a_validator_is_bounded_through_references() {
+    let rejection = |count: usize, link: fn(Json) -> Json| {
+        let link = |at: usize| (at.to_string(), link(json!({"$ref": format!("#/definitions/{}", at + 1)})));
+        let definitions: Json = (0..count).map(link).chain([(count.to_string(), json!({}))]).collect();
+        parse(&json!({"not": {"$ref": "#/definitions/0"}, "definitions": definitions}))
+            .validator()
+            .unwrap_err()
+            .to_string()
+    };
+    assert!(rejection(3000, |next| next).contains("levels deep"));
+    assert!(rejection(100, |next| next).contains("for one value"));
+    assert!(rejection(40, |next| json!({"anyOf": [next, next]})).contains("parts"));
+    assert!(
+        parse(&json!({"allOf": [{"$ref": "#"}]})).validator().unwrap_err().to_string().contains("refers to itself")
+    );
+
+    let nested = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!([inner]));
+    let wrapped = (0..30).fold(json!({"items": {"$ref": "#"}, "minimum": 2}), |inner, _| json!({"anyOf": [inner]}));
+    let validator = parse(&wrapped).validator().unwrap();
+    assert_eq!(validator.validate(&nested(33)), Err(Violation::TooDeep(32)));
+    assert!(matches!(validator.validate(&nested(32)), Err(Violation::Keyword { .. })));
+}

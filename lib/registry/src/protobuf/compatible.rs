@@ -2,9 +2,12 @@
 //! number.
 
 use super::{ProtobufSchema, declared_oneof, print::type_name};
-use crate::Problem;
+use crate::{Problem, compatible::MAX_PROBLEMS};
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::HashSet;
+
+/// Fields that one comparison may visit (invariant 9).
+const MAX_STEPS: usize = 1_000_000;
 
 /// Why `reader` can't read what `writer` wrote; empty if it can.
 pub(crate) fn problems(reader: &ProtobufSchema, writer: &ProtobufSchema) -> Vec<Problem> {
@@ -20,9 +23,13 @@ pub(crate) fn problems(reader: &ProtobufSchema, writer: &ProtobufSchema) -> Vec<
             None => comparison.report("MESSAGE_REMOVED", old.full_name(), "the message was removed"),
         }
     }
-    let mut compared = HashSet::new();
+    let (mut compared, mut steps) = (HashSet::new(), 0);
     while let Some((new, old)) = comparison.waiting.pop() {
         if compared.insert((new.full_name().to_owned(), old.full_name().to_owned())) {
+            steps += 1 + new.fields().len() + old.fields().len();
+            if steps > MAX_STEPS {
+                return vec![Problem::too_complex("#/")];
+            }
             comparison.messages(&new, &old);
             comparison.oneofs(&new, &old);
         }
@@ -39,7 +46,9 @@ struct Comparison {
 
 impl Comparison {
     fn report(&mut self, kind: &'static str, name: &str, text: &str) {
-        self.problems.push(Problem::new(kind, &format!("#/{name}"), text));
+        if self.problems.len() < MAX_PROBLEMS {
+            self.problems.push(Problem::new(kind, &format!("#/{name}"), text));
+        }
     }
 
     fn messages(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
@@ -92,11 +101,11 @@ impl Comparison {
                 self.report(kind, oneof.full_name(), "the oneof holds fields that earlier data may have set together");
             }
         }
+        let names: HashSet<String> = reader.oneofs().map(|oneof| oneof.name().to_owned()).collect();
         let is_kept = |old: &FieldDescriptor| reader.get_field(old.number()).is_some();
         for former in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
             // A oneof may go as a whole, with its name and all its fields.
-            let remains =
-                former.fields().any(|old| is_kept(&old)) || reader.oneofs().any(|new| new.name() == former.name());
+            let remains = former.fields().any(|old| is_kept(&old)) || names.contains(former.name());
             if remains && let Some(old) = former.fields().find(|old| !is_kept(old)) {
                 self.report("ONEOF_FIELD_REMOVED", old.full_name(), "the field was removed from its oneof");
             }

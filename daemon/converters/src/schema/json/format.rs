@@ -2,8 +2,7 @@
 
 use super::{
     generate::Generator,
-    plan::{self, Form, Node},
-    read::Reading,
+    read::{Reading, default_of},
     write,
 };
 use crate::{
@@ -13,7 +12,8 @@ use crate::{
 };
 use bytes::Bytes;
 use levada_connector_api::{Config, Schema, Value};
-use levada_registry::{Content, JsonSchema, SchemaType};
+use levada_formats::typing::{self, Dialect, Form, Node};
+use levada_registry::{Content, JsonSchema, JsonValidator, SchemaType};
 use std::sync::Arc;
 
 /// JSON Schema as Confluent's converter maps it.
@@ -23,6 +23,17 @@ pub(crate) struct JsonSchemaFormat {
     open_objects: bool,
     /// `use.optional.for.nonrequired`.
     optional_unless_required: bool,
+    /// `json.fail.invalid.schema`.
+    validates: bool,
+}
+
+impl JsonSchemaFormat {
+    fn compile(&self, known: &Known, dialect: Dialect) -> Result<(Node, Option<JsonValidator>), ConvertError> {
+        let schema = JsonSchema::parse(&known.content.schema, &known.named()).map_err(|cause| known.invalid(&cause))?;
+        let root = typing::plan(schema.root(), dialect).map_err(|cause| known.invalid(&cause.to_string()))?;
+        let validator = self.validates.then(|| schema.validator()).transpose();
+        Ok((root, validator.map_err(|cause| known.invalid(&cause.to_string()))?))
+    }
 }
 
 impl Format for JsonSchemaFormat {
@@ -30,10 +41,6 @@ impl Format for JsonSchemaFormat {
     const TYPE: SchemaType = SchemaType::Json;
 
     fn from_config(config: &Config) -> Result<Self, ConvertError> {
-        if flag(config, "json.fail.invalid.schema", false)? {
-            let text = "json.fail.invalid.schema=true is not supported; remove the key: the types of values are checked without it";
-            return Err(ConvertError::new(text));
-        }
         let style = Style {
             decimal_format: DecimalFormat::from_config(config)?,
             replace_null_with_default: !flag(config, "ignore.default.for.nullables", false)?,
@@ -42,6 +49,7 @@ impl Format for JsonSchemaFormat {
             style,
             open_objects: flag(config, "object.additional.properties", true)?,
             optional_unless_required: flag(config, "use.optional.for.nonrequired", false)?,
+            validates: flag(config, "json.fail.invalid.schema", false)?,
         })
     }
 
@@ -51,23 +59,33 @@ impl Format for JsonSchemaFormat {
     }
 
     fn writer(&self, known: &Known, schema: Option<&Schema>) -> Result<Box<dyn WriteValue>, ConvertError> {
-        Ok(Box::new(Writer { root: plan_of(known, false)?, schema: schema.cloned(), style: self.style }))
+        let (root, validator) = self.compile(known, dialect(false, false))?;
+        Ok(Box::new(Writer { root, validator, schema: schema.cloned(), style: self.style }))
     }
 
     fn reader(&self, known: &Known) -> Result<Box<dyn ReadValue>, ConvertError> {
-        let mut root = plan_of(known, self.optional_unless_required)?;
+        let use_defaults = self.style.replace_null_with_default;
+        let (mut root, validator) = self.compile(known, dialect(self.optional_unless_required, !use_defaults))?;
         root.edit().version = root.schema.version.or(known.version);
-        Ok(Box::new(Reader { root, reading: Reading { use_defaults: self.style.replace_null_with_default } }))
+        Ok(Box::new(Reader { root, validator, use_defaults }))
     }
 }
 
-fn plan_of(known: &Known, optional_unless_required: bool) -> Result<Node, ConvertError> {
-    let schema = JsonSchema::parse(&known.content.schema, &known.named()).map_err(|cause| known.invalid(&cause))?;
-    plan::of(schema.root(), optional_unless_required)
+fn dialect(optional_unless_required: bool, keep_nulls: bool) -> Dialect {
+    Dialect::Converter { optional_unless_required, keep_nulls, read_default: default_of }
+}
+
+/// Validates the JSON as it is in the topic.
+fn validate(validator: Option<&JsonValidator>, bytes: &[u8]) -> Result<(), ConvertError> {
+    let Some(validator) = validator else { return Ok(()) };
+    let json = serde_json::from_slice(bytes)
+        .map_err(|cause| ConvertError::new(format!("the record is not valid JSON: {cause}")))?;
+    validator.validate(&json).map_err(|violation| ConvertError::new(violation.to_string()))
 }
 
 struct Writer {
     root: Node,
+    validator: Option<JsonValidator>,
     /// The schema of the values.
     schema: Option<Schema>,
     style: Style,
@@ -75,24 +93,28 @@ struct Writer {
 
 impl WriteValue for Writer {
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
-        write::Writing { style: self.style, out }.value(&self.root, Typed { value, schema: self.schema.as_ref() })
+        let start = out.len();
+        write::Writing { style: self.style, out }.value(&self.root, Typed { value, schema: self.schema.as_ref() })?;
+        validate(self.validator.as_ref(), &out[start..])
     }
 }
 
 struct Reader {
     root: Node,
-    reading: Reading,
+    validator: Option<JsonValidator>,
+    use_defaults: bool,
 }
 
 impl ReadValue for Reader {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
+        validate(self.validator.as_ref(), &bytes)?;
         let json =
             Json::parse(&bytes)?.ok_or_else(|| ConvertError::new("the record has no JSON behind its schema id"))?;
         Ok(match self.root.form {
-            Form::Free => SchemaAndValue { schema: None, value: schemaless(&json) },
+            Form::Free => SchemaAndValue { schema: None, value: schemaless(&json)? },
             _ => SchemaAndValue {
                 schema: Some(Arc::clone(&self.root.schema)),
-                value: self.reading.value(&self.root, &json)?,
+                value: Reading::new(self.use_defaults).value(&self.root, &json)?,
             },
         })
     }

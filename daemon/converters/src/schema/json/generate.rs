@@ -1,8 +1,11 @@
 //! Makes the JSON Schema of a Connect schema. Keywords that begin with `connect.` keep what JSON Schema can't express.
 
-use super::{ENUM, ONE_OF, plan::SCALARS};
 use crate::{ConvertError, json::write::Style};
 use levada_connector_api::{Schema, SchemaType, logical};
+use levada_formats::{
+    avro::LOGICAL_TYPE,
+    typing::{ENUM, ONE_OF, SCALARS},
+};
 use serde_json::{Map, Value as Json, json};
 
 /// The keys that shape a generated schema.
@@ -35,7 +38,7 @@ impl Generator {
             SchemaType::Array => json!({ "type": "array", "items": self.schema(schema.value_schema.as_deref())? }),
             _ => scalar(schema),
         };
-        let parameters = schema.parameters.iter().filter(|(key, _)| !key.starts_with(ENUM));
+        let parameters = schema.parameters.iter().filter(|(key, _)| !key.starts_with(ENUM) && *key != LOGICAL_TYPE);
         let parameters: Map<_, _> = parameters.map(|(key, value)| (key.clone(), json!(value))).collect();
         let annotations = [
             ("title", json!(schema.name)),

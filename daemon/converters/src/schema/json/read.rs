@@ -1,40 +1,45 @@
 //! Reads JSON as a Connect value, by the plan of its registered schema.
 
-use super::plan::{Form, Node, Object};
 use crate::{
     ConvertError,
     json::{
-        read::{kind_of, with_schema},
+        read::{counted, kind_of},
         tree::Json,
         write::{text, type_name},
     },
-    schema::fields::integer_of,
 };
-use levada_connector_api::{SchemaType, Value, java_text};
-use levada_java::decimal;
+use levada_connector_api::{SchemaType, Value};
+use levada_formats::{
+    limits::ValueCount,
+    typing::{Form, Node, Object},
+};
 use std::{cmp::Reverse, sync::Arc};
 
-/// How values are read.
-#[derive(Clone, Copy)]
+/// The reading of one record.
 pub(super) struct Reading {
     /// Whether a null becomes the schema's default. A missing property always does.
-    pub use_defaults: bool,
+    use_defaults: bool,
+    count: ValueCount,
+}
+
+/// The `default` of a schema as a value, if it fits.
+pub(super) fn default_of(node: &Node, default: &serde_json::Value) -> Option<Value> {
+    Reading::new(true).value(node, &Json::parse(&default.to_string().into()).ok()??).ok()
 }
 
 impl Reading {
-    pub(super) fn value(self, node: &Node, json: &Json) -> Result<Value, ConvertError> {
-        let is_integer =
-            matches!(node.schema.kind, SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64);
+    pub(super) fn new(use_defaults: bool) -> Self {
+        Self { use_defaults, count: ValueCount::default() }
+    }
+
+    pub(super) fn value(&self, node: &Node, json: &Json) -> Result<Value, ConvertError> {
         match (&node.form, json) {
-            (Form::Scalar, Json::Number(number)) if is_integer => {
-                integer(number).and_then(|number| integer_of(&node.schema, number)).ok_or_else(|| misfit(node, json))
-            }
-            (Form::Scalar, _) | (_, Json::Null) => with_schema(json, &node.schema, self.use_defaults),
+            (Form::Scalar, _) | (_, Json::Null) => counted(json, &node.schema, self.use_defaults, &self.count),
             (Form::Enum(symbols), Json::Text(symbol)) if symbols.contains(symbol.as_str()) => {
                 Ok(Value::String(symbol.clone()))
             }
             (Form::Enum(_), _) => Err(ConvertError::new("the value is not in the schema's enum")),
-            (Form::Free, _) => {
+            (Form::Free | Form::Json, _) => {
                 let mut out = Vec::new();
                 print(json, &mut out);
                 Ok(Value::string(&*String::from_utf8_lossy(&out)))
@@ -54,6 +59,7 @@ impl Reading {
                 entries.iter().map(read).collect::<Result<_, _>>().map(Value::Map)
             }
             (Form::Object(Object { properties, .. }), Json::Object(_)) => {
+                self.count.add_struct(properties.len())?;
                 let values = properties.iter().map(|(name, node)| self.property(node, name, json));
                 Ok(Value::structure(Arc::clone(&node.schema), values.collect::<Result<_, _>>()?))
             }
@@ -62,10 +68,10 @@ impl Reading {
         }
     }
 
-    fn property(self, node: &Node, name: &str, object: &Json) -> Result<Value, ConvertError> {
-        let value = match (object.get(name), &node.schema.default) {
+    fn property(&self, node: &Node, name: &str, object: &Json) -> Result<Value, ConvertError> {
+        let value = match (object.get(name), &node.default) {
             (Some(json), _) => self.value(node, json),
-            (None, Some(default)) => Ok(default.clone()),
+            (None, Some(default)) => Ok(self.count.clone_of(default)?),
             (None, None) if node.schema.optional => Ok(Value::Null),
             (None, None) => Err(ConvertError::new(
                 "the property is missing; if the schema does not require it, set use.optional.for.nonrequired=true",
@@ -75,7 +81,8 @@ impl Reading {
     }
 
     /// One value for each branch; all but one are null.
-    fn union(self, branches: &[Node], json: &Json) -> Result<Vec<Value>, ConvertError> {
+    fn union(&self, branches: &[Node], json: &Json) -> Result<Vec<Value>, ConvertError> {
+        self.count.add_struct(branches.len())?;
         let entries = if let Json::Object(entries) = json { entries.as_slice() } else { &[] };
         let mut ranked: Vec<_> = branches.iter().enumerate().collect();
         ranked.sort_by_cached_key(|(_, branch)| {
@@ -99,14 +106,6 @@ impl Reading {
             "the value fits no branch of the schema's union; in the closest branch, {cause}"
         )))
     }
-}
-
-/// JSON Schema counts `1.0` and `1e3` as integers.
-fn integer(number: &str) -> Option<i64> {
-    number.parse().ok().or_else(|| {
-        let (unscaled, scale) = decimal::parse(number).filter(|(_, scale)| *scale > -20)?;
-        java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
-    })
 }
 
 fn misfit(node: &Node, json: &Json) -> ConvertError {

@@ -1,15 +1,15 @@
 //! Writes a Connect value as JSON, by the plan of a registered schema. Fields are matched by name.
 
-use super::{
-    ONE_OF,
-    plan::{Form, Node, Object},
-};
 use crate::{
     ConvertError, DecimalFormat,
     json::write::{Style, fits, text, type_name},
     schema::fields::{Typed, integer_of},
 };
 use levada_connector_api::{Schema, SchemaType, Value, logical};
+use levada_formats::{
+    embedded_json,
+    typing::{Form, Node, ONE_OF, Object},
+};
 use levada_java::decimal;
 use std::cmp::Reverse;
 
@@ -33,7 +33,13 @@ impl Writing<'_> {
         match (&node.form, typed.value) {
             (_, Value::Null) if node.schema.optional => self.style.schemaless(&Value::Null, self.out),
             (_, Value::Null) => Err(ConvertError::new("a null value stands where the schema requires one")),
-            (Form::Free, value) => self.style.value(value, typed.schema, self.out),
+            (Form::Free | Form::Json | Form::Object(_) | Form::Array(_), Value::String(_))
+                if typed.schema.is_some_and(embedded_json::is_nested) =>
+            {
+                self.out.extend(embedded_json::to_json(typed.value, typed.schema)?.to_string().bytes());
+                Ok(())
+            }
+            (Form::Free | Form::Json, value) => self.style.value(value, typed.schema, self.out),
             (Form::Scalar, Value::Bytes(unscaled)) if typed.name() == logical::DECIMAL => {
                 self.decimal(node, unscaled, typed)
             }
@@ -48,16 +54,16 @@ impl Writing<'_> {
                 })
             }
             (Form::Map(values), _) => {
-                let entries = typed.fields().ok_or_else(|| misfit(node))?;
+                let entries = typed.fields().ok_or_else(|| misfit(node, typed))?;
                 self.members(*b"{}", entries, |this, (name, value)| this.property(name, Some(values), value))
             }
             (Form::Entries(parts), Value::Map(entries)) => self.members(*b"[]", entries, |this, (key, value)| {
                 let both = [("key", typed.key(key)), ("value", typed.item(value))].into_iter().zip(&**parts);
                 this.members(*b"{}", both, |this, ((name, value), node)| this.property(name, Some(node), value))
             }),
-            (Form::Object(object), _) => self.object(object, &typed.fields().ok_or_else(|| misfit(node))?),
+            (Form::Object(object), _) => self.object(object, &typed.fields().ok_or_else(|| misfit(node, typed))?),
             (Form::Union(branches), _) => self.union(branches, typed),
-            _ => Err(misfit(node)),
+            _ => Err(misfit(node, typed)),
         }
     }
 
@@ -109,8 +115,8 @@ impl Writing<'_> {
         for name in &object.required {
             if members.iter().all(|(written, ..)| written != name) {
                 let node = object.properties.get(name);
-                let default = node
-                    .and_then(|node| Some(Typed { value: node.schema.default.as_ref()?, schema: Some(&node.schema) }));
+                let default =
+                    node.and_then(|node| Some(Typed { value: node.default.as_ref()?, schema: Some(&node.schema) }));
                 let missing =
                     || ConvertError::new("the schema requires the property, and the value lacks it").within(name);
                 members.push((name.as_str(), node, default.ok_or_else(missing)?));
@@ -131,7 +137,7 @@ impl Writing<'_> {
             }
             self.out.truncate(start);
         }
-        Err(ConvertError::new("the value fits no branch of the schema's union"))
+        Err(typed.misfit("union"))
     }
 
     fn decimal(&mut self, node: &Node, unscaled: &[u8], typed: Typed) -> Written {
@@ -149,7 +155,7 @@ impl Writing<'_> {
                 })?;
                 self.style.value(&Value::Bytes(unscaled.into()), Some(&node.schema), self.out)
             }
-            _ => Err(misfit(node)),
+            _ => Err(misfit(node, typed)),
         }
     }
 }
@@ -161,6 +167,6 @@ fn takes(schema: &Schema, typed: Typed) -> bool {
         || typed.integer().is_some_and(|number| is_float || integer_of(schema, number).is_some())
 }
 
-fn misfit(node: &Node) -> ConvertError {
-    ConvertError::new(format!("the value does not fit the registered schema's type {}", type_name(node.schema.kind)))
+fn misfit(node: &Node, typed: Typed) -> ConvertError {
+    typed.misfit(type_name(node.schema.kind))
 }

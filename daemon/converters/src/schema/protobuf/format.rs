@@ -12,6 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use levada_connector_api::{Config, Schema, Value};
+use levada_formats::limits::ValueCount;
 use levada_registry::{Content, ProtobufSchema, SchemaType};
 use prost_reflect::{DynamicMessage, MessageDescriptor, Value as Proto, prost::Message};
 use std::sync::Arc;
@@ -90,7 +91,7 @@ struct Reader {
     file: ProtobufSchema,
     version: Option<i32>,
     mapping: Mapping,
-    /// By the indexes of the message. A message that no record uses gets no plan, and so may be recursive.
+    /// By the indexes of the message. A message that no record uses gets no plan.
     plans: Cache<Vec<usize>, (MessageDescriptor, Node)>,
 }
 
@@ -117,7 +118,7 @@ impl ReadValue for Reader {
         })?;
         Ok(SchemaAndValue {
             schema: Some(Arc::clone(&root.schema)),
-            value: read::value(root, Proto::Message(message))?,
+            value: read::value(root, Proto::Message(message), &ValueCount::default())?,
         })
     }
 }

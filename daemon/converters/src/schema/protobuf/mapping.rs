@@ -25,6 +25,7 @@ pub(super) struct Mapping {
     pub wrapper_for_raw_primitives: bool,
     pub index_for_unions: bool,
     pub flatten_unions: bool,
+    pub struct_for_nulls: bool,
     pub use_defaults: bool,
 }
 
@@ -40,6 +41,7 @@ impl Mapping {
             wrapper_for_raw_primitives: flag(config, "wrapper.for.raw.primitives", true)?,
             index_for_unions: flag(config, "generate.index.for.unions", true)?,
             flatten_unions: flag(config, "flatten.unions", false)?,
+            struct_for_nulls: flag(config, "generate.struct.for.nulls", false)?,
             use_defaults: !flag(config, "ignore.default.for.nullables", false)?,
         })
     }

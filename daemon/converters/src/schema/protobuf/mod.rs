@@ -6,6 +6,7 @@
 mod format;
 mod generate;
 mod indexes;
+mod json;
 mod logical;
 mod mapping;
 mod plan;

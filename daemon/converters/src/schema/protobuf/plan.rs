@@ -1,11 +1,13 @@
 //! Turns a message of a registered schema into a Connect schema, with the form that each part has in Protobuf.
 
 use super::{
+    json,
     logical::Logical,
     mapping::{ENUM, Mapping, PRECISION, TAG, UNION},
 };
-use crate::{ConvertError, schema::expansion::Expansion};
+use crate::ConvertError;
 use levada_connector_api::{Schema, SchemaType};
+use levada_formats::{embedded_json, limits::Expansion};
 use levada_registry::{declared_fields, declared_oneof};
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor, Syntax};
 use std::sync::Arc;
@@ -25,6 +27,8 @@ pub(super) enum Form {
     Wrapper(MessageDescriptor, Box<Slot>),
     /// One member for each field of the struct.
     Message(MessageDescriptor, Vec<Member>),
+    /// A message inside itself, or one that stands for JSON, as JSON text.
+    Json(MessageDescriptor),
     List(Box<Node>),
     /// The message of the entries, with its key and its value.
     Map(MessageDescriptor, Box<[Slot; 2]>),
@@ -46,7 +50,7 @@ pub(super) enum Member {
 
 /// The plan for records of `message`.
 pub(super) fn of(message: &MessageDescriptor, mapping: Mapping, version: Option<i32>) -> Result<Node, ConvertError> {
-    let mut planner = Planner { mapping, expansion: Expansion::default() };
+    let mut planner = Planner { mapping, expansion: Expansion::default(), enclosing: Vec::new() };
     let (schema, form) = match wrapped(message).filter(|_| mapping.wrapper_for_raw_primitives) {
         Some(inner) => wrapper(inner.clone(), &inner),
         None => planner.message(message, 0)?,
@@ -57,13 +61,25 @@ pub(super) fn of(message: &MessageDescriptor, mapping: Mapping, version: Option<
 struct Planner {
     mapping: Mapping,
     expansion: Expansion,
+    /// The messages around the one being planned.
+    enclosing: Vec<MessageDescriptor>,
 }
 
 type Planned = Result<(Schema, Form), ConvertError>;
 
 impl Planner {
-    /// Each `oneof` comes before the other fields, as in Confluent's converter.
     fn message(&mut self, message: &MessageDescriptor, depth: usize) -> Planned {
+        if json::is_free_form(message) || self.enclosing.contains(message) {
+            return Ok((embedded_json::schema(), Form::Json(message.clone())));
+        }
+        self.enclosing.push(message.clone());
+        let planned = self.structure(message, depth);
+        self.enclosing.pop();
+        planned
+    }
+
+    /// Each `oneof` comes before the other fields, as in Confluent's converter.
+    fn structure(&mut self, message: &MessageDescriptor, depth: usize) -> Planned {
         let (mapping, mut fields, mut members) = (self.mapping, Vec::new(), Vec::new());
         let named = |slot: &Slot| (slot.field.name().to_owned(), Arc::clone(&slot.node.schema));
         for (index, oneof) in
@@ -103,6 +119,9 @@ impl Planner {
         schema.optional =
             nullable || repeated || !(self.mapping.optional_for_nullables || self.mapping.wrapper_for_nullables);
         schema.parameters.insert(TAG.to_owned(), field.number().to_string());
+        // The empty message is not a date.
+        let has_empty_value = declared_oneof(&field).is_none() && !matches!(form, Form::Logical(_, Logical::Date));
+        let nullable = nullable && !(self.mapping.struct_for_nulls && has_empty_value);
         Ok(Slot { field, node: Node { schema: Arc::new(schema), form }, nullable })
     }
 

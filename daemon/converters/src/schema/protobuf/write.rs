@@ -1,14 +1,17 @@
 //! Builds a message from a Connect value, by the plan of a registered schema. Fields are matched by name.
 
 use super::{
+    json,
     mapping::{Mapping, UNION},
     plan::{Form, Member, Node, Slot},
 };
 use crate::{
     ConvertError,
+    json::read::narrowed,
     schema::fields::{Typed, integer_of},
 };
 use levada_connector_api::{Value, logical};
+use levada_formats::embedded_json;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value as Proto};
 use std::{borrow::Cow, collections::HashMap};
 
@@ -18,24 +21,30 @@ pub(super) fn value(node: &Node, typed: Typed, mapping: Mapping) -> Built {
     let typed = typed.or_default(mapping.use_defaults);
     match (&node.form, typed.value) {
         (_, Value::Null) => Err(ConvertError::new("Protobuf has no null inside an array or a map")),
-        (Form::Scalar(kind), _) => scalar(kind, node, typed).ok_or_else(|| misfit(&format!("{kind:?}"))),
+        (Form::Scalar(kind), _) => scalar(kind, node, typed).ok_or_else(|| typed.misfit(&format!("{kind:?}"))),
         (Form::Enum(symbols), value) => {
             let number = match value {
                 Value::String(name) => symbols.get_value_by_name(name).map(|symbol| symbol.number()),
                 _ => typed.integer().and_then(|number| number.try_into().ok()),
             };
-            number.map(Proto::EnumNumber).ok_or_else(|| misfit(symbols.full_name()))
+            number.map(Proto::EnumNumber).ok_or_else(|| typed.misfit(symbols.full_name()))
         }
         (Form::Logical(descriptor, logical), _) => {
             let mut message = DynamicMessage::new(descriptor.clone());
-            let fields = logical.fields(typed, &node.schema).ok_or_else(|| misfit(descriptor.full_name()))?;
+            let fields = logical.fields(typed, &node.schema).ok_or_else(|| typed.misfit(descriptor.full_name()))?;
             for (number, field) in (1..).zip(fields) {
-                message.try_set_field_by_number(number, field).map_err(|_| misfit(descriptor.full_name()))?;
+                message.try_set_field_by_number(number, field).map_err(|_| typed.misfit(descriptor.full_name()))?;
             }
             Ok(Proto::Message(message))
         }
         (Form::Wrapper(descriptor, inner), _) => message(descriptor, [(&**inner, Some(typed))], mapping),
+        (Form::Message(descriptor, _), Value::String(_)) if typed.schema.is_some_and(embedded_json::is_nested) => {
+            json::to_message(descriptor, &embedded_json::to_json(typed.value, typed.schema)?).map(Proto::Message)
+        }
         (Form::Message(descriptor, members), _) => structure(descriptor, members, typed, mapping),
+        (Form::Json(descriptor), value) => {
+            json::to_message(descriptor, &embedded_json::to_json(value, typed.schema)?).map(Proto::Message)
+        }
         (Form::List(item), Value::Array(items)) => {
             let build = |(index, one)| {
                 value(item, typed.item(one), mapping).map_err(|error| error.within(&format!("[{index}]")))
@@ -45,8 +54,9 @@ pub(super) fn value(node: &Node, typed: Typed, mapping: Mapping) -> Built {
         (Form::Map(entry, parts), Value::Map(entries)) if entry.is_map_entry() => {
             let mut map = HashMap::new();
             for (key, one) in entries {
-                let key =
-                    value(&parts[0].node, typed.key(key), mapping)?.into_map_key().ok_or_else(|| misfit("map"))?;
+                let key = value(&parts[0].node, typed.key(key), mapping)?
+                    .into_map_key()
+                    .ok_or_else(|| typed.misfit("map"))?;
                 map.insert(key, value(&parts[1].node, typed.item(one), mapping)?);
             }
             Ok(Proto::Map(map))
@@ -55,14 +65,14 @@ pub(super) fn value(node: &Node, typed: Typed, mapping: Mapping) -> Built {
             let pairs = entries.iter().map(|(key, one)| [Some(typed.key(key)), Some(typed.item(one))]);
             pairs.map(|pair| message(entry, parts.iter().zip(pair), mapping)).collect::<Result<_, _>>().map(Proto::List)
         }
-        (Form::List(_), _) => Err(misfit("array")),
-        (Form::Map(..), _) => Err(misfit("map")),
+        (Form::List(_), _) => Err(typed.misfit("array")),
+        (Form::Map(..), _) => Err(typed.misfit("map")),
     }
 }
 
 fn structure(descriptor: &MessageDescriptor, members: &[Member], typed: Typed, mapping: Mapping) -> Built {
     let mut fields = Vec::with_capacity(members.len());
-    for (name, field) in typed.fields().ok_or_else(|| misfit(descriptor.full_name()))? {
+    for (name, field) in typed.fields().ok_or_else(|| typed.misfit(descriptor.full_name()))? {
         // The branches of a oneof are fields of the message itself.
         let branches = field.name().starts_with(UNION).then(|| field.fields().unwrap_or_default());
         let own = branches.is_none().then_some((name, field));
@@ -111,7 +121,9 @@ fn set(message: &mut DynamicMessage, slot: &Slot, typed: Option<Typed>, mapping:
         return Err(ConvertError::new(format!("another field of the oneof {} has a value too", oneof.name())));
     }
     // The library's error would show the value (invariant 12).
-    message.try_set_field(&slot.field, value(&slot.node, typed, mapping)?).map_err(|_| misfit(slot.field.full_name()))
+    message
+        .try_set_field(&slot.field, value(&slot.node, typed, mapping)?)
+        .map_err(|_| typed.misfit(slot.field.full_name()))
 }
 
 fn scalar(kind: &Kind, node: &Node, typed: Typed) -> Option<Proto> {
@@ -121,7 +133,7 @@ fn scalar(kind: &Kind, node: &Node, typed: Typed) -> Option<Proto> {
         (Kind::String, Value::String(text)) => Proto::String(text.as_str().to_owned()),
         (Kind::Bytes, Value::Bytes(bytes)) if typed.name() != logical::DECIMAL => Proto::Bytes(bytes.clone()),
         (Kind::Float, Value::Float32(number)) => Proto::F32(*number),
-        (Kind::Float, Value::Float64(number)) => Proto::F32(*number as f32),
+        (Kind::Float, Value::Float64(number)) => Proto::F32(narrowed(*number)?),
         (Kind::Float, _) => Proto::F32(typed.integer()? as f32),
         (Kind::Double, Value::Float32(number)) => Proto::F64((*number).into()),
         (Kind::Double, Value::Float64(number)) => Proto::F64(*number),
@@ -132,8 +144,4 @@ fn scalar(kind: &Kind, node: &Node, typed: Typed) -> Option<Proto> {
         (Kind::Uint64 | Kind::Fixed64, _) => Proto::U64(integer()? as u64),
         _ => return None,
     })
-}
-
-fn misfit(wanted: &str) -> ConvertError {
-    ConvertError::new(format!("the value does not fit the registered schema's type {wanted}"))
 }
