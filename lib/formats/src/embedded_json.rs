@@ -1,23 +1,21 @@
 //! JSON text as a Connect value, for what Connect's schemas cannot describe, such as the recursive part of a record.
 
-use crate::{DecimalFormat, FormatError, Result, write_json};
+use crate::{DecimalFormat, FormatError, NESTED_JSON, Result, write_json};
 use levada_connector_api::{Schema, SchemaType, Str, Value};
 use serde_json::Value as Json;
 
 const NAME: &str = "io.debezium.data.Json";
-/// Tells JSON files to nest the text instead of quoting it.
-const NESTED: &str = "levada.json.nested";
 
 /// The schema of such text.
 pub fn schema() -> Schema {
     let mut schema = Schema { version: Some(1), ..Schema::new(SchemaType::String).named(NAME) };
-    schema.parameters.insert(NESTED.to_owned(), "true".to_owned());
+    schema.parameters.insert(NESTED_JSON.to_owned(), "true".to_owned());
     schema
 }
 
 /// Whether values of `schema` are such text.
 pub fn is_nested(schema: &Schema) -> bool {
-    schema.parameters.get(NESTED).is_some_and(|nested| nested == "true")
+    schema.parameters.get(NESTED_JSON).is_some_and(|nested| nested == "true")
 }
 
 /// Whether strings of `schema` hold JSON, nested or not.
