@@ -8,17 +8,19 @@ RUN cargo build --release --locked --package levada --features vendored-openssl 
 FROM debian:bookworm-slim
 # A worker without a trust store trusts the system's authorities, for hosted clusters and token endpoints.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada
+RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada \
+    && install -d -o levada -g levada -m 700 /var/lib/levada/data
 COPY --from=build /src/target/release/levada /usr/local/bin/levada
 COPY LICENSE /usr/share/doc/levada/LICENSE
 USER levada
 WORKDIR /var/lib/levada
 VOLUME /var/lib/levada
 # Inside the container both interfaces listen on every address; Kafka clients outside are told the advertised one.
+# The addresses are defaults, which a mounted configuration file overrides.
 ENV LEVADA_DATA_DIR=/var/lib/levada/data \
-    LEVADA_KAFKA_LISTEN=0.0.0.0:9092 \
-    LEVADA_REST_LISTEN=0.0.0.0:8083 \
-    LEVADA_BROKER_ADVERTISED_LISTENERS=PLAINTEXT://127.0.0.1:9092
+    LEVADA_DEFAULT_KAFKA_LISTEN=0.0.0.0:9092 \
+    LEVADA_DEFAULT_REST_LISTEN=0.0.0.0:8083 \
+    LEVADA_DEFAULT_BROKER_ADVERTISED_LISTENERS=PLAINTEXT://127.0.0.1:9092
 EXPOSE 9092 8083
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["levada"]

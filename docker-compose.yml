@@ -7,7 +7,9 @@ services:
       - "127.0.0.1:8083:8083"
     environment:
       # What Kafka clients outside the container connect to.
-      LEVADA_BROKER_ADVERTISED_LISTENERS: PLAINTEXT://127.0.0.1:9092
+      LEVADA_DEFAULT_BROKER_ADVERTISED_LISTENERS: PLAINTEXT://127.0.0.1:9092
+      # Names of the REST API besides localhost and IP addresses. Without this, a web page could reach it by DNS rebinding.
+      LEVADA_WORKER_REST_ALLOWED_HOSTS: levada
     volumes:
       - levada-data:/var/lib/levada
       # Files for the file connectors of the examples.

@@ -108,6 +108,8 @@ pub struct ConsumerOptions {
     pub topics: Vec<String>,
     /// Topics by regular expression, instead of names; matched in full.
     pub topics_regex: Option<JavaRegex>,
+    /// Topics that `topics_regex` never matches.
+    pub excluded_topics: Vec<String>,
     /// `auto.offset.reset`.
     pub offset_reset: OffsetReset,
     /// `isolation.level=read_committed`.
@@ -124,6 +126,14 @@ pub struct ConsumerOptions {
     pub rebalance_timeout: Duration,
 }
 
+impl ConsumerOptions {
+    /// Whether `topics_regex` selects `topic`. A pattern that takes too many steps on a name does not.
+    pub(crate) fn pattern_selects(&self, topic: &str) -> bool {
+        !self.excluded_topics.iter().any(|excluded| excluded == topic)
+            && self.topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
+    }
+}
+
 impl Default for ConsumerOptions {
     fn default() -> Self {
         Self {
@@ -132,6 +142,7 @@ impl Default for ConsumerOptions {
             instance_id: None,
             topics: Vec::new(),
             topics_regex: None,
+            excluded_topics: Vec::new(),
             offset_reset: OffsetReset::default(),
             read_committed: true,
             fetch_bytes: 1024 * 1024,

@@ -7,7 +7,7 @@ use super::{
     v1::FindingList,
 };
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
@@ -109,11 +109,18 @@ pub(crate) async fn config(State(rest): State<RestState>, params: Params) -> Res
 }
 
 /// `GET /v1/connectors/{connector}/findings`.
-pub(crate) async fn findings(State(rest): State<RestState>, params: Params) -> Result<Json<FindingList>> {
+pub(crate) async fn findings(
+    State(rest): State<RestState>,
+    params: Params,
+    role: Option<Extension<auth::Role>>,
+) -> Result<Json<FindingList>> {
     let name = params.get(0);
     let info = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?;
     let config = info.config.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    let findings = rest.herder.findings(&config).await?;
+    let findings = match role {
+        Some(Extension(auth::Role::Read)) => rest.herder.offline_findings(&config).await?,
+        _ => rest.herder.findings(&config).await?,
+    };
     Ok(Json(auth::redact_findings(&rest, &config, findings)))
 }
 

@@ -1,6 +1,12 @@
 //! Serves a router over HTTP/1.1: bounded connections, slow requests cut off, orderly stop.
 
-use super::{error::RestError, tls::RestTls};
+use super::{
+    auth::{Authentication, RestUsers},
+    error::RestError,
+    hosts::AllowedHosts,
+    tls::RestTls,
+    unproven::{Ticket, Unproven},
+};
 use axum::{
     Router,
     body::{self, Body, Bytes},
@@ -17,10 +23,10 @@ use levada_env::{
     net::{self, TcpListener},
     time::{self, Duration},
 };
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
+use std::{convert::Infallible, io, net::SocketAddr, pin::Pin, sync::Arc};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::{Semaphore, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
 };
 use tower::ServiceExt;
 
@@ -32,6 +38,10 @@ const KIB: u64 = 1024;
 
 /// Memory for request bodies, all connections together.
 const BODIES_KIB: usize = 32 * 1024;
+/// A body up to this size is covered by its connection's slot, so ordinary requests never wait behind large uploads.
+const SMALL_BODY_BYTES: u64 = 64 * KIB;
+/// Time between two attempts to make room for a waiting connection.
+const EVICTION_RETRY: Duration = Duration::from_millis(50);
 
 /// Limits of the server.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +70,15 @@ impl Default for ServerOptions {
     }
 }
 
+/// Whose requests the server reads.
+#[derive(Clone, Default)]
+pub struct Admission {
+    /// The same users as the router's. The body of a request without their credentials is discarded.
+    pub users: Option<Arc<RestUsers>>,
+    /// Names that are accepted as `Host`.
+    pub hosts: AllowedHosts,
+}
+
 /// Where a request comes from, among its extensions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer(pub SocketAddr);
@@ -68,6 +87,7 @@ pub(super) struct Peer(pub SocketAddr);
 pub struct RestServer {
     listener: TcpListener,
     tls: Option<RestTls>,
+    admission: Admission,
     options: ServerOptions,
     stop: watch::Sender<bool>,
 }
@@ -83,12 +103,17 @@ impl RestServer {
     /// Takes the address. Nothing is answered before [`RestServer::serve`].
     pub fn bind(address: SocketAddr, options: ServerOptions) -> io::Result<Self> {
         let listener = net::listen(address, BACKLOG)?;
-        Ok(Self { listener, tls: None, options, stop: watch::Sender::new(false) })
+        Ok(Self { listener, tls: None, admission: Admission::default(), options, stop: watch::Sender::new(false) })
     }
 
     /// The same server over TLS.
     pub fn with_tls(self, tls: Option<RestTls>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// The same server, for the requests that `admission` allows.
+    pub fn with_admission(self, admission: Admission) -> Self {
+        Self { admission, ..self }
     }
 
     /// The address, with the port that the system chose where 0 was asked for.
@@ -100,7 +125,15 @@ impl RestServer {
     pub fn serve(self, router: Router) -> ServerStop {
         let permits = Arc::new(Semaphore::new(self.options.max_connections));
         let stop = ServerStop { stop: self.stop.clone(), permits: Arc::clone(&permits), options: self.options };
-        tokio::spawn(accept(self.listener, self.tls, router, self.options, permits, self.stop.subscribe()));
+        tokio::spawn(accept(
+            self.listener,
+            self.tls,
+            router,
+            Arc::new(self.admission),
+            self.options,
+            permits,
+            self.stop.subscribe(),
+        ));
         stop
     }
 }
@@ -120,34 +153,48 @@ async fn accept(
     listener: TcpListener,
     tls: Option<RestTls>,
     router: Router,
+    admission: Arc<Admission>,
     options: ServerOptions,
     permits: Arc<Semaphore>,
     mut stop: watch::Receiver<bool>,
 ) {
     let bodies = Arc::new(Semaphore::new(BODIES_KIB));
+    let unproven = Arc::new(Unproven::default());
     loop {
-        let permit = tokio::select! {
-            permit = Arc::clone(&permits).acquire_owned() => permit,
-            _ = stop.changed() => return,
-        };
-        let Ok(permit) = permit else { return };
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = stop.changed() => return,
         };
         match accepted {
             Ok((stream, peer)) => {
-                let limits = Limits { options, bodies: Arc::clone(&bodies), peer: Peer(peer) };
+                let permit = tokio::select! {
+                    permit = connection_slot(&permits, &unproven) => permit,
+                    _ = stop.changed() => return,
+                };
+                let ticket = Arc::new(unproven.add());
+                let limits = Limits {
+                    options,
+                    bodies: Arc::clone(&bodies),
+                    peer: Peer(peer),
+                    admission: Arc::clone(&admission),
+                    ticket: Arc::clone(&ticket),
+                };
                 let (router, tls, stop) = (router.clone(), tls.clone(), stop.clone());
                 tokio::spawn(async move {
                     // Answers are small and whole; waiting to fill packets only costs time.
                     let _ = stream.set_nodelay(true);
-                    match tls {
-                        None => connection(stream, router, limits, stop).await,
-                        Some(tls) => match tls.accept(stream).await {
-                            Ok(stream) => connection(stream, router, limits, stop).await,
-                            Err(error) => tracing::debug!(%peer, error, "a REST connection could not be encrypted"),
-                        },
+                    let served = async {
+                        match tls {
+                            None => connection(stream, router, limits, stop).await,
+                            Some(tls) => match tls.accept(stream).await {
+                                Ok(stream) => connection(stream, router, limits, stop).await,
+                                Err(error) => tracing::debug!(%peer, error, "a REST connection could not be encrypted"),
+                            },
+                        }
+                    };
+                    tokio::select! {
+                        () = served => {}
+                        () = ticket.evicted() => tracing::debug!(%peer, "an idle REST connection was closed to make room"),
                     }
                     drop(permit);
                 });
@@ -161,6 +208,18 @@ async fn accept(
     }
 }
 
+/// Waits until a new connection may be served.
+async fn connection_slot(permits: &Arc<Semaphore>, unproven: &Unproven) -> OwnedSemaphorePermit {
+    loop {
+        if permits.available_permits() == 0 {
+            unproven.evict_oldest();
+        }
+        if let Ok(Ok(permit)) = time::timeout(EVICTION_RETRY, Arc::clone(permits).acquire_owned()).await {
+            return permit;
+        }
+    }
+}
+
 /// What one connection may use.
 #[derive(Clone)]
 struct Limits {
@@ -168,6 +227,8 @@ struct Limits {
     /// Memory for bodies, shared by all connections (invariant 9).
     bodies: Arc<Semaphore>,
     peer: Peer,
+    admission: Arc<Admission>,
+    ticket: Arc<Ticket>,
 }
 
 async fn connection<S>(stream: S, router: Router, limits: Limits, mut stop: watch::Receiver<bool>)
@@ -199,18 +260,30 @@ where
 /// Reads the whole request before it is routed: an answer to half of a request (405, 415) would make the connection
 /// end under a client that is still sending.
 async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> Response {
-    let (parts, incoming) = request.into_parts();
+    let (mut parts, incoming) = request.into_parts();
     let largest = limits.options.max_body_bytes;
     // A body whose length is not told is counted as the largest one.
     let length = incoming.size_hint().upper().unwrap_or(largest as u64);
     if length > largest as u64 {
         return refuse(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {largest} bytes"));
     }
-    let units = u32::try_from(length.div_ceil(KIB)).unwrap_or(u32::MAX);
-    let Ok(mut memory) = limits.bodies.acquire_many(units).await else {
+    let host = limits.admission.hosts.check(&parts.headers);
+    let mut is_admitted = host.is_ok();
+    if let Some(users) = &limits.admission.users {
+        let authentication = Authentication::of(users, &parts.headers).await;
+        is_admitted &= authentication.succeeded();
+        parts.extensions.insert(authentication);
+        if is_admitted {
+            limits.ticket.prove();
+        }
+    }
+    let units = if is_admitted && length > SMALL_BODY_BYTES { length.div_ceil(KIB) } else { 0 };
+    let Ok(mut memory) = limits.bodies.acquire_many(u32::try_from(units).unwrap_or(u32::MAX)).await else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping".to_owned());
     };
-    let read = body::to_bytes(Body::new(incoming), largest);
+    let read = async {
+        if is_admitted { body::to_bytes(Body::new(incoming), largest).await } else { discard(incoming).await }
+    };
     let body: Bytes = match time::timeout(limits.options.body_timeout, read).await {
         Ok(Ok(body)) => body,
         Ok(Err(cause)) => {
@@ -218,7 +291,14 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
         }
         Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "the request body did not come in time".to_owned()),
     };
-    let unused = u64::from(units).saturating_sub((body.len() as u64).div_ceil(KIB));
+    if let Err(error) = host {
+        return error.into_response();
+    }
+    if is_admitted {
+        // Without users, a complete request is all the proof there is.
+        limits.ticket.prove();
+    }
+    let unused = units.saturating_sub((body.len() as u64).div_ceil(KIB));
     drop(memory.split(usize::try_from(unused).unwrap_or(0)));
     let mut request = Request::from_parts(parts, Body::from(body));
     request.extensions_mut().insert(limits.peer);
@@ -227,6 +307,14 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
         Ok(answer) => answer,
         Err(impossible) => match impossible {},
     }
+}
+
+/// Reads a body without keeping it.
+async fn discard(mut body: Incoming) -> Result<Bytes, axum::Error> {
+    while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+        frame.map_err(axum::Error::new)?;
+    }
+    Ok(Bytes::new())
 }
 
 /// An answer after which the connection ends, since the rest of the request is not read.
@@ -285,6 +373,39 @@ mod tests {
         let large = "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 101\r\n\r\n";
         assert!(talk(address, &[large]).await.starts_with("HTTP/1.1 413"));
         stop.stop().await;
+    }
+
+    #[tokio::test]
+    async fn idle_uploads_without_credentials_take_neither_memory_nor_slots_from_a_user() {
+        use crate::auth::{Role, Secret, UsersFile, line_of};
+        use levada_env::{Disk, RealDisk, net::TcpStream};
+        use tokio::io::AsyncWriteExt;
+        let home = tempfile::tempdir().unwrap();
+        let (file, disk) = (home.path().join("users"), Arc::new(RealDisk::new()));
+        disk.write_private_file(&file, line_of("a", Role::Admin, &Secret::of_token("t")).as_bytes()).unwrap();
+        let users = Some(Arc::new(RestUsers::open(UsersFile::Own(file), disk).unwrap()));
+        // No timeout ends the idle connections within the test's own limit.
+        let never = Duration::from_secs(3600);
+        let options = ServerOptions {
+            max_connections: 40,
+            header_timeout: never,
+            body_timeout: never,
+            ..ServerOptions::default()
+        };
+        let server = RestServer::bind("127.0.0.1:0".parse().unwrap(), options).unwrap();
+        let address = server.local_addr().unwrap();
+        let post = axum::routing::post(|body: Bytes| async move { body.len().to_string() });
+        let _stop =
+            server.with_admission(Admission { users, hosts: AllowedHosts::Any }).serve(Router::new().route("/", post));
+        let mut idle = Vec::new();
+        for _ in 0..50 {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1048576\r\n\r\n").await.unwrap();
+            idle.push(stream);
+        }
+        let head = "POST / HTTP/1.1\r\nauthorization: Bearer t\r\nconnection: close\r\ncontent-length: 100000\r\n\r\n";
+        let response = talk(address, &[head, &"x".repeat(100_000)]).await;
+        assert!(response.ends_with("100000"), "{response}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::{
     args::{ConfigArgs, Inputs as Flags, Output},
     output,
 };
-use crate::config::{ConfigFile, Inputs, Settings, Source, all_keys};
+use crate::config::{ConfigFile, Inputs, Settings, Source, USUAL_FILE, all_keys};
 use levada_env::{Disk, OpenOptions, RealDisk};
 use levada_telemetry::secrets::is_secret_key;
 use serde_json::json;
@@ -14,9 +14,6 @@ use std::{
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
-
-/// A file of the working directory that is read where no other is named.
-const USUAL_FILE: &str = "levada.toml";
 
 /// Larger files are no configuration.
 const LARGEST_FILE: u64 = 16 * 1024 * 1024;

@@ -10,6 +10,7 @@ use super::{
 use crate::node::{Doctor, NodeError};
 use levada_env::Env;
 use levada_rest::v1::FindingList;
+use levada_telemetry::plural::counted;
 use serde_json::json;
 use std::fmt::Write as _;
 
@@ -28,7 +29,7 @@ pub(super) fn run(arguments: &DoctorArgs) -> Result<(), CliError> {
     print(&found, arguments.output)?;
     match found.error_count {
         0 => Ok(()),
-        count => Err(CliError::config(format!("{count} errors"))),
+        count => Err(CliError::config(counted(count, "error", "errors"))),
     }
 }
 

@@ -88,7 +88,7 @@ fn shown(line: &LogLine, json: &Json, format: Format) -> String {
     match format {
         Format::Json => format!("{json}\n"),
         Format::Yaml => format!("---\n{}", yaml(json)),
-        Format::Name => format!("{}\n", line.text),
+        Format::Name => format!("{}\n", clean(&line.text)),
         Format::Table => {
             let time = Timestamp::from_millisecond(line.timestamp);
             let time = time.map(|time| format!("{time:.3}")).unwrap_or_default();

@@ -76,6 +76,10 @@ pub(super) struct Stopping {
     /// Stop the connector for it, and start it again where it ran
     #[arg(long)]
     pub stop: bool,
+
+    /// Accepted for scripts; this command never asks for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// Runs `levada offsets`.

@@ -3,7 +3,7 @@
 use super::{
     CliError,
     connectors::{Overview, overview},
-    output::{Cell, Format, Output, Table, Tone, painted, write},
+    output::{Cell, Format, Output, Table, Tone, painted, redraw},
     remote::{Access, Rest, block_on},
 };
 use clap::Args;
@@ -48,9 +48,7 @@ pub(super) fn run(arguments: &TopArgs) -> Result<(), CliError> {
         for number in 1..=count {
             let answer = picture(overview(&rest).await?, rows);
             if watched {
-                // From the upper left corner over what is there, then nothing below.
-                let text = answer.text.replace('\n', "\u{1b}[K\n");
-                if !write(format!("\u{1b}[H{text}\u{1b}[J").as_bytes())? {
+                if !redraw(&answer.text)? {
                     break;
                 }
             } else {

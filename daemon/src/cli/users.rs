@@ -6,6 +6,7 @@ use super::{
     args::{NodeAccess, UsersAdd, UsersArgs, UsersCommand, UsersList, UsersRemove},
     config,
     endpoint::Endpoint,
+    output::clean,
 };
 use crate::{
     config::{Settings, keys},
@@ -116,7 +117,7 @@ async fn list(list: &UsersList) -> Result<(), CliError> {
     let mut text = String::new();
     for (name, mechanism) in users? {
         // Writing to a String can't fail.
-        let _ = writeln!(text, "{name}  {}", mechanism.name());
+        let _ = writeln!(text, "{}  {}", clean(&name), mechanism.name());
     }
     say(&text)
 }

@@ -16,6 +16,9 @@ const SHORT: [(&str, &str); 7] = [
     ("LEVADA_NODE_ID", "broker.node.id"),
 ];
 
+/// `LEVADA_DEFAULT_X` means what `LEVADA_X` does, but files override it. A container image sets its addresses this way.
+pub(super) const DEFAULT_PREFIX: &str = "LEVADA_DEFAULT_";
+
 /// What one variable means.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
@@ -29,6 +32,9 @@ pub(super) enum Meaning {
 
 /// Looks up one variable's name.
 pub(crate) fn meaning(variable: &str, keys: &[KeyDef]) -> Meaning {
+    if let Some(rest) = variable.strip_prefix(DEFAULT_PREFIX) {
+        return meaning(&format!("LEVADA_{rest}"), keys);
+    }
     if let Some((_, key)) = SHORT.iter().find(|(name, _)| *name == variable) {
         return Meaning::Key((*key).to_owned());
     }

@@ -4,6 +4,7 @@
 //! let connectors believe that they use another cluster's topics.
 
 use super::{
+    environment::DEFAULT_PREFIX,
     key::split_list,
     keys,
     settings::{Settings, Source},
@@ -29,6 +30,20 @@ pub(super) fn forget_advertised(settings: &mut Settings, listeners: &str, source
             "broker.advertised.listeners = `{given}` (from {from}) has no effect: broker.listeners = `{listeners}` (from {source}) has another port. Set both in one place to keep it"
         ));
         settings.unset(keys::broker::ADVERTISED_LISTENERS);
+    }
+}
+
+/// An image's default for `advertised.listeners` describes its default listener, and does not apply once that is replaced.
+pub(super) fn drop_default_advertised(settings: &mut Settings) {
+    let key = keys::broker::ADVERTISED_LISTENERS;
+    let is_default = |source| matches!(source, Source::Environment(name) if name.starts_with(DEFAULT_PREFIX));
+    if !is_default(settings.source(key)) || is_default(settings.source(keys::broker::LISTENERS)) {
+        return;
+    }
+    let listeners = endpoints(settings.get(keys::broker::LISTENERS));
+    let exists = |given: &Endpoint| listeners.iter().any(|it| it.name == given.name && it.port == given.port);
+    if !endpoints(settings.get(key).unwrap_or_default()).iter().all(exists) {
+        settings.unset(key);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The node's configuration: defaults, files (`levada.toml`, or Apache Kafka's `*.properties`), `LEVADA_*` and flags,
+//! The node's configuration: defaults, `LEVADA_DEFAULT_*`, files (`levada.toml`, or Apache Kafka's `*.properties`), `LEVADA_*` and flags,
 //! each winning over the one before.
 //!
 //! `cli` calls [`Settings::resolve`] once; `node` and what it wires read typed values from the result. All that is
@@ -12,6 +12,7 @@ mod kafka_keys;
 pub(crate) mod key;
 pub(crate) mod keys;
 mod listener_keys;
+mod protections;
 mod resolve;
 mod settings;
 pub(crate) mod suggest;
@@ -31,6 +32,9 @@ pub use resolve::Inputs;
 pub use settings::Settings;
 pub(crate) use settings::Source;
 pub(crate) use typed_key::{Key, List, Prefix, Text};
+
+/// The file of the working directory that is read if no other is named.
+pub(crate) const USUAL_FILE: &str = "levada.toml";
 
 /// Every known key, those of Apache Kafka's that have no effect here last.
 pub fn all_keys() -> Vec<KeyDef> {

@@ -4,7 +4,7 @@ use super::{
     environment::{self, Meaning},
     file, kafka_addresses,
     key::{KeyDef, Kind, Table},
-    keys, listener_keys,
+    keys, listener_keys, protections,
     settings::{Setting, Settings, Source},
     suggest::{nearest, nearest_within},
 };
@@ -51,13 +51,21 @@ impl Settings {
             errors: Vec::new(),
         };
         resolver.defaults();
+        let is_default = |(name, _): &(String, String)| name.starts_with(environment::DEFAULT_PREFIX);
+        let (defaults, variables): (Vec<_>, Vec<_>) = inputs.environment.iter().cloned().partition(is_default);
+        resolver.environment(&defaults);
+        let mut earlier = protections::of(&resolver.settings);
         for file in &inputs.files {
             resolver.file(file);
+            earlier.extend(protections::of(&resolver.settings));
         }
-        resolver.environment(&inputs.environment);
+        resolver.environment(&variables);
+        earlier.extend(protections::of(&resolver.settings));
         for (flag, key, value) in &inputs.flags {
             resolver.give(key, value, &Source::Flag(flag.clone()));
         }
+        protections::warn_of_losses(&mut resolver.settings, &earlier);
+        kafka_addresses::drop_default_advertised(&mut resolver.settings);
         resolver.judge_unused();
         resolver.judge_extension();
         resolver.judge_replicas();
@@ -86,6 +94,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn file(&mut self, file: &ConfigFile) {
+        self.settings.add_file(file.name.clone());
         let source = Source::File(file.name.clone());
         let java = file.name.to_ascii_lowercase().ends_with(".properties");
         if java {

@@ -45,6 +45,7 @@ pub struct Setting {
 pub struct Settings {
     values: BTreeMap<(Table, String), Setting>,
     warnings: Vec<String>,
+    files: Vec<String>,
 }
 
 impl Settings {
@@ -63,6 +64,15 @@ impl Settings {
 
     fn setting(&self, table: Table, name: &str) -> Option<&Setting> {
         self.values.get(&(table, name.to_owned()))
+    }
+
+    pub(super) fn add_file(&mut self, name: String) {
+        self.files.push(name);
+    }
+
+    /// The paths of the configuration files that were read.
+    pub(crate) fn files(&self) -> &[String] {
+        &self.files
     }
 
     pub(super) fn warn(&mut self, text: String) {

@@ -100,3 +100,36 @@ fn a_file_with_a_key_converter_is_the_workers() {
     );
     assert_eq!(super::file::table_of(&levada_java::properties::parse("listeners=PLAINTEXT://:1")), Table::Broker);
 }
+
+fn resolve_all(file: &str, environment: &[(&str, &str)]) -> Settings {
+    let files = vec![ConfigFile { name: "levada.toml".into(), text: file.into() }];
+    let environment = environment.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+    Settings::resolve(&super::all_keys(), &Inputs { files, environment, flags: Vec::new() }).unwrap()
+}
+
+const SECURE_FILE: &str = "[broker]\nlisteners = 'SASL_SSL://:9093'\n[worker]\nlisteners = 'https://:8443'";
+
+#[test]
+fn a_mounted_file_overrides_the_addresses_of_the_image() {
+    let words = include_str!("../../../Dockerfile").split_whitespace().filter(|word| word.starts_with("LEVADA_"));
+    let image: Vec<_> = words.filter_map(|word| word.split_once('=')).collect();
+    let addresses = |settings: &Settings| {
+        let (broker, worker) = (settings.table(Table::Broker), settings.table(Table::Worker));
+        [broker["listeners"], broker["advertised.listeners"], worker["listeners"]].map(str::to_owned)
+    };
+    let plain = ["PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://127.0.0.1:9092", "http://0.0.0.0:8083"];
+    assert_eq!(addresses(&resolve_all("", &image)), plain);
+    let mounted = resolve_all(SECURE_FILE, &image);
+    assert_eq!(addresses(&mounted), ["SASL_SSL://:9093", "", "https://:8443"]);
+    assert!(mounted.warnings().is_empty(), "{:?}", mounted.warnings());
+}
+
+#[test]
+fn an_override_that_removes_security_is_reported() {
+    let warnings = |variable, value| resolve_all(SECURE_FILE, &[(variable, value)]).warnings().join("\n");
+    let kafka = warnings("LEVADA_KAFKA_LISTEN", "0.0.0.0:9092");
+    assert!(kafka.contains("LEVADA_KAFKA_LISTEN") && kafka.contains("SASL authentication"), "{kafka}");
+    assert!(warnings("LEVADA_KAFKA_LISTEN", "SASL_SSL://:1,PLAINTEXT://:2").contains("every Kafka listener"));
+    assert!(warnings("LEVADA_REST_LISTEN", "0.0.0.0:8083").contains("HTTPS"));
+    assert_eq!(warnings("LEVADA_KAFKA_LISTEN", "SASL_SSL://:9094"), "");
+}

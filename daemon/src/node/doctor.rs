@@ -22,7 +22,7 @@ impl Doctor {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
         let has_broker = external::servers(env, settings).is_none();
-        let policy = worker::options(settings, String::new(), providers.clone(), None, has_broker)?.policy;
+        let policy = worker::options(env, settings, String::new(), providers.clone(), None, has_broker)?.policy;
         Ok(Self { registry, providers, policy })
     }
 

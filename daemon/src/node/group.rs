@@ -22,7 +22,7 @@ const CLIENT_ID: &str = "connect-worker-group";
 /// worker runs all tasks beside the node until then.
 const LOOK: Duration = Duration::from_secs(1);
 /// A file in the data directory. Without it a restarted node would start all tasks while other workers run them.
-const MARKER: &str = "has-other-workers";
+pub(super) const MARKER: &str = "has-other-workers";
 const MARKER_TEXT: &str = "Other workers share this node's connectors. Remove this file when they are gone for good.\n";
 
 /// What the herder runs before the worker has joined.

@@ -5,11 +5,15 @@
 
 mod address;
 mod cluster;
+mod crash_loop;
+mod data_dir;
 mod doctor;
 mod external;
 mod group;
+mod hosts;
 mod jaas_file;
 mod jwks;
+mod local_files;
 mod log;
 mod metrics;
 mod plugins;
@@ -61,6 +65,7 @@ pub struct Node {
     rest: ServerStop,
     /// The schema registry's own listener.
     registry: Option<ServerStop>,
+    crash_watch: crash_loop::CrashWatch,
 }
 
 impl Node {
@@ -73,6 +78,7 @@ impl Node {
             .map_err(|cause| environment(&format!("the REST address {} can't be used", address.socket), &cause))?;
         let server = server.with_tls(security::rest_tls(&env, &settings, &address)?);
         let users = security::rest_users(&env, &settings)?;
+        let server = server.with_admission(hosts::admission(&settings, &address, users.as_ref()));
         let mut config = broker_config(&settings, &settings.given(Table::Broker))?;
         let external = external::servers(&env, &settings);
         if external.is_some() {
@@ -89,6 +95,7 @@ impl Node {
                 let server = RestServer::bind(address.socket, server_options(&settings)).map_err(|cause| {
                     environment(&format!("the schema registry's address {} can't be used", address.socket), &cause)
                 })?;
+                let server = server.with_admission(hosts::admission(&settings, address, users.as_ref()));
                 Some(server.with_tls(security::rest_tls(&env, &settings, address)?))
             }
         };
@@ -101,8 +108,12 @@ impl Node {
         };
         let broker = log.broker.clone();
         let providers = worker::providers(&env, &settings)?;
-        let mut options = worker::options(&settings, advertised.clone(), providers, Some(&*log.bus), broker.is_some())?;
+        let mut options =
+            worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), broker.is_some())?;
         worker::default_replication_factor(&mut options, &settings, log.replication_factor);
+        local_files::NodeFiles::new(&env, &settings).install();
+        let crash_watch = crash_loop::CrashWatch::start(&env, &settings);
+        options.holds = crash_watch.holds();
         let runtime = tokio::runtime::Handle::current();
         let (bus, transports, dial) = (log.bus.clone(), log.transports.clone(), log.dial.clone());
         let converters = Arc::new(worker::ConverterCatalog);
@@ -174,7 +185,7 @@ impl Node {
             log.addresses,
             address.scheme()
         );
-        Ok(Self { broker, herder, membership, rest, registry })
+        Ok(Self { broker, herder, membership, rest, registry, crash_watch })
     }
 
     /// Resolves, with a text for the operator, when the node must not go on.
@@ -193,6 +204,7 @@ impl Node {
         }
         // Tasks first: if several nodes stop at once, their last commits need the ISRs that the hand-over shrinks.
         self.herder.shutdown().await;
+        self.crash_watch.stop().await;
         // Before the worker leaves its group: a coordinator that is about to move would forget the leave.
         if let Some(broker) = &self.broker {
             broker.hand_over().await;
@@ -226,10 +238,11 @@ async fn start_broker(env: &Env, settings: &Settings, mut config: BrokerConfig) 
     let log_dir = data_dir.join("log");
     let require_data = settings.get(keys::node::REQUIRE_DATA);
     if !require_data {
-        env.disk.create_dir_all(&log_dir).map_err(|cause| {
+        data_dir::create(&log_dir).map_err(|cause| {
             environment(&format!("the data directory {} can't be made", data_dir.display()), &cause)
         })?;
     }
+    data_dir::warn_if_open(&log_dir);
     config.require_data = require_data;
     config.join = settings.get(keys::node::JOIN).map(str::to_owned);
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);

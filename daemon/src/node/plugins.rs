@@ -41,6 +41,14 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
         }
     }
     tell(&registry);
+    // A misspelled name would leave the class on.
+    let key = keys::worker::CONNECTOR_CLASSES_DISABLED;
+    let is_known = |name: &String| registry.plugins().iter().any(|plugin| plugin.is_called(name));
+    if let Some(unknown) = settings.get(key).into_iter().find(|name| !is_known(name)) {
+        let text =
+            format!("worker.{} has `{unknown}`, which is not a connector class; `levada plugins` lists them", key.name);
+        return Err(NodeError::Config(text));
+    }
     Ok(registry)
 }
 
@@ -79,7 +87,7 @@ fn tell(registry: &Registry) {
     }
 }
 
-fn builtin(registry: &mut Registry) {
+pub(super) fn builtin(registry: &mut Registry) {
     let sources = levada_connector_file::sources().into_iter();
     let sinks = levada_connector_file::sinks().into_iter();
     #[cfg(feature = "http")]

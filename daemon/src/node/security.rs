@@ -60,20 +60,24 @@ fn wrong_ssl(settings: &Settings, text: &str) -> NodeError {
     NodeError::Config(format!("worker.{}{text}", ssl_prefix(settings)))
 }
 
+/// The JAAS file of Connect's authentication extension.
+pub(super) fn jaas_file(settings: &Settings) -> Option<String> {
+    let options = std::env::var(JVM_OPTIONS).unwrap_or_default();
+    let of_jvm = options.split_whitespace().find_map(|option| option.strip_prefix(JAAS_OPTION));
+    settings.get(keys::worker::JAVA_SECURITY_AUTH_LOGIN_CONFIG).or(of_jvm).map(str::to_owned)
+}
+
 /// The users of the REST interface, if it has any.
 pub(super) fn rest_users(env: &Env, settings: &Settings) -> Result<Option<Arc<RestUsers>>, NodeError> {
     let own = settings.get(keys::worker::REST_USERS_FILE).map(|path| UsersFile::Own(path.into()));
     let file = match own {
         Some(file) => file,
         None if settings.get(keys::worker::REST_EXTENSION_CLASSES).is_some() => {
-            let options = std::env::var(JVM_OPTIONS).unwrap_or_default();
-            let of_jvm = options.split_whitespace().find_map(|option| option.strip_prefix(JAAS_OPTION));
-            let path = settings.get(keys::worker::JAVA_SECURITY_AUTH_LOGIN_CONFIG).or(of_jvm);
-            let path = path.ok_or_else(|| {
+            let path = jaas_file(settings).ok_or_else(|| {
                 let text = "worker.rest.extension.classes needs a JAAS file: set worker.java.security.auth.login.config to its path";
                 NodeError::Config(text.to_owned())
             })?;
-            file_of_connect(Path::new(path), &*env.disk)
+            file_of_connect(Path::new(&path), &*env.disk)
                 .map_err(|cause| NodeError::Config(format!("worker.java.security.auth.login.config: {cause}")))?
         }
         None => return Ok(None),
@@ -124,7 +128,7 @@ pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Opt
     if place.is_some() || settings.get(keys::node::JOIN).is_some() {
         return Ok(None);
     }
-    env.disk.create_dir_all(&log_dir).map_err(|cause| {
+    super::data_dir::create(&log_dir).map_err(|cause| {
         super::environment(&format!("the data directory {} can't be made", log_dir.display()), &cause)
     })?;
     let mut given = settings.given(Table::Broker);

@@ -1,13 +1,16 @@
 //! From `[worker]` to the worker's options.
 
-use super::NodeError;
+use super::{
+    NodeError,
+    local_files::{NodeFiles, ProviderReader},
+};
 use crate::config::{Key as SettingKey, Prefix, Settings, Text, keys};
 use levada_bus::Bus;
 use levada_connect::{
-    config_provider::{Providers, SystemReader},
+    config_provider::Providers,
     store::TopicSpec,
     task::TaskTimes,
-    validate::{Converters, ExactlyOnceSources, Policy},
+    validate::{Converters, ExactlyOnceSources, Policy, Restrictions, USUAL_CONFIG_TOPIC},
     worker::{ClientDefaults, ConverterDefaults, RestartPolicy, WorkerOptions},
 };
 use levada_connector_api::{
@@ -41,6 +44,7 @@ const STATUS_TOPIC: TopicKeys = TopicKeys {
 
 /// The worker's options; `worker_id` is the advertised REST address. `bus` may give effect to further client settings.
 pub(super) fn options(
+    env: &Env,
     settings: &Settings,
     worker_id: String,
     providers: Providers,
@@ -91,10 +95,24 @@ pub(super) fn options(
             topic_creation: settings.get(keys::worker::TOPIC_CREATION_ENABLE),
             exactly_once_sources: exactly_once_sources(settings, has_broker),
             worker_group: settings.get(keys::worker::GROUP_ID).to_owned(),
+            restrictions: restrictions(env, settings),
+            is_offline: false,
         },
         restart: restart_policy(settings),
         topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),
+        holds: Arc::default(),
     })
+}
+
+fn restrictions(env: &Env, settings: &Settings) -> Restrictions {
+    let name = |topic: TopicKeys| settings.get(topic.name).to_owned();
+    Restrictions {
+        disabled_classes: settings.get(keys::worker::CONNECTOR_CLASSES_DISABLED),
+        tasks_max_limit: usize::try_from(settings.get(keys::worker::TASKS_MAX_LIMIT)).unwrap_or(1),
+        files: Some(Arc::new(NodeFiles::new(env, settings))),
+        config_topics: vec![name(CONFIG_TOPIC), USUAL_CONFIG_TOPIC.to_owned()],
+        state_topics: vec![name(OFFSET_TOPIC), name(STATUS_TOPIC)],
+    }
 }
 
 /// On an external Kafka the default is Kafka Connect's: the cluster may have no transactions, or no permissions for them.
@@ -131,7 +149,7 @@ pub(super) fn providers(env: &Env, settings: &Settings) -> Result<Providers, Nod
     let below = settings.below(keys::worker::CONFIG_PROVIDERS_PREFIX).into_iter();
     let mut config: Config = below.map(|(key, value)| (format!("config.providers.{key}"), value)).collect();
     config.insert("config.providers".to_owned(), settings.get(keys::worker::CONFIG_PROVIDERS).join(","));
-    let reader = Arc::new(SystemReader(env.disk.clone()));
+    let reader = Arc::new(ProviderReader::new(env, settings));
     Providers::from_worker(&config, reader).map_err(|error| NodeError::Config(format!("worker.{error}")))
 }
 

@@ -3,6 +3,7 @@
 mod bus;
 mod chain;
 mod dead_letters;
+mod guards;
 mod health;
 mod http;
 mod log_admin;

@@ -9,6 +9,7 @@ use levada_env::RealDisk;
 use serde_json::{Value, json};
 use std::{
     fs,
+    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -113,7 +114,7 @@ struct Daemon {
 }
 
 impl Daemon {
-    async fn start(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
+    fn spawn(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
         let rest = format!("127.0.0.1:{}", free_port());
         let mut command = Command::new(LEVADA);
         command.args(["serve", "--kafka-listen", "127.0.0.1:0", "--rest-listen", &rest, "--data-dir"]);
@@ -123,7 +124,11 @@ impl Daemon {
         }
         let process =
             command.current_dir(home).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let daemon = Self { process: process.unwrap(), rest };
+        Self { process: process.unwrap(), rest }
+    }
+
+    async fn start(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
+        let daemon = Self::spawn(home, plugins, placement);
         let answers = || async { levada_env::net::TcpStream::connect(&daemon.rest).await.is_ok() };
         eventually("the daemon answers", answers).await;
         daemon
@@ -258,4 +263,48 @@ async fn libraries_do_not_run_unless_the_placement_says_so() {
     assert!(listed["plugins"].as_array().unwrap().iter().all(|plugin| plugin["placement"] == "static"));
     let reason = listed["refused"][0]["reason"].as_str().unwrap();
     assert!(reason.contains("c.Count, c.Lines") && reason.contains("set plugin.placement=dylib"), "{reason}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connector_that_crashes_the_node_is_held_and_kill_9_holds_none() {
+    let home = tempfile::tempdir().unwrap();
+    let (plugins, poison) = (home.path().join("plugins"), home.path().join("poison"));
+    let poll = "uint64_t max_wait_ms, levada_buffer *out) {\n    source *task = self;";
+    let crash = format!("{poll} if (!strcmp(task->topic, \"bad\") && !access(\"poison\", F_OK)) abort();");
+    assert!(example("c.Count").contains(poll));
+    let source = example("c.Count").replace(poll, &crash).replacen("#include", "#include <unistd.h>\n#include", 1);
+    compile(&plugins.join("count.so"), &source);
+    let flags = ["--set", "plugin.placement=dylib", "--set", "node.crash.loop.crashes=2"];
+    let start = async || Daemon::start(home.path(), &[&plugins], &flags).await;
+    let status = async |daemon: &Daemon, name: &str, state: &str| {
+        let path = format!("/connectors/{name}/status");
+        let get = || async { request(&daemon.rest, "GET", &path, None).await.1 };
+        eventually(&format!("{name} and its task are {state}"), || async { get().await.matches(state).count() == 2 })
+            .await;
+        get().await
+    };
+    let mut daemon = start().await;
+    for name in ["good", "bad"] {
+        post(&daemon.rest, name, json!({ "connector.class": "c.Count", "topic": name })).await;
+    }
+    for _ in 0..2 {
+        drop(daemon);
+        daemon = start().await;
+        status(&daemon, "bad", "RUNNING").await;
+    }
+
+    fs::write(&poison, "").unwrap();
+    assert_eq!(daemon.process.wait().unwrap().signal(), Some(6));
+    assert_eq!(Daemon::spawn(home.path(), &[&plugins], &flags).process.wait().unwrap().signal(), Some(6));
+    for _ in 0..2 {
+        drop(daemon);
+        daemon = start().await;
+        let held = status(&daemon, "bad", "FAILED").await;
+        assert!(held.contains("SIGABRT") && held.contains("levada connectors restart bad"), "{held}");
+        status(&daemon, "good", "RUNNING").await;
+    }
+
+    fs::remove_file(&poison).unwrap();
+    assert_eq!(request(&daemon.rest, "POST", "/connectors/bad/restart", None).await.0, 204);
+    status(&daemon, "bad", "RUNNING").await;
 }

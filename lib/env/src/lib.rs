@@ -8,9 +8,11 @@
 
 pub mod blocking;
 mod clock;
+pub mod crash;
 pub mod disk;
 pub mod memory;
 pub mod net;
+pub mod permissions;
 pub mod process;
 mod rng;
 pub mod signal;

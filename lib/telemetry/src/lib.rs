@@ -1,5 +1,8 @@
 //! Logging, secret masking and the Prometheus text format.
 
+pub mod credentials;
+mod declared;
+pub mod escape;
 mod levels;
 pub mod log;
 pub mod plural;

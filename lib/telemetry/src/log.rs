@@ -3,7 +3,7 @@
 //! A logger is a module path; the REST API's dots mean the same as Rust's `::`. Made once by the command line; REST
 //! changes levels through [`LogControl`].
 
-use super::{RecentLines, Renamed, levels::Levels, secrets};
+use super::{RecentLines, Renamed, escape, levels::Levels, secrets};
 use levada_env::Clock;
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, io, sync::Arc};
@@ -146,15 +146,13 @@ impl LogControl {
     }
 }
 
-/// The log's end. Lines come whole, so that a secret in one is found (invariant 12).
+/// The log's end. Lines come whole, so that a secret in one is found (invariant 12), and each event stays one line.
 struct MaskedStderr;
 
 impl io::Write for MaskedStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match std::str::from_utf8(line) {
-            Ok(text) => io::stderr().write_all(secrets::masked(text).as_bytes())?,
-            Err(_) => io::stderr().write_all(line)?,
-        }
+        let text = String::from_utf8_lossy(line);
+        io::stderr().write_all(escape::one_line(&secrets::masked(&text)).as_bytes())?;
         Ok(line.len())
     }
 

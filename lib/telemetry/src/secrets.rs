@@ -1,10 +1,13 @@
-//! Values that must never be shown, to be hidden in logs, traces and statuses (invariant 12): whatever config providers gave.
+//! Values that must never be shown, to be hidden in logs, traces and statuses (invariant 12): the secrets of connectors'
+//! configurations, and whatever config providers gave.
 //!
 //! One list for the process, as there is one log. Values shorter than [`LEAST`] bytes are not on it: hiding each `1` of a
 //! text protects nothing. A value of a key that is not for secrets, as a user's name, may be a common word: it is on it from
 //! [`LEAST_OPEN`] bytes, and hidden where it stands as a word. Names of modules are left as they are.
 
-use levada_connector_api::config::HIDDEN;
+use crate::declared;
+use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
+use levada_connector_api::{Config, ConfigDef, config::HIDDEN};
 use parking_lot::RwLock;
 use std::borrow::Cow;
 
@@ -15,33 +18,102 @@ const LEAST_OPEN: usize = 8;
 /// Most values that are remembered; the oldest are forgotten.
 const MOST: usize = 4096;
 
-static VALUES: RwLock<Vec<Known>> = RwLock::new(Vec::new());
+/// Length from which a part of a base64 text is unlikely to match by chance.
+const LEAST_BASE64: usize = 6;
+/// Longest value whose quoted forms are remembered too: they can be many times its size.
+const LONGEST_QUOTED: usize = 8 * 1024;
+
+static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
+
+/// Values to hide. The process has one list; a validation has its own, since its values may never be used.
+#[derive(Default)]
+pub struct Masks {
+    /// Longer values first: one may be a part of another.
+    known: Vec<Known>,
+    added: u64,
+}
 
 struct Known {
     value: String,
     /// The value as it stands in texts that were quoted on their way here, if it looks otherwise there.
     quoted: Vec<String>,
+    base64: Vec<String>,
     /// Whether its key is one for secrets.
     secret: bool,
+    /// When it was last added, in the count of [`Masks::added`].
+    added: u64,
 }
 
 /// Remembers a value, of a key for secrets or of another.
 pub fn add(value: &str, secret: bool) {
-    // A file's line end is no part of what a text would show.
-    let value = value.trim_end_matches(['\r', '\n']);
-    let least = if secret { LEAST } else { LEAST_OPEN };
-    let is_known = |known: &Known| known.value == value && (known.secret || !secret);
-    if value.len() < least || VALUES.read().iter().any(is_known) {
-        return;
+    VALUES.write().add(value, secret);
+}
+
+/// Remembers the secrets of a connector's resolved configuration.
+pub fn add_config(definition: &ConfigDef, config: &Config) {
+    for value in declared::secret_values(definition, config) {
+        add(&value, !declared::is_word(&value));
     }
-    let mut values = VALUES.write();
-    values.retain(|known| known.value != value);
-    if values.len() >= MOST {
-        values.remove(0);
+}
+
+impl Masks {
+    /// The secrets of a connector's resolved configuration.
+    pub fn of_config(definition: &ConfigDef, config: &Config) -> Self {
+        let mut masks = Self::default();
+        for value in declared::secret_values(definition, config) {
+            masks.add(&value, !declared::is_word(&value));
+        }
+        masks
     }
-    values.push(Known { value: value.to_owned(), quoted: quoted(value), secret });
-    // Longer values first: one may be a part of another.
-    values.sort_by_key(|known| std::cmp::Reverse(known.value.len()));
+
+    fn add(&mut self, value: &str, secret: bool) {
+        // A file's line end is no part of what a text would show.
+        let value = value.trim_end_matches(['\r', '\n']);
+        if value.len() < if secret { LEAST } else { LEAST_OPEN } {
+            return;
+        }
+        self.added += 1;
+        if let Some(known) = self.known.iter_mut().find(|known| known.value == value) {
+            (known.secret, known.added) = (known.secret || secret, self.added);
+            return;
+        }
+        if self.known.len() >= MOST {
+            let oldest = self.known.iter().map(|known| known.added).min();
+            self.known.retain(|known| Some(known.added) != oldest);
+        }
+        let is_short = value.len() <= LONGEST_QUOTED;
+        let (quoted, base64) = if is_short { (quoted(value), base64_forms(value)) } else { Default::default() };
+        let at = self.known.partition_point(|known| known.value.len() >= value.len());
+        self.known.insert(at, Known { value: value.to_owned(), quoted, base64, secret, added: self.added });
+    }
+
+    /// The text with each of the values hidden.
+    pub fn masked<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        let mut masked = Cow::Borrowed(text);
+        for known in &self.known {
+            for form in known.quoted.iter().chain([&known.value]) {
+                if masked.contains(form.as_str()) {
+                    masked = Cow::Owned(known.hidden_in(&masked, form));
+                }
+            }
+            for form in &known.base64 {
+                if masked.contains(form.as_str()) {
+                    masked = Cow::Owned(masked.replace(form.as_str(), HIDDEN));
+                }
+            }
+        }
+        masked
+    }
+}
+
+/// What base64 makes of `value` inside a longer text, such as the `user:password` of a Basic header that a server echoes: for each of
+/// the three alignments, the characters that depend on `value` alone.
+fn base64_forms(value: &str) -> Vec<String> {
+    let form = |before: usize| {
+        let encoded = BASE64_STANDARD_NO_PAD.encode(" ".repeat(before) + value);
+        encoded[(before * 8).div_ceil(6)..(before + value.len()) * 8 / 6].to_owned()
+    };
+    (0..3).map(form).filter(|form| form.len() >= LEAST_BASE64).collect()
 }
 
 /// The forms that a value takes in a quoted text, longest first: a log line of text quotes as Rust does, one of JSON as
@@ -58,6 +130,8 @@ fn quoted(value: &str) -> Vec<String> {
         text.bytes().map(one).collect::<String>()
     };
     let mut forms = vec![value.to_owned(), value.replace('\'', "''"), url(value)];
+    // A form's encoding, and the JSON of PHP and Java servers.
+    forms.extend([url(value).replace("%20", "+"), value.replace('/', "\\/")]);
     for _ in 0..3 {
         let further: Vec<String> = forms.iter().flat_map(|form| [rust(form), json(form)]).collect();
         forms.extend(further);
@@ -70,15 +144,7 @@ fn quoted(value: &str) -> Vec<String> {
 
 /// The text with every remembered value hidden.
 pub fn masked(text: &str) -> Cow<'_, str> {
-    let mut masked = Cow::Borrowed(text);
-    for known in VALUES.read().iter() {
-        for form in known.quoted.iter().chain([&known.value]) {
-            if masked.contains(form.as_str()) {
-                masked = Cow::Owned(known.hidden_in(&masked, form));
-            }
-        }
-    }
-    masked
+    VALUES.read().masked(text)
 }
 
 impl Known {
@@ -170,5 +236,50 @@ mod tests {
             masked("levada_connector_postgrey::reading: xpostgreyx"),
             "levada_connector_postgrey::reading: x[hidden]x"
         );
+    }
+
+    fn masks(pairs: &[(&str, &str)]) -> Masks {
+        use levada_connector_api::config::{Importance, Key, Type};
+        let key = |name, kind| Key::new(name, kind, Importance::Low, "");
+        let keys = vec![key("login", Type::Password), key("oauth2.token.property", Type::String)];
+        let config = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        Masks::of_config(&ConfigDef { keys, ..ConfigDef::default() }, &config)
+    }
+
+    #[test]
+    fn a_configurations_secrets_are_hidden_where_a_server_echoes_them() {
+        let masks = masks(&[
+            ("login", "s3cr/et pass"),
+            ("url", "https://h/a?sig=x%2By-1"),
+            ("value.converter.basic.auth.user.info", "me:registry-1"),
+            ("oauth2.token.property", "access_token"),
+        ]);
+        let echo = r#"s3cr/et pass s3cr%2Fet+pass "s3cr\/et pass" x%2By-1 x+y-1 registry-1 access_token"#;
+        assert_eq!(masks.masked(echo), r#"[hidden] [hidden] "[hidden]" [hidden] [hidden] [hidden] access_token"#);
+        for user in ["a", "ab", "abc"] {
+            let header = BASE64_STANDARD_NO_PAD.encode(format!("{user}:s3cr/et pass"));
+            let shown = masks.masked(&header).into_owned();
+            assert!(shown.replace(HIDDEN, "").len() <= 7, "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_password_that_is_a_word_of_the_configuration_garbles_no_message() {
+        let text = "password authentication failed for user postgres";
+        assert_eq!(masks(&[("login", "postgres"), ("user", "postgres")]).masked(text), text);
+        assert_eq!(masks(&[("a.password", "password")]).masked(text), text);
+        assert_eq!(masks(&[("login", "swordfish")]).masked("got swordfish"), "got [hidden]");
+    }
+
+    #[test]
+    fn a_full_list_forgets_the_least_recently_added_value() {
+        let mut masks = Masks::default();
+        masks.add("the-longest-value-of-all", true);
+        for number in 1..MOST {
+            masks.add(&format!("v-{number}-"), true);
+        }
+        masks.add("the-longest-value-of-all", true);
+        masks.add("one-more", true);
+        assert_eq!(masks.masked("the-longest-value-of-all v-1- v-2-"), "[hidden] v-1- [hidden]");
     }
 }

@@ -152,12 +152,12 @@ impl BusAdmin for NativeBus {
 impl NativeBus {
     /// The topics that a consumer reads, as far as they exist.
     async fn topics_of(&self, consumer: &ConsumerOptions) -> Result<Vec<Topic>, ClientError> {
-        let Some(regex) = &consumer.topics_regex else {
+        if consumer.topics_regex.is_none() {
             let names: Vec<&str> = consumer.topics.iter().map(String::as_str).collect();
             return metadata::topics(&*self.transport, &names, false, super::CALL_DEADLINE).await;
-        };
+        }
         let all = self.admin.topics().await?;
-        Ok(all.into_iter().filter(|topic| !topic.internal && regex.matches(&topic.name).unwrap_or(false)).collect())
+        Ok(all.into_iter().filter(|topic| !topic.internal && consumer.pattern_selects(&topic.name)).collect())
     }
 
     async fn topic_names(&self) -> Result<Vec<TopicName>, ClientError> {

@@ -30,8 +30,11 @@ impl NativeConsumer {
         options: ConsumerOptions,
         owner: OwnerToken,
     ) -> Self {
-        let subscription = match options.topics_regex {
-            Some(regex) => Subscription::Matching(Arc::new(move |topic| regex.matches(topic).unwrap_or(false))),
+        let subscription = match &options.topics_regex {
+            Some(_) => {
+                let options = options.clone();
+                Subscription::Matching(Arc::new(move |topic| options.pattern_selects(topic)))
+            }
             None => Subscription::Topics(options.topics),
         };
         let client = consumer::ConsumerOptions {

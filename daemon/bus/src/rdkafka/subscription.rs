@@ -52,10 +52,7 @@ impl Subscription {
                 .await;
         self.due = Instant::now() + SOON;
         let is_read = |topic: &metadata::Topic| {
-            options
-                .topics_regex
-                .as_ref()
-                .is_none_or(|regex| !topic.internal && regex.matches(&topic.name).unwrap_or(false))
+            options.topics_regex.is_none() || (!topic.internal && options.pattern_selects(&topic.name))
         };
         let known: BTreeMap<_, _> = found?.into_iter().filter(is_read).map(|topic| (topic.name, topic.id)).collect();
         if !known.is_empty() && wanted.iter().all(|name| known.contains_key(*name)) {

@@ -124,6 +124,7 @@ impl Actor {
         self.store.refresh().await?;
         self.view.statuses.load().await?;
         self.reset_statuses(&Workload::Waiting, &self.view.workload());
+        self.options.holds.adopt(&self.view.names());
         self.slots = self.view.names().into_iter().map(|name| (name, Slot::default())).collect();
         Ok(())
     }
@@ -314,6 +315,7 @@ impl Actor {
         for change in changes {
             let name = match change {
                 ConfigChange::Connector(name) => {
+                    self.release_hold(&name);
                     let slot = self.slots.entry(name.clone()).or_default();
                     slot.failed = None;
                     self.restarts.forget(&name);
@@ -329,6 +331,7 @@ impl Actor {
                     name
                 }
                 ConfigChange::Removed(name) => {
+                    self.release_hold(&name);
                     if let Some(slot) = self.slots.get_mut(&name) {
                         slot.restart = true;
                     }
@@ -382,6 +385,8 @@ impl Actor {
             worker: Arc::clone(&self.worker),
             registry: Arc::clone(&self.view.registry),
             graceful: self.options.graceful_timeout,
+            holds: Arc::clone(&self.options.holds),
+            restrictions: self.options.policy.restrictions.clone(),
         };
         if let Some(what) = step.name() {
             self.view.operations.write().insert(name.to_owned(), (what, Instant::now()));

@@ -3,16 +3,18 @@
 use super::{
     command::{Command, Reply},
     error::HerderError,
+    holds::VALIDATION_LABEL,
     model::{ConnectorDescription, ConnectorStatus, RestartRequest},
     view::View,
 };
 use crate::{
     store::{OffsetStore, TargetState},
-    validate::{self, Converters, RawConfig, Validation},
+    validate::{self, Converters, Policy, RawConfig, Validation},
     worker::{Worker, WorkerOptions},
 };
 use levada_bus::Bus;
 use levada_connector_api::Config;
+use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -57,12 +59,19 @@ impl HerderHandle {
 
     /// Checks a configuration without using it.
     pub async fn validate(&self, config: &RawConfig) -> Result<Validation, HerderError> {
+        self.validate_under(self.options.policy.clone(), config).await
+    }
+
+    async fn validate_under(&self, policy: Policy, config: &RawConfig) -> Result<Validation, HerderError> {
         let view = Arc::clone(&self.view);
         let converters = Arc::clone(&self.converters);
-        let (policy, providers) = (self.options.policy.clone(), self.options.providers.clone());
+        let providers = self.options.providers.clone();
         let raw = config.clone();
         // Definitions hold functions of the plugin's, so this may hang (invariant 10).
-        let check = move || Ok(validate::validate(&view.registry, &*converters, &policy, &providers, &raw));
+        let check = move || {
+            let _label = ThreadLabel::new(VALIDATION_LABEL);
+            Ok(validate::validate(&view.registry, &*converters, &policy, &providers, &raw))
+        };
         let checked = self.worker.calls().call("validate", check).await;
         Ok(checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??)
     }
@@ -74,10 +83,24 @@ impl HerderHandle {
             return Ok(validation.findings(&[]));
         }
         let (plugin, providers, raw) = (Arc::clone(&validation.plugin), self.options.providers.clone(), config.clone());
-        let advise = move || Ok(validate::advice(&plugin, &providers, &raw));
+        let advise = move || {
+            let _label = ThreadLabel::new(VALIDATION_LABEL);
+            Ok(validate::advice(&plugin, &providers, &raw))
+        };
         let advice = self.worker.calls().call("validate", advise).await;
         let advice = advice.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))?;
         Ok(validation.findings(&advice))
+    }
+
+    /// The findings that need no connection to a server.
+    pub async fn offline_findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
+        let mut validation = self.validate_under(self.options.policy.offline(), config).await?;
+        let definition = &validation.plugin.info.config_def;
+        if !definition.rules.is_empty() || !definition.advice.is_empty() {
+            let text = "the connector's own checks were skipped: they may connect to its servers, which needs the role operate";
+            validation.warnings.push(text.to_owned());
+        }
+        Ok(validation.findings(&[]))
     }
 
     async fn checked(&self, name: &str, raw: &RawConfig) -> Result<Config, HerderError> {

@@ -2,6 +2,7 @@
 
 use super::{
     command::{Done, Outcome, Started, StartedTask},
+    holds::Holds,
     progress::tasks_max,
     slot::Instance,
 };
@@ -9,6 +10,7 @@ use crate::{
     plugin::{Plugin, Registry},
     store::{ConnectorEntry, TargetState},
     task::{self, TaskId},
+    validate::Restrictions,
     worker::{Admission, Failure, RunningTask, TaskLaunch, Worker},
 };
 use levada_connector_api::{Config, ConnectorContext};
@@ -24,6 +26,8 @@ pub(super) struct Operation {
     pub worker: Arc<dyn Worker>,
     pub registry: Arc<Registry>,
     pub graceful: Duration,
+    pub holds: Arc<Holds>,
+    pub restrictions: Restrictions,
 }
 
 impl Operation {
@@ -54,15 +58,16 @@ impl Operation {
             let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::DivisionAsked });
         });
         let running = self.worker.start_connector(context, plugin, config.clone()).await?;
-        let tasks = running.task_configs(tasks_max(config)).await;
+        let tasks = running.task_configs(self.tasks_allowed(config)).await;
         Ok(Started { running, tasks })
     }
 
     /// Asks a running connector to divide its work anew.
     pub(super) async fn divide(self, instance: Option<Instance>, done: Sender<Done>) {
+        let most = instance.as_ref().map_or(1, |instance| self.tasks_allowed(&instance.config));
         let divide = async move {
             let tasks = match &instance {
-                Some(instance) => instance.running.task_configs(tasks_max(&instance.config)).await,
+                Some(instance) => instance.running.task_configs(most).await,
                 None => Err(Failure::connect("the connector does not run")),
             };
             (instance, tasks)
@@ -101,6 +106,11 @@ impl Operation {
             let (operation, of_connector, of_task) = (self.clone(), connector.clone(), config.clone());
             let admission = admission.clone();
             let start = async move {
+                // Task configurations that an earlier version stored, or those of a connector that ignores `tasks.max`.
+                let limit = operation.restrictions.tasks_max_limit;
+                if number >= limit {
+                    return Err(Failure::connect(format!("the task is beyond worker.tasks.max.limit={limit}")));
+                }
                 let launch = TaskLaunch {
                     id: TaskId { connector: operation.name.as_str().into(), task: number },
                     plugin: operation.plugin(&of_connector)?,
@@ -125,7 +135,18 @@ impl Operation {
         self.report(Outcome::TasksStarted(tasks), &done).await;
     }
 
+    /// `tasks.max`, capped: a stored value may be older than the limit (invariant 9).
+    fn tasks_allowed(&self, config: &Config) -> usize {
+        let (asked, most) = (tasks_max(config), self.restrictions.most_tasks(config));
+        if asked > most {
+            tracing::warn!(connector = self.name, "tasks.max={asked} is capped at {most}; see worker.tasks.max.limit");
+        }
+        asked.min(most)
+    }
+
+    /// The plugin to start the connector or one of its tasks from.
     fn plugin(&self, config: &Config) -> Result<Arc<Plugin>, Failure> {
+        self.holds.check(&self.name)?;
         let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
         let plugin = self.registry.find(class).cloned();
         plugin.ok_or_else(|| {

@@ -98,12 +98,14 @@ impl Actor {
             let _ = reply.send(Err(HerderError::NotFound(format!("Unknown task: {name}-{task}"))));
             return;
         }
+        self.release_hold(&name);
         self.mark_task(&name, task);
         self.wait(&name, Waiter::TaskRestarted(task, reply));
         self.reconcile(&name);
     }
 
     pub(super) fn apply_restart(&mut self, name: &str, request: RestartRequest) {
+        self.release_hold(name);
         let Some(status) = self.view.status(name) else { return };
         let started = self.entry(name).is_some_and(|entry| entry.target == TargetState::Started);
         let Some(slot) = self.slots.get_mut(name) else { return };

@@ -534,3 +534,26 @@ async fn a_configuration_that_others_write_takes_effect() {
     eventually(|| handle.view().names() == ["d"]).await;
     handle.shutdown().await;
 }
+
+#[tokio::test]
+async fn held_connectors_are_failed_until_they_are_restarted_or_changed() {
+    let (bus, handle, _) = start().await;
+    for name in ["a", "b"] {
+        handle.create(name, &config(name, &[]), None).await.unwrap();
+        runs(&handle, name, 1).await;
+    }
+    handle.shutdown().await;
+    let holds = Arc::new(Holds::new([("gone".into(), "old".into())].into(), Some("it crashed".into())));
+    let (handle, _) = herder_with(&bus, WorkerOptions { holds: Arc::clone(&holds), ..options() }).await;
+    for name in ["a", "b"] {
+        eventually(|| state(&handle, name) == Some(State::Failed) && task_states(&handle, name) == [State::Failed])
+            .await;
+    }
+    handle.create("new", &config("new", &[]), None).await.unwrap();
+    runs(&handle, "new", 1).await;
+    handle.restart_connector("a").await.unwrap();
+    runs(&handle, "a", 1).await;
+    assert!(holds.held().keys().eq(["b"]));
+    handle.put_config("b", &config("b", &[("batch.size", "7")])).await.unwrap();
+    runs(&handle, "b", 1).await;
+}

@@ -68,7 +68,7 @@ impl Plugin {
     }
 
     /// Whether `name` means this plugin: full class, simple class, alias, each also without `Connector`.
-    fn is_called(&self, name: &str) -> bool {
+    pub fn is_called(&self, name: &str) -> bool {
         std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| {
             let simple = class.rsplit('.').next().unwrap_or(class);
             [class.as_str(), simple].into_iter().any(|class| {

@@ -23,6 +23,8 @@ pub struct SourceTaskOptions {
     /// How missing topics are made; `None` without `topic.creation.*`, or with `topic.creation.enable=false`: then the log's own
     /// automatic creation decides, and without it the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,
+    /// The worker's own topics, which take no record of a source.
+    pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
     pub ignored: Vec<String>,
 }
@@ -74,7 +76,7 @@ impl SourceTaskOptions {
             }
             "buffer.memory" => {
                 let bytes: usize = value.trim().parse().map_err(|_| wrong("a number of bytes"))?;
-                self.producer.max_in_flight_bytes = bytes.max(64 * 1024);
+                self.producer.max_in_flight_bytes = bytes.clamp(64 * 1024, 1 << 30);
             }
             // Appends are always acknowledged by every in-sync replica and always in order (invariant 7).
             "acks" if value == "all" || value == "-1" => {}

@@ -2,6 +2,7 @@
 
 use super::{SourceTaskSpec, topics};
 use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::validate::reserved_topic_text;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
 use levada_connector_api::{ConnectorError, Headers, RawHeader, Schema, SourceRecord, Value};
 use levada_converters::{ConvertError, Converter, HeaderConverter};
@@ -83,6 +84,11 @@ impl RecordSender {
         };
         let (topic, key_schema, value_schema) =
             (&record.topic, record.key_schema.as_ref(), record.value_schema.as_ref());
+        let is_active = self.active_topic.as_ref().is_some_and(|active| Arc::ptr_eq(active, topic));
+        if !is_active && spec.options.reserved_topics.iter().any(|reserved| **reserved == **topic) {
+            let error = ConnectorError::data(reserved_topic_text(topic));
+            return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error);
+        }
         let failed = |stage, class: &str, error: ConvertError| {
             give_up(shared, spec, stage, class, (&record.topic, record.partition), &ConnectorError::from(error))
         };
@@ -140,7 +146,7 @@ impl RecordSender {
                 Err(error) => return Err(TaskFailure::bus("could not produce", &error)),
             }
         };
-        if self.active_topic.as_ref().is_some_and(|active| Arc::ptr_eq(active, topic)) {
+        if is_active {
             self.active_count += 1;
         } else {
             self.count_topics(shared);
@@ -195,11 +201,16 @@ fn bytes_of<'a>(
     Some(converter.from_connect(topic, schema, value, scratch).map(|bytes| (bytes, header)))
 }
 
-/// The begin of a key, to find its row by.
+/// The start of a key, to find its row by. A binary key, such as an Avro one, has `\xNN` escapes.
 fn shown(key: &[u8]) -> String {
     let begin = key.get(..KEY_SHOWN).unwrap_or(key);
     let more = if begin.len() < key.len() { "..." } else { "" };
-    format!("{}{more}", String::from_utf8_lossy(begin).replace(char::is_control, " "))
+    match str::from_utf8(key) {
+        Ok(text) if !text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace()) => {
+            format!("{}{more}", text[..text.floor_char_boundary(KEY_SHOWN)].replace(char::is_control, " "))
+        }
+        _ => format!("{}{more}", begin.escape_ascii()),
+    }
 }
 
 /// The transformed record, or what became of it instead.
@@ -307,5 +318,12 @@ mod tests {
         assert_eq!(shown(br#"{"id":5}"#), r#"{"id":5}"#);
         assert_eq!(shown(&[b'k'; 101]), format!("{}...", "k".repeat(100)));
         assert_eq!(shown(b"a\nb"), "a b");
+    }
+
+    #[test]
+    fn a_binary_key_is_shown_with_escapes() {
+        assert_eq!(shown(b"\0\0\x07id\xff"), "\\x00\\x00\\x07id\\xff");
+        assert_eq!(shown("größe\n1".as_bytes()), "größe 1");
+        assert_eq!(shown("€".repeat(40).as_bytes()), format!("{}...", "€".repeat(33)));
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use levada_bus::{LostRecords, OwnerToken};
 use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
-use levada_env::{Instant, blocking::block_on};
+use levada_env::{Instant, blocking::block_on, crash::ThreadLabel};
 use parking_lot::{Condvar, Mutex};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -449,6 +449,7 @@ pub(crate) fn start_thread(
     };
     let thread = levada_env::thread::spawn(&name, move || {
         let (shared, _counted) = (thread_shared, CountedThread::new());
+        let _label = ThreadLabel::new(&shared.id.connector);
         // Invariant 10: a panic, also one while the task is dropped, ends this task alone.
         let result = catch_unwind(AssertUnwindSafe(|| body(&shared)));
         let result = result.unwrap_or_else(|payload| {

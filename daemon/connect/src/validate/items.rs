@@ -5,6 +5,7 @@ use levada_connector_api::{
     Config,
     config::{ConfigDef, HIDDEN, KeyState, Validated},
 };
+use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 
 /// One key of the answer.
@@ -113,6 +114,13 @@ impl Items {
                 }
                 *error = resolved.masked(error);
             }
+        }
+    }
+
+    /// Hides the configuration's secrets in the errors, which may quote a server's response (invariant 12).
+    pub(super) fn mask_errors(&mut self, masks: &Masks) {
+        for error in self.list.iter_mut().flat_map(|item| &mut item.errors) {
+            *error = masks.masked(error).into_owned();
         }
     }
 

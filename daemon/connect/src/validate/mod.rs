@@ -8,6 +8,7 @@ mod base_keys;
 mod exactly_once;
 mod findings;
 mod items;
+mod restrictions;
 mod rules;
 mod transforms;
 
@@ -15,6 +16,8 @@ pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
+pub(crate) use restrictions::reserved_topic_text;
+pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
 
 use crate::{
     config_provider::{Providers, Resolved},
@@ -22,6 +25,7 @@ use crate::{
 };
 use indexmap::IndexMap;
 use levada_connector_api::{Config, ConfigDef, ConnectorKind};
+use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -51,6 +55,10 @@ pub struct Policy {
     pub exactly_once_sources: ExactlyOnceSources,
     /// `group.id` of the worker, which no sink may use.
     pub worker_group: String,
+    /// What protects the node from connectors.
+    pub restrictions: Restrictions,
+    /// Whether validation skips the plugin's rules, which may connect to servers.
+    pub is_offline: bool,
 }
 
 /// A configuration that can't even be validated.
@@ -163,7 +171,14 @@ pub fn validate(
     items.add(base, base.validate(config));
     let mut slips = transforms::check(&mut items, config);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
-    items.add(own, own.validate(config));
+    let violations = policy.restrictions.violations(plugin, config);
+    if violations.is_empty() && !policy.is_offline {
+        items.add(own, own.validate(config));
+    } else {
+        // The plugin's rules would open the forbidden file, or connect to a server.
+        let keys_only = ConfigDef { keys: own.keys.clone(), ..ConfigDef::default() };
+        items.add(&keys_only, keys_only.validate(config));
+    }
     rules::converters(&mut items, converters, config);
     if plugin.info.kind == ConnectorKind::Sink {
         rules::sink_topics(&mut items, config, policy);
@@ -174,7 +189,11 @@ pub fn validate(
     for (key, _) in raw.iter().filter(|(_, value)| value.is_none()) {
         items.error(key, None, "Null value can not be supplied as the configuration value.");
     }
+    for error in violations.into_iter().chain(policy.restrictions.too_many_tasks(config)) {
+        items.error(&error.key, config.get(&error.key).map(String::as_str), error.message);
+    }
     items.restore(&stored, &resolved);
+    items.mask_errors(&Masks::of_config(own, config));
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
@@ -189,7 +208,8 @@ pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(S
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
     let found = plugin.info.config_def.advice(&resolved.config).into_iter();
-    found.map(|found| (found.key, resolved.masked(&found.message))).collect()
+    let masks = Masks::of_config(&plugin.info.config_def, &resolved.config);
+    found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
 }
 
 /// A configuration with its placeholders resolved; those that can't be stay, with an error each.

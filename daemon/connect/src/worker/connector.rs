@@ -7,6 +7,7 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, ConnectorContext, Result, SinkConnector, SourceConnector};
+use levada_env::crash::ThreadLabel;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -55,6 +56,7 @@ pub(super) struct Stored {
 
 /// A connector that was started. Calls go to it one at a time.
 pub(super) struct PluginConnector {
+    name: String,
     stored: Stored,
     instance: Arc<Mutex<Instance>>,
     plugin: Arc<Plugin>,
@@ -70,7 +72,9 @@ impl PluginConnector {
         calls: PluginCalls,
     ) -> Result<Self, Failure> {
         let (factory, config) = (plugin.factory.clone(), stored.resolved.config.clone());
+        let name = context.name.clone();
         let start = move || {
+            let _label = ThreadLabel::new(&context.name);
             let mut instance = Instance::make(&factory)?;
             if let Err(error) = instance.start(context, config) {
                 instance.stop();
@@ -79,7 +83,7 @@ impl PluginConnector {
             Ok(instance)
         };
         let instance = calls.call("start", start).await?;
-        Ok(Self { stored, instance: Arc::new(Mutex::new(instance)), plugin, calls })
+        Ok(Self { name, stored, instance: Arc::new(Mutex::new(instance)), plugin, calls })
     }
 }
 
@@ -93,9 +97,13 @@ impl RunningConnector for PluginConnector {
     }
 
     fn task_configs(&self, max_tasks: usize) -> BoxFuture<'_, Result<Vec<Config>, Failure>> {
-        let instance = Arc::clone(&self.instance);
+        let (instance, name) = (Arc::clone(&self.instance), self.name.clone());
+        let divide = move || {
+            let _label = ThreadLabel::new(&name);
+            instance.lock().task_configs(max_tasks)
+        };
         Box::pin(async move {
-            let configs = self.calls.call("task_configs", move || instance.lock().task_configs(max_tasks)).await?;
+            let configs = self.calls.call("task_configs", divide).await?;
             // Task configurations are stored and shown, so they hold placeholders again.
             let back = |config| self.stored.resolved.unresolve(&self.stored.config, config);
             Ok(configs.into_iter().map(back).collect())

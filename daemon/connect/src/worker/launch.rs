@@ -21,7 +21,7 @@ use levada_connector_api::{
     SourceTask, TaskSignal,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter};
-use levada_env::time::Duration;
+use levada_env::{crash::ThreadLabel, time::Duration};
 use levada_telemetry::secrets;
 use std::sync::Arc;
 
@@ -64,12 +64,29 @@ impl ConnectWorker {
         self.calls.call("resolve", resolve).await
     }
 
+    /// Resolves a connector's configuration, masks its secrets from now on, and rejects what the worker's restrictions forbid.
+    async fn admit(&self, plugin: &Arc<Plugin>, config: Config) -> Result<Resolved, Failure> {
+        let resolved = self.resolve(config).await?;
+        let (plugin, restrictions) = (Arc::clone(plugin), self.options.policy.restrictions.clone());
+        let check = move || {
+            secrets::add_config(&plugin.info.config_def, &resolved.config);
+            match restrictions.violations(&plugin, &resolved.config).into_iter().next() {
+                Some(error) => Err(ConnectorError::config(error.message)),
+                None => Ok(resolved),
+            }
+        };
+        self.calls.call("check", check).await
+    }
+
     async fn launch(&self, mut launch: TaskLaunch) -> Result<Arc<dyn RunningTask>, Failure> {
-        launch.connector = self.options.clients.under(self.resolve(launch.connector).await?.config);
+        launch.connector = self.options.clients.under(self.admit(&launch.plugin, launch.connector).await?.config);
         launch.config = self.resolve(launch.config).await?.config;
-        let factory = launch.plugin.factory.clone();
+        // A task may start from an older configuration than its connector's.
+        secrets::add_config(&launch.plugin.info.config_def, &launch.config);
+        let (factory, name) = (launch.plugin.factory.clone(), Arc::clone(&launch.id.connector));
         let (policy, config) = (self.options.policy.clone(), launch.connector.clone());
         let make = move || {
+            let _label = ThreadLabel::new(&name);
             Ok(match Instance::make(&factory)? {
                 Instance::Source(connector) => {
                     let transactions = policy.transactions(&*connector, &config).map_err(ConnectorError::config)?;
@@ -96,6 +113,7 @@ impl ConnectWorker {
         let mut options = SourceTaskOptions::from_config(&launch.connector, self.options.times, creation, client)
             .map_err(config_failure)?;
         let runtime = self.runtime_of(launch, &options.ignored);
+        options.reserved_topics = self.options.policy.restrictions.reserved_topics();
         match transactions {
             Transactions::Preferred | Transactions::Required => {
                 options.producer.transactional_id = Some(self.options.transactional_id(&launch.id));
@@ -123,8 +141,9 @@ impl ConnectWorker {
     fn sink(&self, task: Box<dyn SinkTask>, launch: &TaskLaunch) -> Result<TaskHandle, Failure> {
         let client = format!("connector-consumer-{}", launch.id);
         let name = &launch.id.connector;
-        let options = SinkTaskOptions::from_config(name, &launch.connector, self.options.times, client)
+        let mut options = SinkTaskOptions::from_config(name, &launch.connector, self.options.times, client)
             .map_err(config_failure)?;
+        options.consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
         let runtime = self.runtime_of(launch, &options.ignored);
         let spec = SinkTaskSpec {
             id: launch.id.clone(),
@@ -183,7 +202,7 @@ impl Worker for ConnectWorker {
         config: Config,
     ) -> BoxFuture<'_, Result<Box<dyn RunningConnector>, Failure>> {
         Box::pin(async move {
-            let resolved = self.resolve(config.clone()).await?;
+            let resolved = self.admit(&plugin, config.clone()).await?;
             let stored = Stored { config, resolved };
             let started = PluginConnector::start(context, plugin, stored, self.calls.clone()).await?;
             Ok(Box::new(started) as Box<dyn RunningConnector>)
@@ -208,7 +227,7 @@ impl Worker for ConnectWorker {
         changes: Vec<OffsetChange>,
     ) -> BoxFuture<'_, Result<bool, Failure>> {
         Box::pin(async move {
-            let config = self.resolve(config).await?.config;
+            let config = self.admit(&plugin, config).await?.config;
             let ask = move || match Instance::make(&plugin.factory)? {
                 Instance::Source(connector) => connector.alter_offsets(&config, &changes),
                 Instance::Sink(connector) => connector.alter_offsets(&config, &changes),

@@ -3,12 +3,14 @@
 use super::ClientDefaults;
 use crate::{
     config_provider::Providers,
+    herder::Holds,
     store::TopicSpec,
     task::{TaskId, TaskTimes},
     validate::{ExactlyOnceSources, Policy},
 };
 use levada_connector_api::Config;
 use levada_env::time::Duration;
+use std::sync::Arc;
 
 /// A converter of the worker's, for connectors that name none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub struct WorkerOptions {
     pub restart: RestartPolicy,
     /// `topic.tracking.enable`.
     pub topic_tracking: bool,
+    /// Connectors that are held after a crash loop.
+    pub holds: Arc<Holds>,
 }
 
 impl WorkerOptions {
@@ -100,11 +104,13 @@ impl Default for WorkerOptions {
                 topic_creation: true,
                 exactly_once_sources: ExactlyOnceSources::Disabled,
                 worker_group: "levada-connect".to_owned(),
+                ..Policy::default()
             },
             clients: ClientDefaults::default(),
             providers: Providers::none(),
             restart: RestartPolicy::Retry { initial: Duration::from_secs(5), max: Duration::from_secs(300) },
             topic_tracking: true,
+            holds: Arc::default(),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! that is written into the worker's state makes connectors.
 
 use super::{AdminError, Result};
+use levada_connect::validate::USUAL_CONFIG_TOPIC;
 use std::collections::BTreeSet;
 
 /// See the module's documentation.
@@ -25,7 +26,7 @@ impl InternalTopics {
 
     /// Refuses to show records of the configurations.
     pub(super) fn may_read(&self, topic: &str) -> Result<()> {
-        if topic != self.config {
+        if topic != self.config && topic != USUAL_CONFIG_TOPIC {
             return Ok(());
         }
         let text = format!(
@@ -57,6 +58,7 @@ mod tests {
     fn configurations_are_not_shown_and_the_workers_state_is_not_written() {
         let own = InternalTopics { config: "configs".to_owned(), others: ["offsets".to_owned()].into() };
         assert!(matches!(own.may_read("configs"), Err(AdminError::Forbidden(_))));
+        assert!(matches!(own.may_read("connect-configs"), Err(AdminError::Forbidden(_))));
         assert!(own.may_read("offsets").is_ok() && own.may_write("orders").is_ok());
         assert!(own.may_write("configs").is_err() && own.may_write("offsets").is_err());
         for topic in ["configs", "offsets", "__consumer_offsets", "_schemas", "connect-dead-letters-sent"] {

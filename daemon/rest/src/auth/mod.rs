@@ -16,7 +16,7 @@ pub use users::{RestUsers, Secret, UsersFile, is_name, line_of, with_line};
 use super::{RestState, error::RestError, server::Peer};
 use axum::{
     extract::Request,
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use percent_encoding::percent_decode_str;
@@ -24,19 +24,41 @@ use percent_encoding::percent_decode_str;
 /// The message of Connect's basic authentication extension.
 const UNAUTHORIZED: &str = "User cannot access the resource.";
 
+/// The result of checking a request's credentials, among its extensions. The server does that before it reads the body.
+#[derive(Clone, Debug)]
+pub(crate) struct Authentication(Option<users::Caller>);
+
+impl Authentication {
+    pub(crate) async fn of(users: &RestUsers, headers: &HeaderMap) -> Self {
+        match headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()) {
+            Some(credentials) => Self(users.find(credentials).await),
+            None => Self(None),
+        }
+    }
+
+    pub(crate) fn succeeded(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
 /// Calls `respond` if the request's user has `access`, and records a successful change in the log and in the events of
 /// `connector`.
 pub(crate) async fn guard<F: Future<Output = Response>>(
     rest: &RestState,
     access: Access,
     connector: Option<&str>,
-    request: Request,
+    mut request: Request,
     respond: impl FnOnce(Request) -> F,
 ) -> Response {
     let (Some(users), Some(needed)) = (&rest.users, access.role()) else { return respond(request).await };
+    let checked = request.extensions_mut().remove::<Authentication>();
     let path = request.uri().path();
     let credentials = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let Some(user) = users.find(credentials.unwrap_or_default()).await else {
+    let user = match checked {
+        Some(Authentication(user)) => user,
+        None => users.find(credentials.unwrap_or_default()).await,
+    };
+    let Some(user) = user else {
         if let Some(credentials) = credentials {
             let (user, peer) = (users::name_in(credentials), request.extensions().get::<Peer>().map(|peer| peer.0));
             tracing::warn!(user, peer = ?peer, "a REST login failed: no such user, or another password or token");
@@ -50,6 +72,7 @@ pub(crate) async fn guard<F: Future<Output = Response>>(
         return RestError::forbidden(text).into_response();
     }
     let change = (needed > Role::Read).then(|| format!("{} {path} by {}", request.method(), user.name));
+    request.extensions_mut().insert(user.role);
     let response = respond(request).await;
     if let Some(change) = change.filter(|_| response.status().is_success()) {
         let location = || connector_in(response.headers().get(header::LOCATION)?.to_str().ok()?);

@@ -1,6 +1,6 @@
 //! Redacts the values of PASSWORD keys once authentication is on (invariant 12). Placeholders of config providers are not
 //! secrets and stay. A redacted value that is sent back stands for the stored one, so that a configuration that was read can be
-//! written again. A URL or a list of HTTP headers that contains a password is redacted too.
+//! written again. A URL, a list of HTTP headers or a request body that contains a credential is redacted too.
 
 use crate::{RestState, error::RestError};
 use levada_connect::{
@@ -8,7 +8,7 @@ use levada_connect::{
     validate::{FindingList, RawConfig, plugin_definitions},
 };
 use levada_connector_api::{Config, config::HIDDEN};
-use levada_telemetry::secrets::is_secret_key;
+use levada_telemetry::{credentials, secrets::is_secret_key};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -22,49 +22,10 @@ fn secret_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
     keys
 }
 
-/// Whether a secret key's value must not be seen: all but the empty one and a placeholder that stands alone.
-fn is_hidden(value: &str) -> bool {
-    let placeholder = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-    !value.is_empty() && placeholder.is_none_or(|inside| inside.contains('}'))
-}
-
-/// Whether a value has an address with a password before its host.
-fn has_url_password(value: &str) -> bool {
-    let authorities = value.split("://").skip(1).filter_map(|rest| rest.split(['/', '?', '#']).next());
-    let mut credentials = authorities.filter_map(|authority| authority.rsplit_once('@')?.0.split_once(':'));
-    credentials.any(|(_, password)| is_hidden(password))
-}
-
-/// Whether a value is Oracle's form of an address with a password: `jdbc:oracle:thin:user/password@host`.
-fn has_oracle_password(value: &str) -> bool {
-    let credentials = value.strip_prefix("jdbc:oracle:").and_then(|rest| rest.rsplit_once('@'));
-    credentials
-        .and_then(|(credentials, _)| credentials.split_once('/'))
-        .is_some_and(|(_, password)| is_hidden(password))
-}
-
-/// Whether a parameter or an HTTP header is named like a credential and has a value other than a placeholder.
-fn is_credential((name, value): (&str, &str)) -> bool {
-    let name = name.trim().to_ascii_lowercase().replace(['-', '_'], "");
-    let is_named =
-        is_secret_key(&name) || ["authorization", "apikey", "cookie", "pwd"].iter().any(|end| name.ends_with(end));
-    is_named && is_hidden(value.trim().trim_start_matches("Bearer ").trim_start_matches("Basic "))
-}
-
 /// Whether the value of an ordinary key has a password inside: `http://user:password@host`, `jdbc:postgresql://host/db?password=x`, or
 /// `Authorization: Bearer x` in a list of headers.
 pub fn holds_password(key: &str, value: &str) -> bool {
-    let has_parameters = value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param");
-    // JDBC drivers put `;` between parameters (SQL Server, Db2, H2), or `,` (Teradata, MySQL). A password may begin with either, so each
-    // cut is tried alone.
-    let pieces =
-        value.split(['?', '&']).flat_map(|piece| [piece].into_iter().chain(piece.split(';')).chain(piece.split(',')));
-    let mut parameters = pieces.filter_map(|parameter| parameter.split_once('='));
-    let mut headers = value.split(['|', ',', ';', '\n']).filter_map(|header| header.split_once(':'));
-    has_url_password(value)
-        || has_oracle_password(value)
-        || (has_parameters && parameters.any(is_credential))
-        || (key.contains("headers") && headers.any(is_credential))
+    !credentials::embedded(key, value).is_empty()
 }
 
 /// The configuration as it may be shown.
@@ -72,7 +33,7 @@ pub(crate) fn shown(rest: &RestState, mut config: Config) -> Config {
     if rest.users.is_some() {
         let secrets = secret_keys(rest, &config);
         for (key, value) in &mut config {
-            if (secrets.contains(key) && is_hidden(value)) || holds_password(key, value) {
+            if (secrets.contains(key) && credentials::is_literal(value)) || holds_password(key, value) {
                 HIDDEN.clone_into(value);
             }
         }
@@ -151,10 +112,10 @@ mod tests {
     #[test]
     fn addresses_with_a_password_are_hidden() {
         for hidden in ["http://u:pw@host/x", "https://a/,https://u:p@w@b", "jdbc:postgresql://u:pw@h:5432/db"] {
-            assert!(has_url_password(hidden), "{hidden}");
+            assert!(holds_password("url", hidden), "{hidden}");
         }
         for shown in ["http://host:80/a:b@c", "http://u@host", "http://u:${env:PW}@host", "u:pw@host", "a://", ""] {
-            assert!(!has_url_password(shown), "{shown}");
+            assert!(!holds_password("url", shown), "{shown}");
         }
         let mut answer = serde_json::json!({"a": [{"value": "http://u:pw@h"}, 1], "b": "no http://u:pw@h here"});
         hide(&mut answer, "http://u:pw@h");
@@ -180,16 +141,6 @@ mod tests {
             ("transforms.t.renames", "password:hash", false),
         ] {
             assert_eq!(holds_password(key, value), hidden, "{value}");
-        }
-    }
-
-    #[test]
-    fn only_whole_placeholders_are_shown() {
-        for shown in ["", "${file:/etc/db:password}"] {
-            assert!(!is_hidden(shown), "{shown}");
-        }
-        for hidden in ["x", "a${file:/x:y}", "${file:/x:y}a", "${x}secret${y}", "${x"] {
-            assert!(is_hidden(hidden), "{hidden}");
         }
     }
 }

@@ -60,7 +60,14 @@ pub(super) enum ConnectorsCommand {
     /// Show a connector's configuration, or change keys of it
     Config(ConfigArgs),
     /// Delete connectors; their offsets stay
-    Delete(Names),
+    Delete {
+        /// Which connectors.
+        #[command(flatten)]
+        names: Names,
+        /// Accepted for scripts; this command never asks for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Stop moving data and keep the tasks
     Pause(Names),
     /// Run again after pause or stop
@@ -195,7 +202,7 @@ pub(super) fn run(arguments: &ConnectorsArgs) -> Result<(), CliError> {
             ConnectorsCommand::Create(create) => apply::create(&rest, create, format).await,
             ConnectorsCommand::Apply(apply) => apply::apply(&rest, apply, format).await,
             ConnectorsCommand::Config(config) => apply::config(&rest, config, format).await,
-            ConnectorsCommand::Delete(names) => lifecycle::steer(&rest, lifecycle::Step::Delete, names).await,
+            ConnectorsCommand::Delete { names, .. } => lifecycle::steer(&rest, lifecycle::Step::Delete, names).await,
             ConnectorsCommand::Pause(names) => lifecycle::steer(&rest, lifecycle::Step::Pause, names).await,
             ConnectorsCommand::Resume(names) => lifecycle::steer(&rest, lifecycle::Step::Resume, names).await,
             ConnectorsCommand::Stop(names) => lifecycle::steer(&rest, lifecycle::Step::Stop, names).await,

@@ -40,6 +40,12 @@ impl Tone {
         }
     }
 
+    /// Every escape sequence that [`Self::paint`] writes.
+    pub(super) fn sequences() -> Vec<String> {
+        let styles = [Self::Good, Self::Warning, Self::Bad, Self::Faint].map(Self::style);
+        styles.iter().flat_map(|style| [format!("{style}"), format!("{style:#}")]).collect()
+    }
+
     /// The text in its colour, where colours are wanted.
     pub(in crate::cli) fn paint(self, text: &str, painted: bool) -> String {
         if !painted || self == Self::Plain || text.is_empty() {

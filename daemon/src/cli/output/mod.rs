@@ -2,6 +2,7 @@
 
 mod color;
 mod table;
+mod terminal;
 mod yaml;
 
 pub(super) use color::{Tone, painted};
@@ -11,7 +12,7 @@ pub(super) use yaml::render as yaml;
 use super::CliError;
 use clap::ValueEnum;
 use serde_json::Value as Json;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 
 /// Forms of an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -51,18 +52,31 @@ impl Output {
             Format::Table => self.text.clone(),
             Format::Json => format!("{:#}\n", self.data),
             Format::Yaml => yaml(&self.data),
-            Format::Name => self.names.iter().flat_map(|name| [name.as_str(), "\n"]).collect(),
+            Format::Name => self.names.iter().map(|name| clean(name) + "\n").collect(),
         })
     }
 }
 
 /// Writes data to standard output. A reader that has left, as `| head` does, is no failure.
 pub(super) fn print(text: &str) -> Result<(), CliError> {
-    write(text.as_bytes()).map(drop)
+    write_raw(terminal::sanitized(text, painted()).as_bytes()).map(drop)
 }
 
-/// As [`print`]; whether there is still somebody who reads.
+/// Writes records, which reach a file or pipe unchanged. Returns whether there is still a reader.
 pub(super) fn write(bytes: &[u8]) -> Result<bool, CliError> {
+    if io::stdout().is_terminal() {
+        return write_raw(terminal::sanitized(&String::from_utf8_lossy(bytes), painted()).as_bytes());
+    }
+    write_raw(bytes)
+}
+
+/// Draws `text` over the terminal's screen from its upper left corner, and clears the rest.
+pub(super) fn redraw(text: &str) -> Result<bool, CliError> {
+    let text = terminal::sanitized(text, painted()).replace('\n', "\u{1b}[K\n");
+    write_raw(format!("\u{1b}[H{text}\u{1b}[J").as_bytes())
+}
+
+fn write_raw(bytes: &[u8]) -> Result<bool, CliError> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),

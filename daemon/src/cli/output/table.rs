@@ -1,6 +1,7 @@
 //! Columns as wide as what is in them.
 
 use super::Tone;
+use levada_telemetry::escape::is_unsafe;
 use std::fmt::Write;
 
 /// One field of a table.
@@ -77,15 +78,12 @@ fn width(text: &str) -> usize {
 
 /// Text that others have chosen, without what would steer the terminal or turn the reading direction.
 pub(in crate::cli) fn clean(text: &str) -> String {
-    let steers = |c: char| {
-        c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if !text.contains(steers) {
+    if !text.contains(is_unsafe) {
         return text.to_owned();
     }
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if steers(c) { out.extend(c.escape_default()) } else { out.push(c) }
+        if is_unsafe(c) { out.extend(c.escape_default()) } else { out.push(c) }
     }
     out
 }

@@ -33,4 +33,8 @@ keys! {
 
     /// Longest orderly stop; after it the process ends as it is.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";
+    /// Crashes in a row after which the node starts with the suspect connectors held in FAILED; 0 never holds one.
+    CRASH_LOOP_CRASHES: i64 = "crash.loop.crashes", Kind::Integer(0, 1000), default "3";
+    /// Time that the node must run for its earlier crashes to be forgotten.
+    CRASH_LOOP_WINDOW_MS: Duration = "crash.loop.window.ms", Kind::Integer(1, i64::MAX), default "300000";
 }

@@ -235,4 +235,13 @@ keys! {
 
     /// Defaults of the connectors' admin clients.
     ADMIN_PREFIX: Prefix = "admin.", Kind::Prefix;
+    /// Host names that REST requests may use besides localhost, IP addresses and the listener's own; * allows all.
+    /// Unset: only a loopback listener without authentication checks names.
+    REST_ALLOWED_HOSTS: List = "rest.allowed.hosts", Kind::List;
+    /// The only files and directories that built-in connectors may use. Unset: all but the node's own.
+    FILE_ALLOWED_PATHS: List = "file.allowed.paths", Kind::List;
+    /// Connector classes that may not run, by any name that connector.class accepts.
+    CONNECTOR_CLASSES_DISABLED: List = "connector.classes.disabled", Kind::List;
+    /// Largest tasks.max of a connector.
+    TASKS_MAX_LIMIT: i64 = "tasks.max.limit", Kind::Integer(1, 100_000), default "1000";
 }

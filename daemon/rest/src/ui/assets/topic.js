@@ -163,7 +163,9 @@ async function browse(place, { at, own, topic, life, parameters }) {
     for (const record of shown) records.push(isCut(record) ? await uncut(record) : record);
     const name = `${topic.name}.${kind}`;
     if (kind === "json") return save(name, "application/json", JSON.stringify(records, null, 2));
-    const quoted = value => `"${String(value ?? "").replaceAll("\"", "\"\"")}"`;
+    // A spreadsheet runs a cell that begins like a formula, even in quotes. A plain number is harmless.
+    const inert = text => /^\s*[=+\-@]|^[\t\r]/.test(text) && !/^[+-]?\d+(\.\d+)?$/.test(text) ? `'${text}` : text;
+    const quoted = value => `"${inert(String(value ?? "")).replaceAll("\"", "\"\"")}"`;
     const rows = records.map(record => [record.partition, record.offset, new Date(record.timestamp).toISOString(), record.key?.text, record.value?.text].map(quoted).join(","));
     return save(name, "text/csv", ["partition,offset,timestamp,key,value", ...rows].join("\r\n"));
   }

@@ -1,0 +1,207 @@
+//! What protects the node from a configuration: disabled classes, local files, the worker's topics and the number of tasks.
+//!
+//! Validation reports all of it. A stored configuration is checked again at each start, since it may be older than the restriction.
+
+use super::Policy;
+use crate::plugin::Plugin;
+use levada_connector_api::{Config, ConnectorKind, config::KeyError};
+use levada_java::regex::JavaRegex;
+use std::{fmt::Debug, sync::Arc};
+
+/// Kafka Connect's usual config topic. If this worker has another, it may hold the passwords of a Connect cluster on the same brokers.
+pub const USUAL_CONFIG_TOPIC: &str = "connect-configs";
+/// Default of `tasks.max.limit`.
+const TASKS_MAX_LIMIT: usize = 1000;
+/// Each task has a copy of the connector's configuration; this is the most for all of them (invariant 9).
+const TASK_CONFIGS_BYTES: usize = 32 << 20;
+
+/// Keys that name the topic of a source's records, before its transforms.
+const SOURCE_TOPIC_KEYS: [&str; 2] = ["topic", "kafka.topic"];
+/// Keys that name another topic that a connector writes to.
+const TARGET_KEYS: [&str; 6] = [
+    "errors.deadletterqueue.topic.name",
+    "reporter.error.topic.name",
+    "reporter.result.topic.name",
+    "notification.sink.topic.name",
+    "schema.changes.topic",
+    "signal.kafka.topic",
+];
+
+/// Knows which keys name local files, and which files connectors may use.
+pub trait LocalFiles: Debug + Send + Sync {
+    /// An error for each key that names a forbidden file. May block.
+    fn check(&self, plugin: &Plugin, config: &Config) -> Vec<KeyError>;
+}
+
+/// The worker's settings that restrict connectors.
+#[derive(Clone, Debug)]
+pub struct Restrictions {
+    /// `connector.classes.disabled`.
+    pub disabled_classes: Vec<String>,
+    /// `tasks.max.limit`.
+    pub tasks_max_limit: usize,
+    /// `None` allows every file.
+    pub files: Option<Arc<dyn LocalFiles>>,
+    /// Topics with connector configurations: no connector reads or writes them (invariant 12).
+    pub config_topics: Vec<String>,
+    /// The worker's offset and status topics: no connector writes them, and no pattern matches them.
+    pub state_topics: Vec<String>,
+}
+
+impl Default for Restrictions {
+    fn default() -> Self {
+        Self {
+            disabled_classes: Vec::new(),
+            tasks_max_limit: TASKS_MAX_LIMIT,
+            files: None,
+            config_topics: vec![USUAL_CONFIG_TOPIC.to_owned()],
+            state_topics: vec!["connect-offsets".to_owned(), "connect-status".to_owned()],
+        }
+    }
+}
+
+impl Restrictions {
+    /// The topics that no connector writes and no pattern matches.
+    pub(crate) fn reserved_topics(&self) -> Vec<String> {
+        self.config_topics.iter().chain(&self.state_topics).cloned().collect()
+    }
+
+    /// What keeps a connector from running at all. May block.
+    pub(crate) fn violations(&self, plugin: &Plugin, config: &Config) -> Vec<KeyError> {
+        if self.disabled_classes.iter().any(|name| plugin.is_called(name)) {
+            let reason = "this class is turned off by worker.connector.classes.disabled";
+            return vec![KeyError::invalid("connector.class", &plugin.info.class, reason)];
+        }
+        let mut errors = self.topic_violations(plugin.info.kind, config);
+        errors.extend(self.files.iter().flat_map(|files| files.check(plugin, config)));
+        errors
+    }
+
+    fn topic_violations(&self, kind: ConnectorKind, config: &Config) -> Vec<KeyError> {
+        let mut targets: Vec<(String, String)> = given(config, &TARGET_KEYS).collect();
+        if kind == ConnectorKind::Source {
+            targets.extend(source_targets(config));
+        }
+        let reserved = self.reserved_topics();
+        targets.retain(|(_, topic)| reserved.contains(topic));
+        let error = |key: &str, reason: String| KeyError::invalid(key, config.get(key).map_or("", |it| it), &reason);
+        let written = targets.iter().map(|(key, topic)| error(key, reserved_topic_text(topic)));
+        let topics = config.get("topics").filter(|_| kind == ConnectorKind::Sink);
+        let read = topics.into_iter().flat_map(|topics| topics.split(',')).map(str::trim);
+        let read = read.filter(|topic| self.config_topics.iter().any(|own| own == topic)).map(|topic| {
+            error(
+                "topics",
+                format!("topic {topic} holds the passwords of connectors, so no sink may read it; remove it"),
+            )
+        });
+        written.chain(read).collect()
+    }
+
+    /// The most tasks that a connector with this configuration gets, whatever its `tasks.max`.
+    pub(crate) fn most_tasks(&self, config: &Config) -> usize {
+        let bytes: usize = config.iter().map(|(key, value)| key.len() + value.len() + size_of::<[String; 2]>()).sum();
+        self.tasks_max_limit.min(TASK_CONFIGS_BYTES / bytes.max(1)).max(1)
+    }
+
+    /// Rejects a `tasks.max` above [`Self::most_tasks`]. A stored one is capped instead.
+    pub(super) fn too_many_tasks(&self, config: &Config) -> Option<KeyError> {
+        let (value, most) = (config.get("tasks.max")?, self.most_tasks(config));
+        let reason = if most == self.tasks_max_limit {
+            format!("a connector runs at most {most} tasks; lower it, or raise worker.tasks.max.limit")
+        } else {
+            format!("each task has a copy of this large configuration, so it runs at most {most} tasks; lower it")
+        };
+        // The key's own check reports what is not an INT.
+        let asked = usize::try_from(value.trim().parse::<i32>().ok()?).ok()?;
+        (asked > most).then(|| KeyError::invalid("tasks.max", value, &reason))
+    }
+}
+
+impl Policy {
+    /// The same policy, for a validation that must not connect to the servers that a configuration names.
+    pub(crate) fn offline(&self) -> Self {
+        Self { is_offline: true, ..self.clone() }
+    }
+}
+
+/// Why a connector may not write to `topic`.
+pub(crate) fn reserved_topic_text(topic: &str) -> String {
+    format!("topic {topic} is reserved for the state of the Connect worker; choose another topic")
+}
+
+/// Those of `keys` that are set, with their values.
+fn given<'a>(config: &'a Config, keys: &'a [&str]) -> impl Iterator<Item = (String, String)> + 'a {
+    keys.iter().filter_map(|key| Some(((*key).to_owned(), config.get(*key)?.trim().to_owned())))
+}
+
+/// The topics that a source's configuration is known to write to, each with the key that decides it. The task checks the rest for
+/// each record.
+fn source_targets(config: &Config) -> Vec<(String, String)> {
+    let (mut routed, mut fixed): (Vec<_>, _) = (given(config, &SOURCE_TOPIC_KEYS).collect(), Vec::new());
+    for alias in levada_transforms::aliases(config, "transforms") {
+        let key = |name: &str| format!("transforms.{alias}.{name}");
+        let get = |name: &str| config.get(&key(name)).map(|value| value.trim());
+        if get("type").is_some_and(|class| class.contains("TimestampRouter")) {
+            routed.clear();
+            fixed.extend(get("topic.format").map(|format| (key("topic.format"), format.to_owned())));
+        }
+        let (Some(regex), Some(replacement)) = (get("regex"), get("replacement")) else { continue };
+        fixed.push((key("replacement"), replacement.to_owned()));
+        let route = |topic: &str| {
+            let regex = JavaRegex::new(regex).ok().filter(|regex| regex.matches(topic).unwrap_or(false))?;
+            regex.replace_first(topic, &regex.replacement(replacement).ok()?).ok()
+        };
+        for target in &mut routed {
+            if let Some(topic) = route(&target.1) {
+                *target = (key("replacement"), topic);
+            }
+        }
+    }
+    fixed.extend(routed);
+    fixed.sort();
+    fixed.dedup();
+    fixed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(pairs: &[(&str, &str)]) -> Config {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn rejected_keys(kind: ConnectorKind, pairs: &[(&str, &str)]) -> Vec<String> {
+        Restrictions::default().topic_violations(kind, &config(pairs)).into_iter().map(|error| error.key).collect()
+    }
+
+    #[test]
+    fn a_source_may_not_be_routed_into_the_workers_topics() {
+        let routed = |topic, regex, replacement| {
+            let router =
+                [("transforms", "r"), ("transforms.r.regex", regex), ("transforms.r.replacement", replacement)];
+            rejected_keys(ConnectorKind::Source, &[&router[..], &[("topic", topic)]].concat())
+        };
+        assert_eq!(routed("connect-status", "other", "x"), ["topic"]);
+        assert_eq!(routed("configs", "(.*)", "connect-$1"), ["transforms.r.replacement"]);
+        assert_eq!(routed("a", ".*", "connect-offsets"), ["transforms.r.replacement"]);
+        assert!(routed("connect-configs", "(.*)", "copy-$1").is_empty());
+    }
+
+    #[test]
+    fn a_sink_may_read_offsets_by_name_but_no_configurations() {
+        let queue = "errors.deadletterqueue.topic.name";
+        assert_eq!(rejected_keys(ConnectorKind::Sink, &[("topics", "a, connect-configs")]), ["topics"]);
+        assert_eq!(rejected_keys(ConnectorKind::Sink, &[("topics", "a"), (queue, "connect-status")]), [queue]);
+        assert!(rejected_keys(ConnectorKind::Sink, &[("topics", "connect-offsets,connect-status")]).is_empty());
+    }
+
+    #[test]
+    fn tasks_are_limited_in_number_and_by_the_size_of_their_configuration() {
+        let error =
+            |pairs: &[(&str, &str)]| Restrictions::default().too_many_tasks(&config(pairs)).map(|it| it.message);
+        assert_eq!(error(&[("tasks.max", "1000")]), None);
+        assert!(error(&[("tasks.max", "2147483647")]).unwrap().contains("worker.tasks.max.limit"));
+        assert!(error(&[("tasks.max", "100"), ("a", &"x".repeat(1 << 20))]).unwrap().contains("at most 31 tasks"));
+    }
+}

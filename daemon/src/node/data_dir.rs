@@ -1,0 +1,19 @@
+//! Creates the data directory so that other users of the machine cannot read it: the log holds passwords (invariant 12).
+
+use levada_env::permissions::{create_private_dir, is_open_to_others};
+use std::{io, path::Path};
+
+/// Creates the log directory and the data directory above it, each with mode 700 if it is new.
+pub(super) fn create(log_dir: &Path) -> io::Result<()> {
+    log_dir.parent().into_iter().chain([log_dir]).try_for_each(create_private_dir)
+}
+
+/// Warns if other users can enter an existing log directory.
+pub(super) fn warn_if_open(log_dir: &Path) {
+    if is_open_to_others(log_dir) && log_dir.parent().is_some_and(is_open_to_others) {
+        let path = log_dir.display();
+        tracing::warn!(
+            "other users of this machine can read {path}, which holds records and passwords. Run: chmod 700 {path}"
+        );
+    }
+}
