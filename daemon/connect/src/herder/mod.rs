@@ -33,7 +33,7 @@ pub use holds::{Holds, VALIDATION_LABEL};
 pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
 pub(crate) use positions::SinkPositions;
 pub(crate) use reports::TaskReports;
-pub(crate) use view::View;
+pub use view::View;
 pub(crate) use workload::Assignment;
 pub use workload::Workload;
 
@@ -137,8 +137,7 @@ impl Herder {
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
         let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));
-        let (clients, providers) = (self.options.clients.clone(), self.options.providers.clone());
-        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), clients, providers));
+        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), self.options.clone()));
         tokio::spawn(async move {
             actor.run().await;
             writer.abort();

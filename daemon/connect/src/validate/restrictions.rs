@@ -78,7 +78,9 @@ impl Restrictions {
     }
 
     fn topic_violations(&self, kind: ConnectorKind, config: &Config) -> Vec<KeyError> {
-        let mut targets: Vec<(String, String)> = given(config, &TARGET_KEYS).collect();
+        let name = config.get("name").map_or("", |name| name);
+        let with_name = |(key, topic): (String, String)| (key, topic.replace("${connector}", name));
+        let mut targets: Vec<_> = given(config, &TARGET_KEYS).map(with_name).collect();
         if kind == ConnectorKind::Source {
             targets.extend(source_targets(config));
         }
