@@ -17,7 +17,7 @@ install -d -m 750 "$TREE/var/lib/levada"
 install -d "$TREE/usr/share/doc/levada"
 # The manual and the files that it links to, laid out as in the repository so that the links work.
 {
-  find README.md CHANGELOG.md CONTRIBUTING.md ARCHITECTURE.md LICENSE Dockerfile openapi.yaml docs examples streams/examples -type f
+  find README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md ARCHITECTURE.md LICENSE Dockerfile openapi.yaml docs examples streams/examples -type f
   find connectors bench -name README.md
 } | while read -r file; do install -D -m 644 "$file" "$TREE/usr/share/doc/levada/$file"; done
 install -m 644 LICENSE "$TREE/usr/share/doc/levada/copyright"
