@@ -62,8 +62,8 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
     post(&rest, "source", source).await;
     let sink = json!({ "connector.class": "FileStreamSink", "topics.regex": ".*", "file": output, "key.converter": STRING, "value.converter": STRING });
     post(&rest, "sink", sink).await;
-    wait_for(&rest, "/connectors/sink/offsets", "\"t\"").await;
-    assert_eq!(fs::read_to_string(&output).unwrap(), "line\n");
+    eventually("the line arrives", || async { fs::read_to_string(&output).unwrap_or_default().contains("line\n") })
+        .await;
 
     // Validation can't know this route.
     let routed = json!({
@@ -73,6 +73,7 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
     assert_eq!(request(&rest, "PUT", "/connectors/routed/config", Some(&routed)).await.0, 201);
     wait_for(&rest, "/connectors/routed/status", "topic connect-configs is reserved").await;
     node.stop().await;
+    assert_eq!(fs::read_to_string(&output).unwrap(), "line\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
