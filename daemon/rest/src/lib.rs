@@ -25,6 +25,7 @@ mod router;
 mod routes;
 mod server;
 mod snapshot;
+mod startup;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ pub use health::LogHealth;
 pub use hosts::AllowedHosts;
 pub use router::{registry_router, router};
 pub use server::{Admission, RestServer, ServerOptions, ServerStop};
+pub use startup::Startup;
 pub use tls::RestTls;
 
 use crate::admin::{LagHistory, LogAdmin, UnsentCounts};
