@@ -7,7 +7,7 @@ use crate::{
     health::{Health, HealthState},
     sink_task::SinkTaskOptions,
     task::TaskTimes,
-    worker::ClientDefaults,
+    worker::WorkerOptions,
 };
 use levada_bus::{Bus, OffsetReset};
 use levada_connector_api::Config;
@@ -28,19 +28,20 @@ const REST_FACTOR: u32 = 20;
 const LOOK_TIME: Duration = Duration::from_secs(2);
 
 /// Looks for ever.
-pub(super) async fn run(bus: Arc<dyn Bus>, view: Arc<View>, clients: ClientDefaults, providers: Providers) {
+pub(super) async fn run(bus: Arc<dyn Bus>, view: Arc<View>, options: WorkerOptions) {
     view.wait_ready().await;
     let mut told = BTreeMap::new();
     loop {
         let began = Instant::now();
-        look(&*bus, &view, &clients, &providers).await;
+        look(&*bus, &view, &options).await;
         tell(&view, &mut told);
         time::sleep(PERIOD.max(began.elapsed() * REST_FACTOR)).await;
     }
 }
 
 /// Looks up where the groups of all sinks are.
-async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &Providers) {
+async fn look(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
+    let WorkerOptions { clients, providers, policy, .. } = worker;
     let names = view.names();
     view.positions.write().retain(|name, _| names.contains(name));
     for name in names {
@@ -49,7 +50,8 @@ async fn look(bus: &dyn Bus, view: &View, clients: &ClientDefaults, providers: &
         let config = clients.under(config);
         let options = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new());
         // What is wrong with it is the connector's own trouble.
-        let Ok(SinkTaskOptions { consumer, .. }) = options else { continue };
+        let Ok(SinkTaskOptions { mut consumer, .. }) = options else { continue };
+        consumer.excluded_topics = policy.restrictions.reserved_topics();
         let own = bus.for_connector(&config);
         match time::timeout(LOOK_TIME, own.as_deref().unwrap_or(bus).group_positions(&consumer)).await {
             Ok(Ok(found)) => {
