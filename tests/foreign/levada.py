@@ -31,10 +31,13 @@ def die_with_parent():
 
 def free_port():
     """A loopback port nobody listens on right now, below those that clients' connections are given."""
+    # Each pytest-xdist worker has its own range, so that none takes the port of a server that another has killed and will restart.
+    width = 12_000 // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    first = 20_000 + width * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     while True:
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", random.randrange(12_000, 32_000)))
+                probe.bind(("127.0.0.1", random.randrange(first, first + width)))
                 return probe.getsockname()[1]
             except OSError:
                 continue

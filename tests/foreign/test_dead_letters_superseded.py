@@ -5,6 +5,7 @@ import subprocess
 import tempfile
 
 import pytest
+import requests
 
 import connect
 import levada
@@ -62,7 +63,7 @@ def test_old_change_events_are_skipped_and_their_rows_can_be_read_again(daemons,
     wait_for_rows("it's=20 start=0")
     wait_for_unsent(worker, "copy", 3)
     worker.call("POST", "/connectors/copy/restart?includeTasks=true")
-    assert 'levada_connect_dead_letters_unsent_records{connector="copy"} 3' in worker.get("/metrics").text
+    assert 'levada_connect_dead_letters_unsent_records{connector="copy"} 3' in requests.get(f"{daemon.rest_url}/metrics", timeout=30).text
     assert "3 dead letter records have not been resent" in cli(daemon.rest_url, "why")
 
     server.sql("ALTER TABLE items DROP CONSTRAINT small", "copy")
