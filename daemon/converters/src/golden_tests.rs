@@ -203,8 +203,8 @@ fn json_is_read_as_apache_reads_it() {
             "empty" => "- null",
             // Java makes 0 of what is no number; ours is an error, which errors.tolerance may pass over.
             "wrong-type" => "<error>",
-            // Java wraps around to a negative number.
-            "big-int" => "<error>",
+            // Java wraps around to a negative number, and cuts the fraction.
+            "big-int" | "fraction-as-int" => "<error>",
             // What Java writes for a NaN it reads as 0.0.
             "nan" => "float64 NaN",
             // The schema's scale holds for the value too.

@@ -11,18 +11,34 @@ const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.NullContextName
 /// The documentation of a key that changes the data in Confluent's converter, and is not implemented.
 const ONLY_DEFAULT: &str = "Only the default is supported.";
 
-/// Rejects a value that would be ignored although it changes the data.
+/// Rejects a value that would be ignored although it changes the data. Validation sees only a connector's own keys, not the
+/// worker's.
 pub(super) fn check_supported(class: &str, config: &Config) -> Result<(), ConvertError> {
-    let simple = |value: &str| value.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
-    for (key, _, default, _) in rows(class).into_iter().flatten().filter(|(.., doc)| *doc == ONLY_DEFAULT) {
-        let (value, default) = (config.get(*key).map_or("", |value| value.trim()), default.unwrap_or_default());
-        if !value.is_empty() && simple(value) != simple(default) {
-            return Err(ConvertError::new(format!(
-                "{key} is \"{value}\"; only {default} is supported, so remove the key"
-            )));
+    for row @ (key, ..) in rows(class).into_iter().flatten() {
+        if let (Some(value), Check::Custom(check)) = (config.get(*key), check_of(row)) {
+            check(value).map_err(|reason| ConvertError::new(format!("{key} is \"{value}\"; {reason}")))?;
         }
     }
     Ok(())
+}
+
+fn check_of((_, _, default, doc): &Row) -> Check {
+    // A check is a plain function, so each default needs its own.
+    let check: fn(&str) -> Result<(), String> = match default.filter(|_| *doc == ONLY_DEFAULT) {
+        None => return Check::Any,
+        Some("true") => |value: &str| only("true", value),
+        Some("false") => |value: &str| only("false", value),
+        Some(NO_CONTEXT) => |value: &str| only(NO_CONTEXT, value),
+        Some(_) => |value: &str| only("DISABLED", value),
+    };
+    Check::Custom(check)
+}
+
+/// A class may have its simple name.
+fn only(default: &str, value: &str) -> Result<(), String> {
+    let simple = |value: &str| value.trim().rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
+    let is_default = value.trim().is_empty() || simple(value) == simple(default);
+    if is_default { Ok(()) } else { Err(format!("only {default} is supported, so remove the key")) }
 }
 
 fn rows(class: &str) -> Option<impl Iterator<Item = &'static Row>> {
@@ -37,9 +53,9 @@ fn rows(class: &str) -> Option<impl Iterator<Item = &'static Row>> {
 
 /// The keys of a class; `None` when it is none of these converters.
 pub fn definition(class: &str) -> Option<ConfigDef> {
-    let key = |(name, kind, default, doc): &Row| Key {
+    let key = |row @ (name, kind, default, doc): &Row| Key {
         default: default.map(str::to_owned),
-        check: Check::Any,
+        check: check_of(row),
         ..Key::new(*name, *kind, Importance::Low, *doc)
     };
     Some(ConfigDef { keys: rows(class)?.map(key).collect(), ..ConfigDef::default() })

@@ -262,6 +262,14 @@ fn a_key_that_would_change_the_data_is_implemented_or_rejected() {
     refused(create("Avro", "context.name.strategy", "com.example.Mine"), "context.name.strategy is");
     refused(create("JsonSchema", "preserve.additional.properties", "true"), "only false is supported");
     refused(create("JsonSchema", "flatten.singleton.unions", "false"), "only true is supported");
+    let keys = definition(JsonSchemaFormat::CLASS).unwrap().keys;
+    let checked = keys.iter().filter_map(|key| match key.check {
+        levada_connector_api::config::Check::Custom(check) => {
+            Some((check(key.default.as_ref()?).is_ok(), check("other").is_ok()))
+        }
+        _ => None,
+    });
+    assert_eq!(checked.collect::<Vec<_>>(), [(true, false); 6]);
     create("Avro", "flatten.singleton.unions", "false").unwrap();
     create("Protobuf", "context.name.strategy", "NullContextNameStrategy").unwrap();
 }
