@@ -36,6 +36,8 @@ pub fn sources() -> Vec<NewSource> {
         || Box::new(SpoolDir::lines()),
         || Box::new(SpoolDir::binary()),
         || Box::new(SpoolDir::avro()),
+        || Box::new(SpoolDir::parquet()),
+        || Box::new(SpoolDir::excel()),
     ]
 }
 

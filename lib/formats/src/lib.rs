@@ -14,7 +14,9 @@ pub mod csv_read;
 mod encoder;
 mod error;
 mod json;
+pub mod json_read;
 pub mod json_value;
+mod limits;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod read;
@@ -28,7 +30,8 @@ pub(crate) use encoder::FormatWriter;
 pub use encoder::{FileEncoder, Format};
 pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
+pub use limits::{MAX_COLUMNS, ReadLimits, ValueSize};
 #[cfg(feature = "parquet")]
-pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader};
-pub use read::{Datum, ReadFormat, RecordReader, detected, value_of};
+pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader, Unsigned64};
+pub use read::{Datum, ReadFormat, RecordReader, XZ_MEMORY_KIB, detected, value_of};
 pub use typing::Typing;

@@ -1,6 +1,9 @@
 //! From the bytes of a file to values.
 
-use crate::{Compression, FormatError, Result, avro::AvroReader, compression::SNAPPY_MAGIC, csv_read::CsvRecords};
+use crate::{
+    Compression, FormatError, ReadLimits, Result, avro::AvroReader, compression::SNAPPY_MAGIC, csv_read::CsvRecords,
+    json_read,
+};
 use encoding_rs::Encoding;
 use levada_connector_api::{Bytes, Schema, Str, Value};
 use std::{
@@ -49,25 +52,38 @@ pub enum ReadFormat {
     },
 }
 
-/// Longest value of a file without a structure of its own (invariant 9).
-const MOST: u64 = 256 * 1024 * 1024;
+/// Largest snappy block (invariant 9). snappy-java writes 32 KiB.
+const MAX_SNAPPY_BLOCK: u64 = 64 * 1024 * 1024;
+
+/// Memory that an xz decoder may take (invariant 9). `xz -9` needs 65 MiB.
+pub const XZ_MEMORY_KIB: u32 = 130 * 1024;
 
 type Input = Box<dyn Read + Send>;
 
 impl ReadFormat {
-    /// Reads a file, whose compression is `None` where its first bytes tell.
+    /// Reads a file within the default limits. Without a `compression`, its first bytes tell.
     pub fn reader(&self, input: Input, compression: Option<Compression>) -> Result<Box<dyn RecordReader>> {
+        self.reader_with(input, compression, ReadLimits::default())
+    }
+
+    /// [`ReadFormat::reader`] with other limits.
+    pub fn reader_with(
+        &self,
+        input: Input,
+        compression: Option<Compression>,
+        limits: ReadLimits,
+    ) -> Result<Box<dyn RecordReader>> {
         let input = decompressed(input, compression).map_err(|cause| failed(&cause))?;
         Ok(match self {
-            Self::Json => Box::new(JsonReader::new(input, None)),
-            Self::JsonLines => Box::new(JsonReader::new(input, Some(false))),
-            Self::Chunks(most) => Box::new(ChunkReader { input, most: *most as u64 }),
-            Self::Text(separator) => Box::new(SeparatedReader::new(input, separator.clone(), true)),
-            Self::Bytes(separator) => Box::new(SeparatedReader::new(input, separator.clone(), false)),
-            Self::Avro => Box::new(AvroReader::new(input)?),
+            Self::Json => Box::new(JsonReader::new(input, None, limits)),
+            Self::JsonLines => Box::new(JsonReader::new(input, Some(false), limits)),
+            Self::Chunks(most) => Box::new(ChunkReader { input, most: *most as u64, limits }),
+            Self::Text(separator) => Box::new(SeparatedReader::new(input, separator.clone(), true, limits)),
+            Self::Bytes(separator) => Box::new(SeparatedReader::new(input, separator.clone(), false, limits)),
+            Self::Avro => Box::new(AvroReader::with_limits(input, limits)?),
             #[cfg(feature = "parquet")]
-            Self::Parquet => Box::new(crate::ParquetReader::new(input)?),
-            Self::Csv { separator, encoding } => Box::new(CsvRecords::new(input, *separator, *encoding)?),
+            Self::Parquet => Box::new(crate::ParquetReader::buffered(input, limits)?),
+            Self::Csv { separator, encoding } => Box::new(CsvRecords::new(input, *separator, *encoding, limits)?),
         })
     }
 }
@@ -117,12 +133,17 @@ pub fn detected(mut input: Input) -> io::Result<(Compression, Input)> {
 struct ChunkReader {
     input: Input,
     most: u64,
+    limits: ReadLimits,
 }
 
 impl RecordReader for ChunkReader {
     fn next(&mut self) -> Result<Option<Datum>> {
         let mut value = Vec::new();
-        (&mut self.input).take(self.most).read_to_end(&mut value).map_err(|cause| failed(&cause))?;
+        let most = self.most.min(self.limits.record_bytes() as u64 + 1);
+        (&mut self.input).take(most).read_to_end(&mut value).map_err(|cause| failed(&cause))?;
+        if value.len() > self.limits.record_bytes() {
+            return Err(self.limits.too_large("a chunk"));
+        }
         Ok((!value.is_empty()).then(|| (None, Value::Bytes(value.into()))))
     }
 }
@@ -157,10 +178,10 @@ impl<R: Read> Read for SnappyReader<R> {
             }
             let length = u64::from(u32::from_be_bytes(length));
             let mut packed = Vec::new();
-            if length > MOST || (&mut self.input).take(length).read_to_end(&mut packed)? as u64 != length {
+            if length > MAX_SNAPPY_BLOCK || (&mut self.input).take(length).read_to_end(&mut packed)? as u64 != length {
                 return Err(damaged());
             }
-            if snap::raw::decompress_len(&packed).map_err(|_| damaged())? as u64 > MOST {
+            if snap::raw::decompress_len(&packed).map_err(|_| damaged())? as u64 > MAX_SNAPPY_BLOCK {
                 return Err(damaged());
             }
             self.block = Cursor::new(snap::raw::Decoder::new().decompress_vec(&packed).map_err(|_| damaged())?);
@@ -174,47 +195,45 @@ struct SeparatedReader {
     separator: Bytes,
     text: bool,
     position: u64,
+    limits: ReadLimits,
 }
 
 impl SeparatedReader {
-    fn new(input: Input, separator: Bytes, text: bool) -> Self {
-        Self { input: BufReader::with_capacity(64 * 1024, input), separator, text, position: 0 }
+    fn new(input: Input, separator: Bytes, text: bool, limits: ReadLimits) -> Self {
+        Self { input: BufReader::with_capacity(64 * 1024, input), separator, text, position: 0, limits }
     }
 
     /// The next value without its separator.
-    fn value(&mut self) -> io::Result<Option<Vec<u8>>> {
+    fn value(&mut self) -> Result<Option<Vec<u8>>> {
         let mut value = Vec::new();
-        let Some(last) = self.separator.last().copied() else {
-            (&mut self.input).take(MOST + 1).read_to_end(&mut value)?;
-            self.position += value.len() as u64;
-            let too_long = value.len() as u64 > MOST;
-            return if too_long { Err(too_large()) } else { Ok((!value.is_empty()).then_some(value)) };
-        };
-        loop {
-            let read = (&mut self.input).take(MOST).read_until(last, &mut value)?;
-            self.position += read as u64;
-            if value.len() as u64 >= MOST {
-                return Err(too_large());
+        let mut input = (&mut self.input).take((self.limits.record_bytes() + self.separator.len()) as u64 + 1);
+        let is_terminated = loop {
+            let read = match self.separator.last() {
+                Some(last) => input.read_until(*last, &mut value),
+                None => input.read_to_end(&mut value).map(|_| 0),
+            };
+            if read.map_err(|cause| failed(&cause))? == 0 {
+                break false;
             }
             if value.ends_with(&self.separator) {
-                value.truncate(value.len() - self.separator.len());
-                return Ok(Some(value));
+                break true;
             }
-            if read == 0 {
-                // The last value may have nothing behind it.
-                return Ok((!value.is_empty()).then_some(value));
-            }
+        };
+        self.position += value.len() as u64;
+        if is_terminated {
+            value.truncate(value.len() - self.separator.len());
         }
+        if value.len() > self.limits.record_bytes() {
+            return Err(self.limits.too_large("a value"));
+        }
+        // The last value needs no separator.
+        Ok((is_terminated || !value.is_empty()).then_some(value))
     }
-}
-
-fn too_large() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("a value is longer than {MOST} bytes"))
 }
 
 impl RecordReader for SeparatedReader {
     fn next(&mut self) -> Result<Option<Datum>> {
-        let Some(value) = self.value().map_err(|cause| failed(&cause))? else { return Ok(None) };
+        let Some(value) = self.value()? else { return Ok(None) };
         let value = Bytes::from(value);
         if !self.text {
             return Ok(Some((None, Value::Bytes(value))));
@@ -235,11 +254,12 @@ struct JsonReader {
     /// Whether the file is one array; `None` before its first byte.
     array: Option<bool>,
     position: u64,
+    limits: ReadLimits,
 }
 
 impl JsonReader {
-    fn new(input: Input, array: Option<bool>) -> Self {
-        Self { input: BufReader::with_capacity(64 * 1024, input), array, position: 0 }
+    fn new(input: Input, array: Option<bool>, limits: ReadLimits) -> Self {
+        Self { input: BufReader::with_capacity(64 * 1024, input), array, position: 0, limits }
     }
 
     /// The next byte that is no blank, left where it is.
@@ -256,48 +276,6 @@ impl JsonReader {
     fn skip(&mut self) {
         self.input.consume(1);
         self.position += 1;
-    }
-
-    /// The bytes of the next document: up to the end of its line, or of the lines after it for as long as brackets are open.
-    fn document(&mut self) -> io::Result<Vec<u8>> {
-        let (mut document, mut depth, mut text, mut escaped) = (Vec::new(), 0_i64, false, false);
-        loop {
-            let buffer = self.input.fill_buf()?;
-            if buffer.is_empty() {
-                return Ok(document);
-            }
-            let mut used = buffer.len();
-            let mut done = false;
-            for (place, byte) in buffer.iter().enumerate() {
-                match byte {
-                    _ if escaped => escaped = false,
-                    b'\\' if text => escaped = true,
-                    b'"' => text = !text,
-                    _ if text => {}
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' if depth > 0 => depth -= 1,
-                    // The end of the array around it, a comma or a blank behind a plain value.
-                    b']' | b',' | b'\n' | b'\r' | b' ' | b'\t' if depth == 0 => (used, done) = (place, true),
-                    _ => {}
-                }
-                if done {
-                    break;
-                }
-                if depth == 0 && !text && !escaped && matches!(byte, b'}' | b']' | b'"') {
-                    (used, done) = (place + 1, true);
-                    break;
-                }
-            }
-            document.extend_from_slice(buffer.get(..used).unwrap_or_default());
-            self.input.consume(used);
-            self.position += used as u64;
-            if document.len() as u64 > MOST {
-                return Err(too_large());
-            }
-            if done {
-                return Ok(document);
-            }
-        }
     }
 }
 
@@ -324,10 +302,11 @@ impl RecordReader for JsonReader {
             Some(b']') if self.array == Some(true) => return self.end_list().map(|()| None),
             Some(_) => {}
         }
-        let document = self.document().map_err(|cause| failed(&cause))?;
-        let json: serde_json::Value = serde_json::from_slice(&document)
-            .map_err(|cause| FormatError::file(format!("the value is no JSON: {cause}")))?;
-        Ok(Some((None, value_of(json))))
+        let document = json_read::next_document(&mut self.input, true, self.limits.record_bytes());
+        let document =
+            document.map_err(|cause| failed(&cause))?.ok_or_else(|| self.limits.too_large("a JSON value"))?;
+        self.position += document.len() as u64;
+        Ok(Some((None, value_of(json_read::parse(&document, self.limits, "the value")?))))
     }
 
     fn position(&self) -> Option<u64> {
@@ -404,7 +383,7 @@ mod tests {
         assert_eq!(all(&ReadFormat::Json, b"[]").unwrap(), [Value::Array(vec![])]);
         assert_eq!(all(&ReadFormat::Json, b"").unwrap(), []);
         let error = all(&ReadFormat::Json, b"{\"a\":1}\n{oops}\n").unwrap_err().to_string();
-        assert!(error.contains("no JSON"), "{error}");
+        assert!(error.contains("not valid JSON"), "{error}");
         for (text, reason) in [("[{\"a\":1}]\n[{\"a\":2}]\n", "more behind"), ("[{\"a\":1},\n", "ends inside")] {
             let error = all(&ReadFormat::Json, text.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
@@ -426,5 +405,27 @@ mod tests {
                 "{compression:?}"
             );
         }
+    }
+
+    #[test]
+    fn endless_values_are_rejected_at_the_record_limit() {
+        let csv = ReadFormat::Csv { separator: None, encoding: None };
+        let (lines, whole) = (ReadFormat::Text("\r\n".into()), ReadFormat::Bytes(Bytes::new()));
+        for (format, start, endless) in [
+            (ReadFormat::Json, "[{\"a\":\"", b'x'),
+            (lines.clone(), "", b'\n'),
+            (whole, "", b'x'),
+            (ReadFormat::Chunks(usize::MAX), "", b'x'),
+            (csv.clone(), "a,b\n1,", b'x'),
+            (csv, "a,b\n1,\"", b'\n'),
+        ] {
+            let input = Box::new(start.as_bytes().chain(io::repeat(endless)));
+            let reader = format.reader_with(input, None, ReadLimits::new(1000));
+            let error = reader.and_then(|mut reader| reader.next()).unwrap_err().to_string();
+            assert!(error.contains("1000 bytes") && error.contains("`max.record.bytes`"), "{format:?}: {error}");
+        }
+        let mut exact = lines.reader_with(Box::new(&b"abc\r\nabcd\r\n"[..]), None, ReadLimits::new(3)).unwrap();
+        assert_eq!(exact.next().unwrap().unwrap().1, Value::string("abc"));
+        assert!(exact.next().is_err());
     }
 }

@@ -1,9 +1,9 @@
 //! Credentials of a request: none, a header, a parameter, or a token that is fetched and renewed.
 
-use super::{CallError, GrantError, HttpResponse, OauthSettings, oauth::request_token, shown};
+use super::{CallError, GrantError, HttpResponse, OauthSettings, oauth::request_token, secrets, shown};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use levada_connector_api::config::{HIDDEN, Secret};
+use levada_connector_api::config::Secret;
 use parking_lot::Mutex as Lock;
 use reqwest::{
     Client, RequestBuilder,
@@ -14,8 +14,6 @@ use tokio::sync::Mutex;
 
 /// A token is renewed so long before it expires, or earlier than that by a tenth of its life when it is short.
 const SKEW: Duration = Duration::from_secs(30);
-/// Secrets shorter than this are not looked for in texts: they would hide everything.
-const SHORTEST_HIDDEN: usize = 4;
 
 /// How requests say who sends them.
 #[derive(Clone, Debug, Default)]
@@ -71,15 +69,7 @@ impl Credentials {
         let mut secrets = Vec::new();
         match &auth {
             Auth::None => {}
-            Auth::Header(_, secret) => {
-                // Without the scheme: a server may repeat the token alone.
-                let whole = secret.reveal();
-                let token = whole.split_once(' ').map(|(_, token)| token.to_owned());
-                let login = token.as_ref().and_then(|token| String::from_utf8(STANDARD.decode(token).ok()?).ok());
-                secrets.extend(login.and_then(|login| Some(login.split_once(':')?.1.to_owned())));
-                secrets.extend(token);
-                secrets.push(whole.to_owned());
-            }
+            Auth::Header(_, secret) => secrets.extend(secrets::of_header(secret.reveal())),
             Auth::Parameter(_, secret) => secrets.push(secret.reveal().to_owned()),
             Auth::Oauth(settings) => secrets.push(settings.client_secret.1.reveal().to_owned()),
         }
@@ -122,19 +112,14 @@ impl Credentials {
         }
     }
 
-    /// `text` without secrets.
-    pub(super) fn hide(&self, text: String) -> String {
-        let secrets = self.secrets.lock();
-        let secrets = secrets.iter().filter(|secret| secret.len() >= SHORTEST_HIDDEN);
-        secrets.fold(text, |text, secret| if text.contains(secret) { text.replace(secret, HIDDEN) } else { text })
+    /// `text` without the credentials and without `more`.
+    pub(super) fn hide(&self, text: String, more: &[String]) -> String {
+        secrets::hide(text, self.secrets.lock().iter().chain(more))
     }
 
-    /// A body without secrets: servers repeat what they refuse.
-    pub(super) fn hide_in(&self, body: Bytes) -> Bytes {
-        match std::str::from_utf8(&body) {
-            Ok(text) if !text.is_empty() => self.hide(text.to_owned()).into(),
-            _ => body,
-        }
+    /// The same for a body: servers repeat what they reject. It may be cut within a character.
+    pub(super) fn hide_in(&self, body: &[u8], more: &[String]) -> Bytes {
+        self.hide(String::from_utf8_lossy(body).into_owned(), more).into()
     }
 
     async fn token(&self, client: &Client, settings: &OauthSettings) -> Result<HeaderValue, CallError> {
@@ -162,10 +147,14 @@ impl Credentials {
 
     fn grant_failed(&self, error: GrantError, settings: &OauthSettings) -> CallError {
         let (place, is_transient) = (shown(&settings.url), error.is_transient());
+        let login = format!("{}:{}", settings.client_id.1, settings.client_secret.1.reveal());
+        let more = [STANDARD.encode(login)];
         match error {
-            GrantError::Transport(error) => CallError::NoAnswer(self.hide(format!("no OAuth token: {place} {error}"))),
+            GrantError::Transport(error) => {
+                CallError::NoAnswer(self.hide(format!("no OAuth token: {place} {error}"), &more))
+            }
             GrantError::Rejected(response) => {
-                let response = HttpResponse { body: self.hide_in(response.body.clone()), ..*response };
+                let response = HttpResponse { body: self.hide_in(&response.body, &more), ..*response };
                 let text = format!("no OAuth token: {place} answers {}", response.text());
                 if is_transient {
                     CallError::NoAnswer(text)

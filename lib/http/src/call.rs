@@ -1,8 +1,11 @@
 //! One request with the configured credentials, and its bounded answer.
 
-use super::{Auth, HttpResponse, TlsSettings, auth::Credentials, transport::send};
+use super::{Auth, HttpResponse, TlsSettings, auth::Credentials, secrets, transport::send};
 use bytes::Bytes;
-use levada_connector_api::{ConnectorError, config::Secret};
+use levada_connector_api::{
+    ConnectorError,
+    config::{HIDDEN, Secret},
+};
 use reqwest::{
     Client, ClientBuilder, Method, Proxy, Url,
     header::HeaderMap,
@@ -91,6 +94,7 @@ impl From<CallError> for ConnectorError {
 pub struct HttpClient {
     client: Client,
     credentials: Credentials,
+    proxy_login: Option<(String, Secret)>,
 }
 
 impl HttpClient {
@@ -119,12 +123,32 @@ impl HttpClient {
         }
         let client =
             builder.build().map_err(|cause| ConnectorError::config(format!("no HTTP client can be made: {cause}")))?;
-        Ok(Self { client, credentials: Credentials::new(settings.auth.clone()) })
+        Ok(Self {
+            client,
+            credentials: Credentials::new(settings.auth.clone()),
+            proxy_login: settings.proxy.as_ref().and_then(|proxy| proxy.login.clone()),
+        })
     }
 
     /// Makes sure that there is a token, where requests need one.
     pub async fn authorize(&self) -> Result<(), CallError> {
         self.credentials.apply(&self.client, self.client.get("http://localhost/")).await.map(drop)
+    }
+
+    /// The body of a successful response without credentials, for those who show or store it. [`HttpClient::call`] does this
+    /// for all other responses.
+    pub fn without_credentials(&self, call: &Call, body: &[u8]) -> Bytes {
+        self.credentials.hide_in(body, &self.secrets_of(call, false))
+    }
+
+    fn secrets_of(&self, call: &Call, tokens: bool) -> Vec<String> {
+        let mut found = secrets::of_request(call, tokens);
+        if let Some(Auth::Header(_, login)) =
+            self.proxy_login.as_ref().map(|(user, password)| Auth::basic(user, password))
+        {
+            found.extend(secrets::of_header(login.reveal()));
+        }
+        found
     }
 
     /// Sends a request and reads at most `limit` bytes of the answer's body. Where the answer says that a token has
@@ -137,10 +161,16 @@ impl HttpClient {
                 request = request.body(call.body.clone());
             }
             let (request, token) = self.credentials.apply(&self.client, request).await?;
-            let failed = |error| CallError::NoAnswer(self.credentials.hide(format!("{} {error}", shown(&call.url))));
+            let failed = |error| {
+                CallError::NoAnswer(format!(
+                    "{} {}",
+                    shown(&call.url),
+                    self.credentials.hide(format!("{error}"), &self.secrets_of(call, true))
+                ))
+            };
             let mut answer = send(request, limit).await.map_err(failed)?;
             if !answer.status.is_success() {
-                answer.body = self.credentials.hide_in(answer.body);
+                answer.body = self.credentials.hide_in(&answer.body, &self.secrets_of(call, true));
             }
             match token {
                 Some(token) if !renewed && self.credentials.expires_with(answer.status.as_u16()) => {
@@ -162,10 +192,12 @@ pub(super) fn client_builder(tls: ClientConfig, request_timeout: Duration) -> Cl
         .tls_backend_preconfigured(tls)
 }
 
-/// A URL without user, password and parameters, which may be secrets.
+/// A URL without what may be a secret: user, password, parameters, and path segments that look random.
 pub fn shown(url: &Url) -> String {
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
+    let segments =
+        url.path().split('/').map(|segment| if secrets::looks_like_token(segment) { HIDDEN } else { segment });
+    format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), segments.collect::<Vec<_>>().join("/"))
 }
 
 /// Follows a redirect that stays on its host and is no weaker than before.

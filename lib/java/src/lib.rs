@@ -9,7 +9,11 @@ pub mod calendar;
 pub mod date_pattern;
 #[cfg(feature = "connect")]
 pub mod decimal;
+#[cfg(feature = "connect")]
+pub mod java_time;
 pub mod properties;
+#[cfg(all(test, feature = "connect"))]
+mod property_tests;
 #[cfg(feature = "connect")]
 pub mod regex;
 #[cfg(feature = "connect")]

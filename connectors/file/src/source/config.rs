@@ -21,7 +21,7 @@ pub(super) struct FileStreamSourceConfig {
     /// Topic that lines are written to.
     #[config(importance = "high", non_empty, required)]
     pub topic: String,
-    /// Most records of one poll.
+    /// Most records of one poll; at most 500,000 take effect.
     #[config(key = "batch.size", default = "2000", importance = "low")]
     pub batch_size: i32,
     /// What becomes of a line over `max.line.bytes`: `fail` fails the task, `split` makes several
@@ -63,7 +63,7 @@ pub(super) struct FileSourceConfig {
     /// Key of the records: `none` or `filename`.
     #[config(default = "none", group = "Records")]
     pub key: RecordKey,
-    /// Most records of one poll.
+    /// Most records of one poll; at most 500,000 take effect.
     #[config(key = "batch.size", default = "4096", min = 1, importance = "low", group = "Records")]
     pub batch_size: i32,
     /// What becomes of a line over `max.line.bytes`: `split` makes several records, each with the
@@ -101,7 +101,7 @@ pub(super) struct FollowingConfig {
     /// its end for ever.
     #[config(key = "idle.flush.ms", default = "0", importance = "low", group = "Lines")]
     pub idle_flush: Duration,
-    /// Bytes of text after which a poll takes no more lines.
+    /// Bytes of text after which a poll takes no more lines; at most 64 MiB take effect.
     #[config(key = "batch.bytes", default = "1048576", min = 1, importance = "low", group = "Records")]
     pub batch_bytes: i32,
     /// Longest time between two looks at the files. Most changes are noticed at once; this is for
@@ -154,6 +154,10 @@ fn count(number: i32) -> usize {
     usize::try_from(number).unwrap_or(0).max(1)
 }
 
+/// Bounds on a batch, whatever is configured (invariant 9). Empty lines have no bytes, so both are needed.
+const MAX_BATCH_RECORDS: usize = 500_000;
+const MAX_BATCH_BYTES: usize = 64 * 1024 * 1024;
+
 impl FollowingConfig {
     fn rules(&self, long: LongLines) -> Result<LineRules> {
         let encoding = Encoding::named(&self.encoding).map_err(levada_connector_api::ConnectorError::config)?;
@@ -185,8 +189,8 @@ impl TaskSettings {
         Ok(Self {
             topic: typed.topic,
             key: RecordKey::None,
-            batch_records: count(typed.batch_size),
-            batch_bytes: count(typed.following.batch_bytes),
+            batch_records: count(typed.batch_size).min(MAX_BATCH_RECORDS),
+            batch_bytes: count(typed.following.batch_bytes).min(MAX_BATCH_BYTES),
             scan_interval: typed.following.scan_interval,
             files: discovery.map(|discovery| typed.following.settings("file", discovery, rules, false)),
             rules,
@@ -204,8 +208,8 @@ impl TaskSettings {
         Ok(Self {
             topic: typed.topic,
             key: typed.key,
-            batch_records: count(typed.batch_size),
-            batch_bytes: count(typed.following.batch_bytes),
+            batch_records: count(typed.batch_size).min(MAX_BATCH_RECORDS),
+            batch_bytes: count(typed.following.batch_bytes).min(MAX_BATCH_BYTES),
             scan_interval: typed.following.scan_interval,
             files: Some(typed.following.settings("path", discovery, rules, true)),
             rules,

@@ -4,6 +4,7 @@ use super::{
     convert::Parsing,
     dates::DateFormats,
     directory::{Cleanup, DirectorySettings, Sorting},
+    excel::SheetSettings,
     reader::Kind,
     schema::read_schema,
     table::{NullFields, TableSettings},
@@ -11,6 +12,7 @@ use super::{
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
 use levada_connector_kit::partition::Zone;
 use levada_formats::{
+    ReadLimits,
     csv_read::{CsvReadOptions, Dialect},
     text::encoding_named,
 };
@@ -59,6 +61,7 @@ pub(super) enum TimestampMode {
 
 /// Keys of all classes.
 #[derive(Debug, ConnectorConfig)]
+#[expect(dead_code, reason = "some of SpoolDir's keys are known and have no effect")]
 pub(super) struct DirectoryConfig {
     /// Topic that records are written to.
     #[config(importance = "high", non_empty, required, group = "General")]
@@ -107,12 +110,28 @@ pub(super) struct DirectoryConfig {
     /// Order in which files are read: `NameAsc`, `NameDesc`, `LengthAsc`, `LengthDesc`, `LastModifiedAsc`, `LastModifiedDesc`.
     #[config(key = "files.sort.attributes", default = "NameAsc", importance = "low", check = check_sorting, group = "File System")]
     pub sorting: Vec<String>,
-    /// Most records of one poll.
+    /// Most records of one poll. A poll also ends at 8 MiB.
     #[config(key = "batch.size", default = "1000", min = 1, importance = "low", group = "General")]
     pub batch_size: i32,
     /// Wait between two looks at an empty directory.
     #[config(key = "empty.poll.wait.ms", default = "500", min = 1, importance = "low", group = "General")]
     pub empty_wait: Duration,
+    /// Largest record (line, row, document or binary file) after decompression. A file with a larger one goes to `error.path`.
+    #[config(
+        key = "max.record.bytes",
+        default = "16777216",
+        min = 1024,
+        max = 268435456,
+        importance = "low",
+        group = "General"
+    )]
+    pub max_record_bytes: i32,
+    /// Has no effect.
+    #[config(key = "file.buffer.size.bytes", importance = "low", group = "File System")]
+    pub buffer_bytes: Option<String>,
+    /// Has no effect: files are always distributed by name.
+    #[config(key = "task.partitioner", importance = "low", group = "General")]
+    pub partitioner: Option<String>,
 }
 
 /// Keys of the classes whose records have a schema.
@@ -124,7 +143,7 @@ pub(super) struct TypedConfig {
     /// Schema of the values, in JSON. Not needed with `schema.generation.enabled`.
     #[config(key = "value.schema", default = "", importance = "high", check = check_schema, group = "Schema")]
     pub value_schema: String,
-    /// Whether the schema is made from the names in each file: all fields are optional texts.
+    /// Whether the schema is made from the names in each file: all fields are optional strings, or have the types of a worksheet's cells.
     #[config(key = "schema.generation.enabled", default = "false", group = "Schema Generation")]
     pub generation: bool,
     /// Fields of the key, with `schema.generation.enabled`.
@@ -164,6 +183,7 @@ pub(super) struct TypedConfig {
 /// Keys of `SpoolDirCsvSource`.
 #[derive(Debug, ConnectorConfig)]
 #[config(rule = needs_directories, rule = needs_schema)]
+#[expect(dead_code, reason = "one of SpoolDir's keys is known and has no effect")]
 pub(super) struct CsvConfig {
     /// Common keys.
     #[config(flatten)]
@@ -183,7 +203,7 @@ pub(super) struct CsvConfig {
     /// Whether the first row has the names of the fields.
     #[config(key = "csv.first.row.as.header", default = "false", group = "CSV Parsing")]
     pub header: bool,
-    /// Lines to leave out at the start. Without it a title above a header is left out.
+    /// Lines to leave out at the start. Without it a title above the header is skipped, and a file that may or may not have one is rejected.
     #[config(key = "csv.skip.lines", min = 0, importance = "low", group = "CSV Parsing")]
     pub skip_lines: Option<i32>,
     /// Which empty fields are null: `NEITHER`, `EMPTY_SEPARATORS` (those without quotes), `EMPTY_QUOTES`, `BOTH`.
@@ -198,7 +218,7 @@ pub(super) struct CsvConfig {
     /// Whether quotes are text.
     #[config(key = "csv.ignore.quotations", default = "false", importance = "low", group = "CSV Parsing")]
     pub ignore_quotes: bool,
-    /// Whether a carriage return at the end of a line belongs to the text.
+    /// Whether a carriage return at the end of a line belongs to the text. Otherwise CRLF inside quotes becomes LF, as in SpoolDir.
     #[config(key = "csv.keep.carriage.return", default = "false", importance = "low", group = "CSV Parsing")]
     pub keep_carriage_return: bool,
     /// Whether names of columns and of the schema's fields are compared with their case.
@@ -210,6 +230,30 @@ pub(super) struct CsvConfig {
     /// Encoding of files without a byte order mark; UTF-8 where it is not set.
     #[config(key = "csv.file.charset", importance = "low", check = check_charset, group = "CSV Parsing")]
     pub charset: Option<String>,
+    /// Has no effect.
+    #[config(key = "csv.verify.reader", importance = "low", group = "CSV Parsing")]
+    pub verify_reader: Option<String>,
+}
+
+/// Keys of `ExcelDirectorySource`.
+#[derive(Debug, ConnectorConfig)]
+#[config(rule = needs_directories)]
+pub(super) struct ExcelConfig {
+    /// Common keys.
+    #[config(flatten)]
+    pub directory: DirectoryConfig,
+    /// Keys of the schema.
+    #[config(flatten)]
+    pub typed: TypedConfig,
+    /// Worksheet to read. By default, the first visible one.
+    #[config(key = "excel.sheet.name", group = "Excel")]
+    pub sheet: Option<String>,
+    /// Whether the first row that is not empty has the names of the columns.
+    #[config(key = "excel.first.row.as.header", default = "true", group = "Excel")]
+    pub header: bool,
+    /// Rows to skip at the top of the sheet, such as a title.
+    #[config(key = "excel.skip.rows", default = "0", min = 0, importance = "low", group = "Excel")]
+    pub skip_rows: i32,
 }
 
 /// Keys of `SpoolDirJsonSource`.
@@ -236,7 +280,7 @@ pub(super) struct TextConfig {
     pub charset: Option<String>,
 }
 
-/// Keys of `SpoolDirBinaryFileSource` and `SpoolDirAvroSource`.
+/// Keys of `SpoolDirBinaryFileSource`, `SpoolDirAvroSource` and `ParquetDirectorySource`.
 #[derive(Debug, ConnectorConfig)]
 #[config(rule = needs_directories)]
 pub(super) struct PlainConfig {
@@ -302,6 +346,7 @@ pub(super) struct TaskSettings {
     pub kind: Kind,
     pub halt_on_error: bool,
     pub batch_size: usize,
+    pub limits: ReadLimits,
     pub empty_wait: Duration,
     pub file_time: bool,
 }
@@ -344,6 +389,7 @@ impl TaskSettings {
             kind,
             halt_on_error: directory.halt_on_error,
             batch_size: usize::try_from(directory.batch_size).unwrap_or(1).max(1),
+            limits: ReadLimits::new(directory.max_record_bytes.unsigned_abs() as usize),
             empty_wait: directory.empty_wait,
             file_time: false,
         })
@@ -361,15 +407,20 @@ impl TaskSettings {
         };
         let file_time = typed.typed.timestamp_mode == TimestampMode::FileTime;
         let table = table(&typed.typed, typed.case_sensitive)?;
-        let columns = table.value.as_ref().filter(|_| !typed.header);
+        let fields: Option<Vec<String>> =
+            table.value.as_ref().map(|schema| schema.fields.iter().map(|field| field.name.clone()).collect());
         let read = CsvReadOptions {
             dialect,
             separator_given: typed.separator.is_some(),
             encoding: typed.charset.as_deref().and_then(encoding_named),
             skip_lines: typed.skip_lines.and_then(|lines| u64::try_from(lines).ok()),
             header: typed.header,
-            columns: columns.map(|schema| schema.fields.iter().map(|field| field.name.clone()).collect()),
+            columns: fields.clone().filter(|_| !typed.header),
             keep_carriage_return: typed.keep_carriage_return,
+            normalize_line_ends: !typed.keep_carriage_return,
+            expected_names: fields.unwrap_or_else(|| table.key_fields.clone()),
+            skip_lines_key: Some("csv.skip.lines"),
+            ..CsvReadOptions::default()
         };
         let kind = Kind::Csv { read, nulls: typed.null_fields, table };
         Ok(Self { file_time, ..Self::new(config, typed.directory, kind)? })
@@ -398,6 +449,24 @@ impl TaskSettings {
     /// Of an Avro task.
     pub(crate) fn of_avro(config: &Config) -> Result<Self> {
         Self::new(config, PlainConfig::parse(config)?.directory, Kind::Avro)
+    }
+
+    /// Of a Parquet task.
+    pub(crate) fn of_parquet(config: &Config) -> Result<Self> {
+        Self::new(config, PlainConfig::parse(config)?.directory, Kind::Parquet)
+    }
+
+    /// Of an Excel task.
+    pub(crate) fn of_excel(config: &Config) -> Result<Self> {
+        let typed = ExcelConfig::parse(config)?;
+        let file_time = typed.typed.timestamp_mode == TimestampMode::FileTime;
+        let sheet = SheetSettings {
+            name: typed.sheet.filter(|name| !name.is_empty()),
+            skip_rows: typed.skip_rows.unsigned_abs(),
+            has_header: typed.header,
+        };
+        let kind = Kind::Excel(sheet, table(&typed.typed, false)?);
+        Ok(Self { file_time, ..Self::new(config, typed.directory, kind)? })
     }
 
     /// Of a task that gives out whole files.

@@ -1,7 +1,7 @@
 //! The connectors: SpoolDir's classes, which differ in what a file holds.
 
 use super::{
-    config::{CsvConfig, JsonConfig, PlainConfig, TASK_COUNT, TASK_INDEX, TaskSettings, TextConfig},
+    config::{CsvConfig, ExcelConfig, JsonConfig, PlainConfig, TASK_COUNT, TASK_INDEX, TaskSettings, TextConfig},
     task::SpoolTask,
 };
 use levada_connector_api::{
@@ -13,6 +13,8 @@ use levada_connector_api::{
 pub struct SpoolDir {
     /// What its class is named after: `Csv` of `SpoolDirCsvSourceConnector`.
     format: &'static str,
+    /// Whether SpoolDir has no such class. It is then named as `ParquetDirectorySource` is.
+    is_own: bool,
     config_def: fn() -> ConfigDef,
     read_config: fn(&Config) -> Result<TaskSettings>,
     config: Config,
@@ -24,7 +26,7 @@ impl SpoolDir {
         config_def: fn() -> ConfigDef,
         read_config: fn(&Config) -> Result<TaskSettings>,
     ) -> Self {
-        Self { format, config_def, read_config, config: Config::new() }
+        Self { format, is_own: false, config_def, read_config, config: Config::new() }
     }
 
     /// Rows of CSV files.
@@ -52,6 +54,16 @@ impl SpoolDir {
         Self::new("Avro", PlainConfig::config_def, TaskSettings::of_avro)
     }
 
+    /// Rows of Parquet files.
+    pub fn parquet() -> Self {
+        Self { is_own: true, ..Self::new("Parquet", PlainConfig::config_def, TaskSettings::of_parquet) }
+    }
+
+    /// Rows of a worksheet in xlsx files.
+    pub fn excel() -> Self {
+        Self { is_own: true, ..Self::new("Excel", ExcelConfig::config_def, TaskSettings::of_excel) }
+    }
+
     /// Whole files.
     pub fn binary() -> Self {
         Self::new("BinaryFile", PlainConfig::config_def, TaskSettings::of_binary)
@@ -60,6 +72,11 @@ impl SpoolDir {
 
 impl SourceConnector for SpoolDir {
     fn info(&self) -> ConnectorInfo {
+        if self.is_own {
+            let class = format!("{}DirectorySource", self.format);
+            let info = ConnectorInfo::new(&class, ConnectorKind::Source, crate::VERSION, (self.config_def)());
+            return ConnectorInfo { aliases: vec![format!("levada.{class}")], ..info };
+        }
         let short = format!("SpoolDir{}Source", self.format);
         ConnectorInfo {
             class: format!("com.github.jcustenborder.kafka.connect.spooldir.{short}Connector"),

@@ -3,7 +3,7 @@
 use super::dates::DateFormats;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{Schema, SchemaType, Value, logical};
-use levada_java::decimal::unscaled_from_i128;
+use levada_java::decimal;
 use serde_json::Value as Json;
 use std::sync::Arc;
 
@@ -152,28 +152,34 @@ fn no_number() -> String {
 }
 
 fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    // Spreadsheets write 7 as 7.0.
-    let text = text
-        .split_once('.')
-        .filter(|(_, part)| part.bytes().all(|digit| digit == b'0'))
-        .map_or(text, |(whole, _)| whole);
-    text.parse().map_err(|_| "it is no whole number of that size".to_owned())
+    let parsed = text.parse().ok().or_else(|| {
+        // Spreadsheets write 7 as 7.0, and 1200 as 1.2E+03. They also cut long numbers to 1.23457E+11: such digits are lost.
+        let (unscaled, scale) = decimal::parse(text).filter(|(_, scale)| *scale >= 0 || !looks_rounded(text))?;
+        levada_connector_api::java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
+    });
+    parsed.ok_or_else(|| "it is no whole number of that size".to_owned())
+}
+
+/// Whether the exponent is one that spreadsheets use for numbers that are too long to show.
+fn looks_rounded(text: &str) -> bool {
+    text.rsplit(['e', 'E'])
+        .next()
+        .and_then(|exponent| exponent.parse::<i32>().ok())
+        .is_some_and(|exponent| exponent >= 11)
 }
 
 /// The unscaled number of a decimal, as Connect has it.
 fn decimal(text: &str, scale: i32) -> Result<Value, String> {
-    // The zeros that fill up the scale would turn a lone `-` into 0.
-    if !text.bytes().any(|byte| byte.is_ascii_digit()) {
-        return Err(no_number());
-    }
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let scale = usize::try_from(scale).map_err(|_| "a scale below 0 is not supported".to_owned())?;
-    let fraction = if fraction.len() > scale { fraction.trim_end_matches('0') } else { fraction };
-    if fraction.len() > scale {
-        return Err(format!("it has more than {scale} digits behind the point, which is the scale of the schema"));
-    }
-    let unscaled: i128 = format!("{whole}{fraction:0<scale$}").parse().map_err(|_| no_number())?;
-    Ok(Value::Bytes(unscaled_from_i128(unscaled).into()))
+    let is_signed_twice = text.split_once('.').is_some_and(|(_, fraction)| fraction.starts_with(['+', '-']));
+    let (unscaled, found) = decimal::parse(text).filter(|_| !is_signed_twice).ok_or_else(no_number)?;
+    let rescaled = decimal::rescale(unscaled, found, scale).ok_or_else(|| {
+        if found < scale {
+            "it has too many digits".to_owned()
+        } else {
+            format!("it has more than {scale} digits behind the point, which is the scale of the schema")
+        }
+    })?;
+    Ok(Value::Bytes(rescaled.into()))
 }
 
 #[cfg(test)]
@@ -205,7 +211,10 @@ mod tests {
         assert_eq!(point.value(&float, "1,234.5"), Ok(Value::Float64(1234.5)));
         assert_eq!(point.value(&float, "\u{2212}1,234,567"), Ok(Value::Float64(-1_234_567.0)));
         assert_eq!(point.value(&typed(SchemaType::Int64, ""), "7.0"), Ok(Value::Int64(7)));
-        assert!(point.value(&typed(SchemaType::Int64, ""), "7.5").is_err());
+        assert_eq!(comma.value(&typed(SchemaType::Int64, ""), "1,2E+03"), Ok(Value::Int64(1200)));
+        for inexact in ["7.5", "1.25E+01", "1.23457E+11"] {
+            assert!(point.value(&typed(SchemaType::Int64, ""), inexact).is_err(), "{inexact}");
+        }
         for (parsing, text) in
             [(&point, "1,5"), (&point, "1,234"), (&comma, "1.5"), (&comma, "0.125"), (&comma, "1,2,3")]
         {
@@ -223,6 +232,10 @@ mod tests {
         assert_eq!(bytes("1.5").unwrap(), format!("{:?}", Value::Bytes(vec![0, 150].into())));
         assert_eq!(bytes("-1.28").unwrap(), format!("{:?}", Value::Bytes(vec![0x80].into())));
         assert_eq!(bytes("0").unwrap(), format!("{:?}", Value::Bytes(vec![0].into())));
+        for exponent in ["1.990E+01", "199e-1", "0.0199E3"] {
+            assert_eq!(bytes(exponent), bytes("19.9"), "{exponent}");
+        }
+        assert!(bytes("1E-3").unwrap_err().contains("scale") && bytes("1E999999999").is_err() && bytes(".-5").is_err());
         assert!(bytes("1.234").unwrap_err().contains("scale"));
         assert_eq!((bytes("-"), bytes(".")), (Err(no_number()), Err(no_number())));
         assert_eq!(parsing.value(&typed(SchemaType::Int32, logical::DATE), "1970-01-03"), Ok(Value::Int32(2)));

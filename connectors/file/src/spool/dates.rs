@@ -39,8 +39,12 @@ impl DateFormats {
     /// Milliseconds since the epoch of a text; the error says what was expected.
     pub(super) fn millis(&self, text: &str) -> Result<i64, String> {
         let ParsedTime { local_ms: local, offset_ms: offset } = self.parse(text)?;
-        // Without an offset in the text, the offset counts that holds at that time of the zone's clocks.
-        Ok(local - offset.unwrap_or_else(|| self.zone.offset_ms(local - self.zone.offset_ms(local))))
+        Ok(offset.map_or_else(|| self.to_utc(local), |offset| local - offset))
+    }
+
+    /// Milliseconds since the epoch of a time on the zone's clocks.
+    pub(super) fn to_utc(&self, local_ms: i64) -> i64 {
+        local_ms - self.zone.offset_ms(local_ms - self.zone.offset_ms(local_ms))
     }
 
     /// The date and time as they are written, in milliseconds since 1970-01-01T00:00: no zone shifts them.

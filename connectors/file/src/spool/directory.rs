@@ -2,6 +2,7 @@
 
 use crate::{hash::hash, tail::FileId};
 use levada_connector_api::{SourceOffset, java_text::civil};
+use levada_connector_kit::local_files;
 use levada_java::regex::JavaRegex;
 use serde_json::json;
 use std::{
@@ -168,12 +169,12 @@ impl DirectorySettings {
                 let Ok(metadata) = fs::metadata(&path) else { continue };
                 if metadata.is_dir() {
                     let is_ours = [Some(&self.error), self.finished()].into_iter().flatten().any(|own| *own == path);
-                    if self.recursive && !is_ours && !path.is_symlink() {
+                    if self.recursive && !is_ours && !path.is_symlink() && local_files::check(&path).is_ok() {
                         open.push(path);
                     }
                 } else if metadata.is_file() {
                     let file = InputFile::new(&self.input, path, &metadata);
-                    if self.wants(&file, &metadata) && !skip(&file) {
+                    if self.wants(&file, &metadata) && !skip(&file) && local_files::check(&file.path).is_ok() {
                         files.push(file);
                     }
                 }
@@ -219,11 +220,16 @@ impl DirectorySettings {
         name.into()
     }
 
+    /// Shows other programs that a file is in use; nothing depends on it. Never follows a link that has the marker's name.
+    pub(super) fn create_marker(&self, file: &InputFile) {
+        let _ = File::create_new(self.marker_of(file));
+    }
+
     /// Does with a file that was read what the configuration says. Gives the place it is at then.
     pub(super) fn finish(&self, file: &InputFile) -> io::Result<Option<PathBuf>> {
         match &self.cleanup {
             Cleanup::Keep => Ok(None),
-            Cleanup::Delete => fs::remove_file(&file.path).map(|()| None),
+            Cleanup::Delete => local_files::check(&file.path).and_then(|()| fs::remove_file(&file.path)).map(|()| None),
             Cleanup::Move { to, by_date } => {
                 let to = if *by_date { to.join(date_of(file.modified)) } else { to.clone() };
                 self.move_to(file, &to).map(Some)
@@ -241,6 +247,8 @@ impl DirectorySettings {
             Some(below) if self.keep_relative => directory.join(below),
             _ => directory.to_owned(),
         };
+        local_files::check(&file.path)?;
+        local_files::check(&directory)?;
         fs::create_dir_all(&directory)?;
         let mut target = directory.join(&file.name);
         // A file that is there already is never written over.
@@ -250,6 +258,7 @@ impl DirectorySettings {
             }
             target = directory.join(format!("{}.{number}", file.name));
         }
+        local_files::check(&target)?;
         match fs::rename(&file.path, &target) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(&file.path, &target)?,
             other => other?,
@@ -263,6 +272,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut part = to.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
+    local_files::check(&part)?;
     fs::copy(from, &part)?;
     File::open(&part)?.sync_all()?;
     fs::rename(&part, to)?;

@@ -1,9 +1,7 @@
 //! JSON documents out of a file as they stand there: one behind the other, over several lines or not, or in one array.
 
+use levada_formats::{ReadLimits, json_read};
 use std::io::{self, BufRead};
-
-/// Longest document (invariant 9).
-const MOST: usize = 256 * 1024 * 1024;
 
 /// The documents of one file.
 pub(super) struct Documents<R> {
@@ -11,12 +9,18 @@ pub(super) struct Documents<R> {
     /// Whether the file is one array; `None` before its first byte.
     array: Option<bool>,
     line: u64,
+    limits: ReadLimits,
 }
 
 impl<R: BufRead> Documents<R> {
     /// Over UTF-8 text.
-    pub(super) fn new(input: R) -> Self {
-        Self { input, array: None, line: 1 }
+    pub(super) fn new(input: R, limits: ReadLimits) -> Self {
+        Self { input, array: None, line: 1, limits }
+    }
+
+    /// The line that is being read.
+    pub(super) fn line(&self) -> u64 {
+        self.line
     }
 
     /// The next document with the line that it begins in.
@@ -66,50 +70,10 @@ impl<R: BufRead> Documents<R> {
     }
 
     fn document(&mut self, array: bool) -> io::Result<Vec<u8>> {
-        let (mut document, mut depth, mut text, mut escaped) = (Vec::new(), 0_usize, false, false);
-        loop {
-            let buffer = self.input.fill_buf()?;
-            if buffer.is_empty() {
-                return Ok(document);
-            }
-            let (mut used, mut done) = (buffer.len(), false);
-            for (place, byte) in buffer.iter().enumerate() {
-                let mut closes = false;
-                match byte {
-                    _ if escaped => escaped = false,
-                    b'\\' if text => escaped = true,
-                    b'"' => {
-                        text = !text;
-                        closes = !text;
-                    }
-                    _ if text => {}
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' if depth > 0 => {
-                        depth -= 1;
-                        closes = true;
-                    }
-                    _ if depth == 0 && (byte.is_ascii_whitespace() || (array && matches!(byte, b',' | b']'))) => {
-                        (used, done) = (place, true);
-                        break;
-                    }
-                    _ => {}
-                }
-                if closes && depth == 0 {
-                    (used, done) = (place + 1, true);
-                    break;
-                }
-            }
-            let taken = buffer.get(..used).unwrap_or_default();
-            self.line += memchr::memchr_iter(b'\n', taken).count() as u64;
-            document.extend_from_slice(taken);
-            self.input.consume(used);
-            if document.len() > MOST {
-                return Err(io::Error::other(format!("a document is longer than {MOST} bytes")));
-            }
-            if done {
-                return Ok(document);
-            }
-        }
+        let document = json_read::next_document(&mut self.input, array, self.limits.record_bytes())?;
+        let document = document.ok_or_else(|| io::Error::other(self.limits.too_large("the document")))?;
+        self.line += memchr::memchr_iter(b'\n', &document).count() as u64;
+        Ok(document)
     }
 }
 
@@ -121,7 +85,7 @@ mod tests {
     fn documents_come_as_they_stand() {
         for text in ["{\"a\":\"}\\\"\"}\n[1,{}]\n2 \"x y\"", "[{\"a\":\"}\\\"\"}, [1,{}],\n2,\"x y\"]\n"] {
             // A buffer of 3 bytes: documents go over its end.
-            let mut documents = Documents::new(io::BufReader::with_capacity(3, text.as_bytes()));
+            let mut documents = Documents::new(io::BufReader::with_capacity(3, text.as_bytes()), ReadLimits::default());
             let mut found = Vec::new();
             while let Some((_, document)) = documents.next().unwrap() {
                 found.push(String::from_utf8(document).unwrap());
@@ -133,7 +97,7 @@ mod tests {
     #[test]
     fn nothing_is_left_out_behind_a_list_or_its_missing_end() {
         for (text, reason) in [("[1,\n2]\n[3]\n", "line 3 stands behind"), ("[1,2,", "ends inside")] {
-            let mut documents = Documents::new(text.as_bytes());
+            let mut documents = Documents::new(text.as_bytes(), ReadLimits::default());
             assert!(documents.next().unwrap().is_some() && documents.next().unwrap().is_some());
             let error = documents.next().unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");

@@ -8,6 +8,8 @@ mod connector;
 mod convert;
 mod dates;
 mod directory;
+mod excel;
+mod input;
 mod json;
 mod reader;
 mod schema;

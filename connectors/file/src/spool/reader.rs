@@ -1,25 +1,24 @@
 //! One file, from its bytes to its records.
 
 use super::{
+    excel::{ExcelReader, SheetSettings},
+    input::{self, Input},
     json::Documents,
     table::{NullFields, Table, TableSettings},
 };
 use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use levada_formats::{
-    Compression, ReadFormat, RecordReader,
+    Compression, FormatError, MAX_COLUMNS, ParquetReader, ReadFormat, ReadLimits, RecordReader, Result, Unsigned64,
     csv_read::{CsvReadOptions, CsvReader},
-    text::{NotText, TextReader},
+    json_read,
+    text::{Binary, NotText, TextReader},
 };
 use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, Cursor, Read},
+    io::{self, BufRead, BufReader, Read},
     path::Path,
     sync::Arc,
 };
-
-/// Longest line, and longest file that is one record (invariant 9).
-const MOST: u64 = 256 * 1024 * 1024;
 
 /// What the records of a file are.
 pub(super) enum Kind {
@@ -42,6 +41,10 @@ pub(super) enum Kind {
     Binary,
     /// Records of an Avro object container file.
     Avro,
+    /// Rows of a Parquet file.
+    Parquet,
+    /// Rows of a worksheet.
+    Excel(SheetSettings, TableSettings),
 }
 
 /// A record without what all of a file have in common.
@@ -59,43 +62,52 @@ pub(super) struct Item {
 /// Gives the records of one file in order. Errors name the line, what is wrong, and the key to set.
 pub(super) trait FileReader: Send {
     /// The next record; `None` at the end.
-    fn next(&mut self) -> Result<Option<Item>, String>;
+    fn next(&mut self) -> Result<Option<Item>>;
 
     /// The place behind the last record: lines for texts, records for others.
     fn offset(&self) -> u64;
 }
 
-type Input = Box<dyn Read + Send>;
-
 impl Kind {
     /// Opens a file.
-    pub(super) fn open(&self, path: &Path) -> Result<Box<dyn FileReader>, String> {
-        let input = unpacked(path).map_err(|error| format!("it can't be opened: {error}"))?;
-        let text = |input, encoding| {
-            TextReader::new(input, encoding).map(BufReader::new).map_err(|error| unreadable(&error, 1))
+    pub(super) fn open(&self, path: &Path, limits: ReadLimits) -> Result<Box<dyn FileReader>> {
+        let text = |encoding| {
+            let reader = TextReader::new(input::open_text(path, limits)?, encoding);
+            reader.map(BufReader::new).map_err(|error| unreadable(&error, 1, None))
         };
         Ok(match self {
             Self::Csv { read, nulls, table } => {
-                let reader = CsvReader::new(input, read).map_err(|error| error.to_string())?;
+                let reader =
+                    CsvReader::new(input::open_text(path, limits)?, &CsvReadOptions { limits, ..read.clone() })?;
                 let table = Table::new(table, reader.columns())?;
                 Box::new(Rows { reader, nulls: *nulls, table })
             }
             Self::Json(table) => Box::new(Objects {
-                documents: Documents::new(text(input, None)?),
+                documents: Documents::new(text(None)?, limits),
                 settings: table.clone(),
                 table: None,
+                has_match: false,
+                unmatched: Vec::new(),
+                limits,
                 read: 0,
             }),
             Self::JsonText(encoding) => {
-                Box::new(Texts { documents: Documents::new(text(input, *encoding)?), schema: string(), read: 0 })
+                Box::new(Texts { documents: Documents::new(text(*encoding)?, limits), schema: string(), read: 0 })
             }
-            Self::Lines(encoding) => Box::new(Lines { input: text(input, *encoding)?, schema: string(), read: 0 }),
-            Self::Binary => Box::new(Whole { input: Some(input) }),
+            Self::Lines(encoding) => Box::new(Lines { input: text(*encoding)?, schema: string(), limits, read: 0 }),
+            Self::Binary => Box::new(Whole { input: Some(input::open_decompressed(path, limits)?), limits }),
             Self::Avro => {
-                let reader =
-                    ReadFormat::Avro.reader(input, Some(Compression::None)).map_err(|error| error.to_string())?;
-                Box::new(Records { reader, read: 0 })
+                let input = input::open_decompressed(path, limits)?;
+                Box::new(Records {
+                    reader: ReadFormat::Avro.reader_with(input, Some(Compression::None), limits)?,
+                    read: 0,
+                })
             }
+            Self::Parquet => {
+                let reader = ParquetReader::open_with(input::open(path)?, limits, Unsigned64::Decimal)?;
+                Box::new(Records { reader: Box::new(reader), read: 0 })
+            }
+            Self::Excel(sheet, table) => Box::new(ExcelReader::open(input::open(path)?, sheet, table, limits)?),
         })
     }
 }
@@ -104,39 +116,23 @@ fn string() -> Arc<Schema> {
     Arc::new(Schema::new(SchemaType::String))
 }
 
-fn unreadable(error: &io::Error, line: u64) -> String {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<NotText>()) {
-        Some(text) => format!(
-            "line {line} is no text in {} (byte {}); the file is likely to be in {}: set `file.charset` to what it is in",
-            text.encoding, text.at, text.likely
-        ),
-        None => format!("it can't be read from line {line} on: {error}"),
-    }
-}
+const CHARSET: Option<&str> = Some("file.charset");
 
-/// Opens a file and unpacks it by the extension of its name.
-fn unpacked(path: &Path) -> io::Result<Input> {
-    let mut file = BufReader::with_capacity(128 * 1024, File::open(path)?);
-    let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default().to_ascii_lowercase();
-    Ok(match extension.as_str() {
-        "gz" => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
-        "bz2" => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),
-        "zst" => Box::new(zstd::stream::read::Decoder::with_buffer(file)?),
-        "xz" => Box::new(lzma_rust2::XzReader::new(file, true)),
-        "lz4" => Box::new(lz4_flex::frame::FrameDecoder::new(file)),
-        "snappy" if file.fill_buf()?.starts_with(b"\xff\x06\x00\x00sNaPpY") => {
-            Box::new(snap::read::FrameDecoder::new(file))
-        }
-        "snappy" => {
-            let mut packed = Vec::new();
-            file.take(MOST).read_to_end(&mut packed)?;
-            if snap::raw::decompress_len(&packed)? as u64 > MOST {
-                return Err(io::Error::other(format!("it has more than {MOST} bytes in one piece")));
-            }
-            Box::new(Cursor::new(snap::raw::Decoder::new().decompress_vec(&packed)?))
-        }
-        "z" => return Err(io::Error::other("files of compress(1) are not supported; pack it with gzip")),
-        _ => Box::new(file),
+/// `charset_key` is the key that sets the encoding, if the class has one.
+fn unreadable(error: &io::Error, line: u64, charset_key: Option<&str>) -> FormatError {
+    FormatError::file(match error.get_ref() {
+        Some(binary) if binary.is::<Binary>() => binary.to_string(),
+        inner => match inner.and_then(|inner| inner.downcast_ref::<NotText>()) {
+            Some(text) => format!(
+                "line {line} is no text in {} (byte {}); the file is likely to be in {}: {}",
+                text.encoding,
+                text.at,
+                text.likely,
+                charset_key
+                    .map_or_else(|| "convert it to UTF-8".to_owned(), |key| format!("set `{key}` to what it is in"))
+            ),
+            None => format!("it can't be read from line {line} on: {error}"),
+        },
     })
 }
 
@@ -147,8 +143,8 @@ struct Rows {
 }
 
 impl FileReader for Rows {
-    fn next(&mut self) -> Result<Option<Item>, String> {
-        match self.reader.next_row().map_err(|error| error.to_string())? {
+    fn next(&mut self) -> Result<Option<Item>> {
+        match self.reader.next_row()? {
             Some(row) => self.table.row(&row, self.nulls).map(Some),
             None => Ok(None),
         }
@@ -164,27 +160,56 @@ struct Objects<R> {
     settings: TableSettings,
     /// Known from the first object on.
     table: Option<Table>,
+    /// Whether any object so far had a field of the schema.
+    has_match: bool,
+    /// Until then, the names of the first object that had any.
+    unmatched: Vec<String>,
+    limits: ReadLimits,
     read: u64,
 }
 
 impl<R: BufRead + Send> FileReader for Objects<R> {
-    fn next(&mut self) -> Result<Option<Item>, String> {
-        let next = self.documents.next().map_err(|error| unreadable(&error, self.read + 1))?;
-        let Some((line, document)) = next else { return Ok(None) };
-        let json: serde_json::Value = serde_json::from_slice(&document)
-            .map_err(|error| format!("the document that begins in line {line} is no JSON: {error}"))?;
-        let place = |reason: String| format!("the document that begins in line {line} can't be read: {reason}");
-        let object = json.as_object().ok_or_else(|| place("it is no object".to_owned()))?;
-        let fits = |table: &Table| self.settings.value.is_some() || table.has_all(object.keys());
-        if !self.table.as_ref().is_some_and(fits) {
-            // Made schemas have the fields of all objects so far.
-            let mut names: Vec<String> = self.table.as_ref().map(Table::fields).unwrap_or_default();
-            names.extend(object.keys().filter(|name| !names.contains(name)).cloned().collect::<Vec<_>>());
-            let names = if self.settings.value.is_some() { Vec::new() } else { names };
-            self.table = Some(Table::new(&self.settings, &names).map_err(place)?);
+    fn next(&mut self) -> Result<Option<Item>> {
+        let next = self.documents.next().map_err(|error| unreadable(&error, self.documents.line(), None))?;
+        let Some((line, document)) = next else {
+            let is_mismatch = !self.has_match && !self.unmatched.is_empty();
+            return self
+                .table
+                .as_ref()
+                .filter(|_| is_mismatch)
+                .map_or(Ok(None), |table| Err(table.no_match(&self.unmatched)));
+        };
+        let json = json_read::parse(&document, self.limits, format_args!("the document that begins in line {line}"))?;
+        let place =
+            |reason| FormatError::record(format!("the document that begins in line {line} can't be read: {reason}"));
+        let object = json.as_object().ok_or_else(|| place(FormatError::record("it is no object")))?;
+        let is_new = |name: &&String| {
+            self.settings.value.is_none() && self.table.as_ref().is_none_or(|table| !table.has_field(name))
+        };
+        let added: Vec<String> = object.keys().filter(is_new).cloned().collect();
+        let table = match self.table.take() {
+            Some(table) if added.is_empty() => table,
+            // A generated schema has the fields of all objects so far.
+            known => {
+                let names = [known.map(|table| table.fields()).unwrap_or_default(), added].concat();
+                if names.len() > MAX_COLUMNS {
+                    return Err(place(FormatError::record(format!(
+                        "the file has more than {MAX_COLUMNS} field names"
+                    ))));
+                }
+                if names.iter().map(String::len).sum::<usize>() > self.limits.buffer_bytes(1) {
+                    return Err(ReadLimits::exceeded("the list of field names", self.limits.buffer_bytes(1), "bytes"));
+                }
+                Table::new(&self.settings, &names).map_err(place)?
+            }
+        };
+        let table = self.table.insert(table);
+        self.has_match = self.has_match || object.keys().any(|name| table.has_field(name));
+        if !self.has_match && self.unmatched.is_empty() {
+            self.unmatched = object.keys().cloned().collect();
         }
         self.read += 1;
-        self.table.as_ref().map(|table| table.object(&json).map_err(place)).transpose()
+        table.object(object).map(Some).map_err(place)
     }
 
     fn offset(&self) -> u64 {
@@ -204,11 +229,12 @@ fn text_item(schema: &Arc<Schema>, bytes: Vec<u8>) -> Item {
 }
 
 impl<R: BufRead + Send> FileReader for Texts<R> {
-    fn next(&mut self) -> Result<Option<Item>, String> {
-        let next = self.documents.next().map_err(|error| unreadable(&error, self.read + 1))?;
+    fn next(&mut self) -> Result<Option<Item>> {
+        let next = self.documents.next().map_err(|error| unreadable(&error, self.documents.line(), CHARSET))?;
         let Some((line, document)) = next else { return Ok(None) };
-        serde_json::from_slice::<serde::de::IgnoredAny>(&document)
-            .map_err(|error| format!("the document that begins in line {line} is no JSON: {error}"))?;
+        serde_json::from_slice::<serde::de::IgnoredAny>(&document).map_err(|error| {
+            FormatError::record(format!("the document that begins in line {line} is not valid JSON: {error}"))
+        })?;
         self.read += 1;
         Ok(Some(text_item(&self.schema, document)))
     }
@@ -221,17 +247,16 @@ impl<R: BufRead + Send> FileReader for Texts<R> {
 struct Lines<R> {
     input: R,
     schema: Arc<Schema>,
+    limits: ReadLimits,
     read: u64,
 }
 
 impl<R: BufRead + Send> FileReader for Lines<R> {
-    fn next(&mut self) -> Result<Option<Item>, String> {
+    fn next(&mut self) -> Result<Option<Item>> {
         let mut line = Vec::new();
-        let read = (&mut self.input).take(MOST).read_until(b'\n', &mut line);
-        let read = read.map_err(|error| unreadable(&error, self.read + 1))?;
-        if read as u64 >= MOST {
-            return Err(format!("line {} is longer than {MOST} bytes", self.read + 1));
-        }
+        // Room for CRLF and one byte too many.
+        let read = (&mut self.input).take(self.limits.record_bytes() as u64 + 3).read_until(b'\n', &mut line);
+        let read = read.map_err(|error| unreadable(&error, self.read + 1, CHARSET))?;
         if read == 0 {
             return Ok(None);
         }
@@ -241,6 +266,9 @@ impl<R: BufRead + Send> FileReader for Lines<R> {
             if line.last() == Some(&b'\r') {
                 line.pop();
             }
+        }
+        if line.len() > self.limits.record_bytes() {
+            return Err(self.limits.too_large(format_args!("line {}", self.read)));
         }
         Ok(Some(text_item(&self.schema, line)))
     }
@@ -256,8 +284,11 @@ struct Records {
 }
 
 impl FileReader for Records {
-    fn next(&mut self) -> Result<Option<Item>, String> {
-        let next = self.reader.next().map_err(|error| format!("record {} can't be read: {error}", self.read + 1))?;
+    fn next(&mut self) -> Result<Option<Item>> {
+        let next = self
+            .reader
+            .next()
+            .map_err(|error| FormatError::file(format!("record {} can't be read: {error}", self.read + 1)))?;
         let Some((schema, value)) = next else { return Ok(None) };
         self.read += 1;
         Ok(Some(Item { key: None, schema, value, timestamp: None }))
@@ -270,15 +301,16 @@ impl FileReader for Records {
 
 struct Whole {
     input: Option<Input>,
+    limits: ReadLimits,
 }
 
 impl FileReader for Whole {
-    fn next(&mut self) -> Result<Option<Item>, String> {
+    fn next(&mut self) -> Result<Option<Item>> {
         let Some(input) = self.input.take() else { return Ok(None) };
         let mut bytes = Vec::new();
-        input.take(MOST + 1).read_to_end(&mut bytes).map_err(|error| format!("it can't be read: {error}"))?;
-        if bytes.len() as u64 > MOST {
-            return Err(format!("it has more than {MOST} bytes, which is too much for one record"));
+        let read = input.take(self.limits.record_bytes() as u64 + 1).read_to_end(&mut bytes);
+        if read.map_err(|error| FormatError::file(format!("it can't be read: {error}")))? > self.limits.record_bytes() {
+            return Err(self.limits.too_large("the file, which is one record,"));
         }
         let schema = Some(Arc::new(Schema::new(SchemaType::Bytes)));
         Ok(Some(Item { key: None, schema, value: Value::Bytes(bytes.into()), timestamp: None }))

@@ -1,10 +1,13 @@
 //! Keys and values of records out of rows and JSON objects.
 
 use super::{convert::Parsing, reader::Item};
-use levada_connector_api::{ConfigEnum, Schema, SchemaType, Value, logical};
-use levada_formats::csv_read::{CsvField, Row};
+use levada_connector_api::{ConfigEnum, Field, Schema, SchemaType, Value, logical};
+use levada_formats::{
+    FormatError, Result,
+    csv_read::{CsvField, Row},
+};
 use serde_json::Value as Json;
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 /// Which empty fields of CSV are null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
@@ -66,67 +69,110 @@ pub(super) struct Table {
     /// For each field of the key the value's field.
     key_places: Vec<usize>,
     timestamp: Option<usize>,
+    field_names: Names,
+}
+
+/// Finds names in a list.
+struct Names {
+    exact: HashMap<String, usize>,
+    /// Empty if case matters.
+    lowercase: HashMap<String, usize>,
+}
+
+impl Names {
+    fn new<'a>(names: impl Iterator<Item = &'a String>, case_sensitive: bool) -> Self {
+        let (mut exact, mut lowercase) = (HashMap::new(), HashMap::new());
+        for (index, name) in names.enumerate() {
+            exact.entry(name.clone()).or_insert(index);
+            if !case_sensitive {
+                lowercase.entry(name.to_lowercase()).or_insert(index);
+            }
+        }
+        Self { exact, lowercase }
+    }
+
+    /// The exact spelling wins: a file may have both `ID` and `id`.
+    fn find(&self, name: &str) -> Option<usize> {
+        self.exact.get(name).or_else(|| self.lowercase.get(&name.to_lowercase())).copied()
+    }
+}
+
+/// The first names of a list, for errors.
+fn shown<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    let mut names = names.map(|name| name.chars().take(40).collect::<String>());
+    let first = names.by_ref().take(12).collect::<Vec<_>>().join(", ");
+    if names.next().is_some() { first + ", ..." } else { first }
 }
 
 impl Table {
-    /// For a file with these columns.
-    pub(super) fn new(settings: &TableSettings, columns: &[String]) -> Result<Self, String> {
-        let optional_text = Arc::new(Schema::new(SchemaType::String).optional());
-        let made = |name: &str, fields: &[String]| {
-            let fields = fields.iter().map(|field| (field.as_str(), Arc::clone(&optional_text)));
-            Arc::new(Schema::structure(fields).named(name))
-        };
-        let value = settings.value.clone().unwrap_or_else(|| made(&settings.value_name, columns));
-        let key = match &settings.key {
-            Some(key) => Arc::clone(key),
-            None => made(&settings.key_name, &settings.key_fields),
-        };
-        let same = |one: &str, other: &str| {
-            one == other || (!settings.case_sensitive && one.to_lowercase() == other.to_lowercase())
-        };
-        // The exact spelling wins: a file may have both `ID` and `id`.
-        let place = |name: &str| {
-            let exact = value.fields.iter().position(|field| *field.name == *name);
-            exact.or_else(|| value.fields.iter().position(|field| same(&field.name, name)))
-        };
-        let key_places = key.fields.iter().map(|field| {
-            place(&field.name).ok_or_else(|| format!("the key's field {:?} is no field of the value", field.name))
+    /// For a file with these columns, which are optional strings unless `value.schema` is set.
+    pub(super) fn new(settings: &TableSettings, columns: &[String]) -> Result<Self> {
+        Self::with_types(settings, columns, std::iter::repeat(Arc::new(Schema::new(SchemaType::String).optional())))
+    }
+
+    /// For a file whose columns have types of their own.
+    pub(super) fn with_types(
+        settings: &TableSettings,
+        columns: &[String],
+        types: impl Iterator<Item = Arc<Schema>>,
+    ) -> Result<Self> {
+        let value = settings.value.clone().unwrap_or_else(|| {
+            Arc::new(Schema::structure(columns.iter().map(String::as_str).zip(types)).named(&settings.value_name))
         });
-        let timestamp = match &settings.timestamp {
-            None => None,
-            Some(name) => {
-                let is_time = |at: &usize| {
-                    value.fields.get(*at).is_some_and(|field| field.schema.name.as_deref() == Some(logical::TIMESTAMP))
-                };
-                let at = place(name).filter(is_time);
-                Some(at.ok_or_else(|| {
-                    format!(
-                        "`timestamp.field` names {name:?}, which is no field of `value.schema` with the name {}",
-                        logical::TIMESTAMP
-                    )
-                })?)
+        let field_names = Names::new(value.fields.iter().map(|field| &field.name), settings.case_sensitive);
+        let key_place = |name: &String| {
+            let missing = || FormatError::record(format!("the key's field {name:?} is no field of the value"));
+            field_names.find(name).ok_or_else(missing)
+        };
+        let (key, key_places): (_, Vec<usize>) = match &settings.key {
+            Some(key) => {
+                (Arc::clone(key), key.fields.iter().map(|field| key_place(&field.name)).collect::<Result<_>>()?)
+            }
+            None => {
+                let places: Vec<usize> = settings.key_fields.iter().map(key_place).collect::<Result<_>>()?;
+                let types = places.iter().map(|at| Arc::new((*value.fields[*at].schema).clone().optional()));
+                let fields = settings.key_fields.iter().map(String::as_str).zip(types);
+                (Arc::new(Schema::structure(fields).named(&settings.key_name)), places)
             }
         };
-        let of_field = |field: &levada_connector_api::Field| {
-            let exact = columns.iter().position(|column| **column == *field.name);
-            let column = exact.or_else(|| columns.iter().position(|column| same(column, &field.name)));
+        let timestamp = settings.timestamp.as_ref().map(|name| {
+            let is_time = |at: &usize| value.fields[*at].schema.name.as_deref() == Some(logical::TIMESTAMP);
+            field_names.find(name).filter(is_time).ok_or_else(|| {
+                FormatError::record(format!(
+                    "`timestamp.field` names {name:?}, which is no field of `value.schema` with the name {}",
+                    logical::TIMESTAMP
+                ))
+            })
+        });
+        let column_names = Names::new(columns.iter(), settings.case_sensitive);
+        let of_field = |field: &Field| {
+            let column = column_names.find(&field.name);
             if column.is_none() && !field.schema.optional && field.schema.default.is_none() && !columns.is_empty() {
-                let header = columns.join(", ");
-                return Err(format!(
-                    "there is no column for the field {:?} of `value.schema`; there are {header}",
-                    field.name
-                ));
+                return Err(FormatError::record(format!(
+                    "there is no column for the field {:?} of `value.schema`; there are {}",
+                    field.name,
+                    shown(columns.iter())
+                )));
             }
             Ok(column)
         };
-        Ok(Self {
-            columns: value.fields.iter().map(of_field).collect::<Result<_, _>>()?,
-            key_places: key_places.collect::<Result<_, _>>()?,
-            settings: settings.clone(),
-            key,
-            value,
-            timestamp,
-        })
+        let places = value.fields.iter().map(of_field).collect::<Result<_>>()?;
+        let timestamp = timestamp.transpose()?;
+        let table =
+            Self { columns: places, key_places, settings: settings.clone(), key, value, timestamp, field_names };
+        if !columns.is_empty() && !table.columns.is_empty() && table.columns.iter().all(Option::is_none) {
+            return Err(table.no_match(columns));
+        }
+        Ok(table)
+    }
+
+    /// The error for a file whose records would be all null.
+    pub(super) fn no_match(&self, found: &[String]) -> FormatError {
+        FormatError::record(format!(
+            "none of its names ({}) is a field of `value.schema` ({}): correct the file or `value.schema`",
+            shown(found.iter()),
+            shown(self.value.fields.iter().map(|field| &field.name))
+        ))
     }
 
     /// Names of the value's fields.
@@ -134,35 +180,41 @@ impl Table {
         self.value.fields.iter().map(|field| field.name.clone()).collect()
     }
 
-    /// Whether all these are fields of the value.
-    pub(crate) fn has_all<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> bool {
-        names.all(|name| self.value.fields.iter().any(|field| field.name == *name))
+    /// Whether the value has a field of exactly this name.
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.field_names.exact.contains_key(name)
+    }
+
+    /// The record whose fields `value` makes, given the index of each field's column.
+    pub(super) fn record(&self, value: impl Fn(&Field, Option<usize>, &Parsing) -> Result<Value>) -> Result<Item> {
+        let fields = self.value.fields.iter().zip(&self.columns);
+        let values = fields.map(|(field, column)| value(field, *column, &self.settings.parsing));
+        Ok(self.item(values.collect::<Result<_>>()?))
     }
 
     /// The record of a row.
-    pub(super) fn row(&self, row: &Row, nulls: NullFields) -> Result<Item, String> {
-        let value = |(field, column): (&levada_connector_api::Field, &Option<usize>)| {
+    pub(super) fn row(&self, row: &Row, nulls: NullFields) -> Result<Item> {
+        self.record(|field, column, parsing| {
             let text = column.and_then(|column| row.fields.get(column)).filter(|text| !nulls.is_null(text));
             let value = match text {
-                Some(text) => self.settings.parsing.value(&field.schema, &text.text),
+                Some(text) => parsing.value(&field.schema, &text.text),
                 // Null, or no column.
-                None => self.settings.parsing.json(&field.schema, &Json::Null),
+                None => parsing.json(&field.schema, &Json::Null),
             };
             value.map_err(|reason| {
                 let shown: String = text.map(|text| text.text.chars().take(40).collect()).unwrap_or_default();
-                format!("line {}: {shown:?} in the column {:?} can't be read: {reason}", row.line, field.name)
+                let (line, name) = (row.line, &field.name);
+                FormatError::record(format!("line {line}: {shown:?} in the column {name:?} can't be read: {reason}"))
             })
-        };
-        let values = self.value.fields.iter().zip(&self.columns).map(value).collect::<Result<Vec<_>, _>>()?;
-        Ok(self.item(values))
+        })
     }
 
     /// The record of a JSON object.
-    pub(super) fn object(&self, json: &Json) -> Result<Item, String> {
-        match self.settings.parsing.json(&self.value, json)? {
-            Value::Struct(value) => Ok(self.item(value.values.clone())),
-            _ => Err("it is no object".to_owned()),
-        }
+    pub(super) fn object(&self, object: &serde_json::Map<String, Json>) -> Result<Item> {
+        self.record(|field, _, parsing| {
+            let value = parsing.json(&field.schema, object.get(&field.name).unwrap_or(&Json::Null));
+            value.map_err(|reason| FormatError::record(format!("field {}: {reason}", field.name)))
+        })
     }
 
     fn item(&self, values: Vec<Value>) -> Item {

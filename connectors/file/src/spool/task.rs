@@ -13,8 +13,10 @@ use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Header, Headers, Problem, Result, Schema, SchemaType, SourceBatch,
     SourceOffset, SourcePartition, SourceRecord, SourceTask, SourceTaskContext, Str, Value, logical,
 };
+use levada_formats::{FormatError, ValueSize};
 use serde_json::json;
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, VecDeque},
     fs,
     path::PathBuf,
@@ -28,6 +30,14 @@ type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 static OFFSET: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::Int64)));
 /// Records that are read between two looks whether the poll is over.
 const STRIDE: usize = 256;
+/// Memory of records after which a batch ends (invariant 9).
+const BATCH_BYTES: usize = 8 * 1024 * 1024;
+/// About what a record takes besides its key and value, mostly for its headers.
+const RECORD_OVERHEAD_BYTES: usize = 1024;
+/// Only a file with a larger record is worth a request for the topic's limit.
+const SMALL_RECORD_BYTES: usize = 16 * 1024;
+/// What a batch of one record adds to its key and value in the log, at least.
+const BATCH_HEADER_BYTES: usize = 61;
 
 /// Reads the files of one task configuration.
 pub(super) struct SpoolTask {
@@ -68,6 +78,10 @@ struct Current {
     checking: bool,
     /// Where to go on.
     from: u64,
+    /// Whether records of it were handed over, by this task or an earlier one.
+    is_partly_sent: bool,
+    /// The topic's `max.message.bytes`, looked up on demand.
+    topic_limit: OnceCell<Option<usize>>,
     headers: Vec<Header>,
 }
 
@@ -164,7 +178,7 @@ impl Running {
             Err(_) if current.checking && !current.file.is_unchanged() => {
                 let _ = fs::remove_file(self.settings.directory.marker_of(&current.file));
             }
-            Err(reason) => self.refuse(&current.file, &reason),
+            Err(reason) => self.refuse(&current.file, &reason, current.is_partly_sent || !batch.records.is_empty()),
         }
         Ok(batch)
     }
@@ -197,15 +211,25 @@ impl Running {
                 self.finish(&file, &Arc::new(partition));
                 continue;
             }
-            match self.settings.kind.open(&file.path) {
+            match self.settings.kind.open(&file.path, self.settings.limits) {
                 Ok(reader) => {
-                    // Other programs see that the file is in use; nothing depends on it.
-                    let _ = fs::File::create(self.settings.directory.marker_of(&file));
+                    self.settings.directory.create_marker(&file);
                     let headers = headers(&file);
                     let partition = Arc::new(partition);
-                    self.current = Some(Current { file, partition, reader, checking: from == 0, from, headers });
+                    self.current = Some(Current {
+                        file,
+                        partition,
+                        reader,
+                        checking: from == 0,
+                        from,
+                        is_partly_sent: from > 0,
+                        topic_limit: OnceCell::new(),
+                        headers,
+                    });
                 }
-                Err(reason) => self.refuse(&file, &reason),
+                // Formats that end with their index cannot be opened while they are being written.
+                Err(_) if !file.is_unchanged() => {}
+                Err(reason) => self.refuse(&file, &reason, from > 0),
             }
             return Ok(());
         }
@@ -213,37 +237,62 @@ impl Running {
     }
 
     /// Reads on without giving anything out.
-    fn check(&self, current: &mut Current, deadline: Instant) -> std::result::Result<Stage, String> {
+    fn check(&self, current: &mut Current, deadline: Instant) -> levada_formats::Result<Stage> {
+        let mut work = 0;
         loop {
-            for _ in 0..STRIDE {
-                if current.reader.next()?.is_none() {
-                    if !current.file.is_unchanged() {
-                        return Ok(Stage::Growing);
-                    }
-                    current.reader = self.settings.kind.open(&current.file.path)?;
-                    current.checking = false;
+            let Some(item) = current.reader.next()? else {
+                if !current.file.is_unchanged() {
+                    return Ok(Stage::Growing);
+                }
+                current.reader = self.settings.kind.open(&current.file.path, self.settings.limits)?;
+                current.checking = false;
+                return Ok(Stage::More);
+            };
+            let size = size_of_item(&item);
+            self.check_size(current, size)?;
+            work += size.memory() + RECORD_OVERHEAD_BYTES;
+            if work >= STRIDE * RECORD_OVERHEAD_BYTES {
+                work = 0;
+                if Instant::now() >= deadline || self.context.cancelled() {
                     return Ok(Stage::More);
                 }
-            }
-            if Instant::now() >= deadline || self.context.cancelled() {
-                return Ok(Stage::More);
             }
         }
     }
 
+    /// Rejects a record that the topic would reject: that would fail the task in the middle of the file.
+    fn check_size(&self, current: &Current, size: ValueSize) -> levada_formats::Result<()> {
+        if size.bytes <= SMALL_RECORD_BYTES {
+            return Ok(());
+        }
+        let topic = &self.settings.topic;
+        match *current.topic_limit.get_or_init(|| self.context.max_record_bytes(topic)) {
+            Some(limit) if size.bytes + BATCH_HEADER_BYTES > limit => Err(FormatError::record(format!(
+                "the record at line or position {} has {} bytes, and topic {topic} accepts {limit}: raise its \
+                 `max.message.bytes`",
+                current.reader.offset(),
+                size.bytes
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Fills a batch.
-    fn fill(&self, current: &mut Current, batch: &mut SourceBatch) -> std::result::Result<Stage, String> {
-        let mut done = false;
-        while batch.records.len() < self.settings.batch_size {
+    fn fill(&self, current: &mut Current, batch: &mut SourceBatch) -> levada_formats::Result<Stage> {
+        let (mut done, mut bytes) = (false, 0);
+        while batch.records.len() < self.settings.batch_size && bytes < BATCH_BYTES {
             let Some(item) = current.reader.next()? else {
                 done = true;
                 break;
             };
+            // Records that are skipped after a restart count too, so that the poll returns.
+            bytes += size_of_item(&item).memory() + RECORD_OVERHEAD_BYTES;
             let place = current.reader.offset();
             if place > current.from {
                 batch.records.push(self.record(current, item, place));
             }
         }
+        current.is_partly_sent |= !batch.records.is_empty();
         let place = current.reader.offset().max(current.from);
         let offset = current.file.offset(place, done);
         batch.checkpoints.push(Checkpoint::new(batch.records.len(), Arc::clone(&current.partition), offset));
@@ -317,16 +366,17 @@ impl Running {
     }
 
     /// Moves a file away that can't be read, and says why.
-    fn refuse(&mut self, file: &InputFile, reason: &str) {
+    fn refuse(&mut self, file: &InputFile, reason: &FormatError, is_partly_sent: bool) {
         let _ = fs::remove_file(self.settings.directory.marker_of(file));
         let place = match self.settings.directory.refuse(file) {
-            Ok(to) => format!("it is now {}: mend it and put it back into `input.path`", to.display()),
+            Ok(to) => format!("it is now {}: fix it and put it back into `input.path`", to.display()),
             Err(error) => {
                 self.read.insert(file.path.clone(), file.clone());
                 format!("it can't be moved to `error.path` either: {error}")
             }
         };
-        let text = format!("{}: {reason}. No record of it was sent; {place}", file.path.display());
+        let sent = if is_partly_sent { "Its first records were already sent" } else { "No record of it was sent" };
+        let text = format!("{}: {reason}. {sent}; {place}", file.path.display());
         if self.settings.halt_on_error {
             self.failure = Some(ConnectorError::data(text));
             return;
@@ -339,6 +389,12 @@ impl Running {
         self.problems.insert(file.path.clone(), Problem::note(text));
         self.context.set_problems(self.problems.values().cloned().collect());
     }
+}
+
+fn size_of_item(item: &Item) -> ValueSize {
+    let (value, key) =
+        (ValueSize::of(&item.value), item.key.as_ref().map(|(_, key)| ValueSize::of(key)).unwrap_or_default());
+    ValueSize { bytes: value.bytes + key.bytes, values: value.values + key.values }
 }
 
 fn header(name: &'static str, kind: SchemaType, value: Value) -> Header {

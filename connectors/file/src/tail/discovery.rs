@@ -166,7 +166,7 @@ impl Pattern {
         while let Some((directory, level)) = open.pop() {
             // A directory may be met twice, or be inside itself, through symbolic links.
             let is_new = fs::metadata(&directory).is_ok_and(|metadata| seen.insert(id_of(&metadata)));
-            if !is_new {
+            if !is_new || levada_connector_kit::local_files::check(&directory).is_err() {
                 continue;
             }
             match fs::read_dir(&directory) {

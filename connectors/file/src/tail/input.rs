@@ -79,7 +79,7 @@ pub(crate) fn id_of(metadata: &Metadata) -> FileId {
 /// Opens a file for reading, without waiting for a writer should it be a pipe.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits();
-    OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path)
+    levada_connector_kit::local_files::open(path, OpenOptions::new().read(true).custom_flags(flags.cast_signed()))
 }
 
 /// An open file.

@@ -329,11 +329,14 @@ impl TrackedFile {
             Some(Ok(Some(lines))) => format!("line {} (byte {at})", lines + 1),
             _ => format!("byte {at}"),
         };
-        let text = format!(
-            "{line} is no text in {}; it is likely to be in {likely}: set `encoding` to what the file is in, or what can't be \
-             read becomes U+FFFD",
-            encoding.name()
-        );
+        let text = match likely {
+            Some(likely) => format!(
+                "{line} is no text in {}; it is likely to be in {likely}: set `encoding` to what the file is in, or what can't \
+                 be read becomes U+FFFD",
+                encoding.name()
+            ),
+            None => format!("{line} is binary, not text: leave the file out, or what can't be read becomes U+FFFD"),
+        };
         self.damage = Some(text.clone());
         Some(text)
     }

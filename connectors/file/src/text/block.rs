@@ -62,6 +62,12 @@ pub(crate) enum LineError {
         /// The limit.
         limit: usize,
     },
+    /// Not text of any encoding.
+    #[error("the line at byte {at} is binary, not text: leave the file out, or set `invalid.text` to replace")]
+    Binary {
+        /// Where the line starts.
+        at: u64,
+    },
     /// Not text of the encoding.
     #[error(
         "the line at byte {at} is no text of the declared `encoding`; it is likely to be {likely}: set `encoding` to what it \
@@ -101,8 +107,8 @@ pub(crate) struct Damage {
     pub at: u64,
     /// The encoding that the line was read in.
     pub encoding: Encoding,
-    /// The encoding that the line is likely to be in.
-    pub likely: &'static str,
+    /// The encoding that the line is likely to be in; `None` if it is binary.
+    pub likely: Option<&'static str>,
 }
 
 impl Block {
@@ -134,7 +140,7 @@ impl Block {
         let Some(zero) = memchr::memchr(0, &self.raw) else { return };
         if let Some(likely) = likely_wide(&self.raw) {
             let at = self.base + zero as u64;
-            self.damage = Some(Damage { line_at: self.base, at, encoding: rules.encoding, likely });
+            self.damage = Some(Damage { line_at: self.base, at, encoding: rules.encoding, likely: Some(likely) });
         }
     }
 
@@ -224,7 +230,7 @@ impl Block {
         let (text, damaged) = rules.encoding.decode(line.clone());
         let at = self.base + start as u64;
         if damaged && rules.invalid == InvalidText::Fail {
-            return Err(LineError::Invalid { at, likely: likely(&line) });
+            return Err(likely(&line).map_or(LineError::Binary { at }, |likely| LineError::Invalid { at, likely }));
         }
         if damaged && self.damage.is_none() {
             let valid = if rules.encoding == Encoding::Utf8 { valid_up_to(&line) } else { 0 };
@@ -240,13 +246,16 @@ fn valid_up_to(bytes: &[u8]) -> usize {
 }
 
 /// The encoding that bytes are likely to be in which are no text of the declared one. A hint for people.
-fn likely(line: &[u8]) -> &'static str {
+fn likely(line: &[u8]) -> Option<&'static str> {
     if let Some(wide) = likely_wide(line) {
-        return wide;
+        return Some(wide);
+    }
+    if levada_formats::text::Binary::is_likely(line) {
+        return None;
     }
     let mut detector = chardetng::EncodingDetector::new(chardetng::Iso2022JpDetection::Deny);
     detector.feed(line.get(..line.len().min(4096)).unwrap_or(line), true);
-    detector.guess(None, chardetng::Utf8Detection::Allow).name()
+    Some(detector.guess(None, chardetng::Utf8Detection::Allow).name())
 }
 
 /// Tells text of two-byte units by its zeros, which are at every other place where most characters are Latin.

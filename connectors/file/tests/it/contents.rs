@@ -79,6 +79,9 @@ fn text_in_another_encoding_is_a_finding_with_its_place() {
     assert_eq!(run.context.warnings().len(), 1, "once for a file");
     assert!(run.context.warnings()[0].contains(told), "{:?}", run.context.warnings());
     run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains(told)));
+    world.write("binary", b"\x01\x02\x03\xff\xfe\x04\x05\x06\n");
+    let mut run = world.stream("binary", &[]);
+    run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("is binary, not text")));
     // UTF-16 without a mark is valid UTF-8, with zeros.
     world.write("wide", "some text\nmore\n".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     let mut run = world.stream("wide", &[]);

@@ -12,4 +12,5 @@ mod rotation;
 mod sink;
 mod source;
 mod spool;
+mod spool_formats;
 mod world;

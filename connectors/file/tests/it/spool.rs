@@ -13,10 +13,10 @@ const USERS: &str = r#"{"name":"User","type":"STRUCT","isOptional":false,"fieldS
     "name":{"type":"STRING","isOptional":true},"pay":{"type":"FLOAT64","isOptional":true}}}"#;
 const KEY: &str = r#"{"name":"Id","type":"STRUCT","isOptional":false,"fieldSchemas":{"id":{"type":"INT64"}}}"#;
 
-struct Spool(World);
+pub(crate) struct Spool(pub World);
 
 impl Spool {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let world = World::new();
         for name in ["in", "done", "bad"] {
             fs::create_dir(world.path(name)).unwrap();
@@ -37,7 +37,7 @@ impl Spool {
         config(common.into_iter().chain(more.iter().copied()))
     }
 
-    fn run(&self, mut source: SpoolDir, more: &[(&str, &str)]) -> SourceRun {
+    pub(crate) fn run(&self, mut source: SpoolDir, more: &[(&str, &str)]) -> SourceRun {
         SourceRun::start(&mut source, self.config(more), &self.0.offsets).unwrap()
     }
 
@@ -46,7 +46,7 @@ impl Spool {
         self.run(SpoolDir::csv(), &[&keys, more].concat())
     }
 
-    fn files(&self, directory: &str) -> Vec<String> {
+    pub(crate) fn files(&self, directory: &str) -> Vec<String> {
         let entries = fs::read_dir(self.0.path(directory)).unwrap().flatten();
         let mut names: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
         names.sort();
@@ -54,7 +54,7 @@ impl Spool {
     }
 }
 
-fn fields(value: &Value) -> Vec<Value> {
+pub(crate) fn fields(value: &Value) -> Vec<Value> {
     let Value::Struct(value) = value else { panic!("{value:?}") };
     value.values.clone()
 }

@@ -6,6 +6,7 @@
 
 use super::{
     config::{NullBehavior, Settings},
+    reporter::Reports,
     template::Template,
 };
 use levada_connector_api::{ConnectorError, Result, SinkRecord};
@@ -41,6 +42,8 @@ pub(super) struct Plan {
     pub lanes: Vec<VecDeque<Request>>,
     /// Records that can't be sent at all.
     pub bad: Vec<(usize, ConnectorError)>,
+    /// What the reporter has yet to write.
+    pub reports: Reports,
     place: Place,
 }
 
@@ -101,7 +104,9 @@ impl Plan {
             lane.add(index, key, (url, group), delete, settings);
         }
         let lanes = lanes.into_iter().map(|lane| lane.requests.into()).collect();
-        Ok(Self { lanes, bad, place: place(records) })
+        let mut reports = Reports::default();
+        settings.reporter.add(&mut reports, records, &[], &bad);
+        Ok(Self { lanes, bad, reports, place: place(records) })
     }
 
     /// Whether it was made of these records.

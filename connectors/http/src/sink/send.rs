@@ -1,6 +1,12 @@
 //! Sends the requests of a lane, one after the other.
 
-use super::{body, config::Settings, failure::Verdict, plan::Request};
+use super::{
+    body,
+    config::Settings,
+    failure::Verdict,
+    plan::Request,
+    reporter::{self, Outcome},
+};
 use levada_connector_api::{ConnectorError, Result, SinkRecord};
 use levada_http::{Call, CallError, HttpClient, HttpResponse, shown};
 use reqwest::{
@@ -8,7 +14,7 @@ use reqwest::{
     header::{CONTENT_ENCODING, HeaderValue},
 };
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::VecDeque,
     fmt::Write as _,
     time::{Duration, Instant, SystemTime},
@@ -49,12 +55,13 @@ impl Sender {
     }
 
     /// Sends until the lane is empty or can't go on, and begins no request after `until`. `failed` stops all lanes behind
-    /// their running requests.
+    /// their running requests. Final responses go to `outcomes` if there is a reporter.
     pub(crate) async fn lane(
         &self,
         queue: &mut VecDeque<Request>,
         records: &[SinkRecord],
         failed: &Cell<bool>,
+        outcomes: &RefCell<Vec<Outcome>>,
         until: Instant,
     ) -> End {
         while let Some(request) = queue.front_mut() {
@@ -81,10 +88,21 @@ impl Sender {
                 }
                 Err(end) => return end,
             };
-            let answered = Box::pin(self.client.call(&call, ANSWER_BYTES)).await;
+            let reports = self.settings.reporter.is_enabled();
+            let limit = if reports { reporter::MAX_RESPONSE_BYTES } else { ANSWER_BYTES };
+            let answered = Box::pin(self.client.call(&call, limit)).await;
+            let response = answered.as_ref().ok().filter(|_| reports).cloned();
+            let report = |request: &Request, is_success| {
+                let Some(response) = response else { return };
+                let response =
+                    HttpResponse { body: self.client.without_credentials(&call, &response.body), ..response };
+                let (records, url) = (request.records.clone(), shown(&call.url));
+                outcomes.borrow_mut().push(Outcome { records, url, response, is_success });
+            };
             // What is gone needs no deletion: the request may have come before, and a crash followed.
             let gone = |status: u16| request.method == Method::DELETE && matches!(status, 404 | 410);
             if matches!(&answered, Ok(answer) if answer.status.is_success() || gone(answer.status.as_u16())) {
+                report(request, true);
                 queue.pop_front();
                 continue;
             }
@@ -92,6 +110,7 @@ impl Sender {
                 Ok(None) => split(queue),
                 Ok(Some(end)) => {
                     if matches!(end, End::Bad(_)) {
+                        report(request, false);
                         queue.pop_front();
                     }
                     return end;

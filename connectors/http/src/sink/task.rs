@@ -7,14 +7,15 @@
 use super::{
     config::{Dialect, ErrorBehavior, Settings, without_effect},
     plan::Plan,
+    reporter::Outcome,
     send::{End, PATIENCE, Sender},
 };
 use futures_util::future::join_all;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, ErrorKind, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::VecDeque,
     pin::pin,
     sync::Arc,
@@ -95,7 +96,16 @@ impl Running {
             Some(plan) => plan,
             None => Plan::new(&self.sender.settings, records)?,
         };
+        let result = self.work(&mut plan, records);
+        if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Retriable) {
+            self.plan = Some(plan);
+        }
+        result
+    }
+
+    fn work(&self, plan: &mut Plan, records: &[SinkRecord]) -> Result<()> {
         let until = Instant::now() + PATIENCE;
+        self.publish(plan)?;
         loop {
             for (index, error) in std::mem::take(&mut plan.bad) {
                 if let Some(record) = records.get(index) {
@@ -103,7 +113,8 @@ impl Running {
                 }
             }
             let (mut waits, mut failure): (Option<(Instant, String)>, _) = (None, None);
-            for end in self.round(&mut plan, records, until)? {
+            let outcomes = RefCell::default();
+            for end in self.round(plan, records, until, &outcomes)? {
                 match end {
                     End::Done => {}
                     End::Bad(bad) => plan.bad.extend(bad),
@@ -115,9 +126,9 @@ impl Running {
                     End::Failed(error) => failure = failure.or(Some(error)),
                 }
             }
-            if let Some(error) = failure {
-                return Err(error);
-            }
+            self.sender.settings.reporter.add(&mut plan.reports, records, &outcomes.into_inner(), &plan.bad);
+            let published = self.publish(plan);
+            failure.map_or(published, Err)?;
             if !plan.bad.is_empty() {
                 continue;
             }
@@ -127,16 +138,33 @@ impl Running {
                 return if sent { Ok(()) } else { Err(ConnectorError::cancelled()) };
             };
             self.context.set_retry_backoff(at.saturating_duration_since(Instant::now()));
-            self.plan = Some(plan);
             return Err(ConnectorError::retriable(cause));
         }
     }
 
+    /// Writes the reports. Until that succeeds, their records do not count as put.
+    fn publish(&self, plan: &mut Plan) -> Result<()> {
+        let (reporter, reports) = (&self.sender.settings.reporter, &mut plan.reports);
+        for (topic, records) in [(&reporter.results, &mut reports.results), (&reporter.errors, &mut reports.errors)] {
+            if let Some(topic) = topic.as_ref().filter(|_| !records.is_empty()) {
+                self.context.publish(&topic.topic, records)?;
+                records.clear();
+            }
+        }
+        Ok(())
+    }
+
     /// Lets each lane go as far as it can.
-    fn round(&self, plan: &mut Plan, records: &[SinkRecord], until: Instant) -> Result<Vec<End>> {
+    fn round(
+        &self,
+        plan: &mut Plan,
+        records: &[SinkRecord],
+        until: Instant,
+        outcomes: &RefCell<Vec<Outcome>>,
+    ) -> Result<Vec<End>> {
         let failed = Cell::new(false);
         let lanes = plan.lanes.iter_mut().filter(|lane| !lane.is_empty());
-        let sending = join_all(lanes.map(|lane| self.sender.lane(lane, records, &failed, until)));
+        let sending = join_all(lanes.map(|lane| self.sender.lane(lane, records, &failed, outcomes, until)));
         self.runtime.block_on(async {
             let (mut sending, mut looks) = (pin!(sending), 0);
             loop {

@@ -1,7 +1,7 @@
 //! castorm's way to read changes out of lists that come whole: in order of time, and only what is new.
 
-use super::{instant, paging::named_values, pointer::Pointer, position::Position};
-use serde_json::value::RawValue;
+use super::{instant, marks::Marks, position::Position, response::Span};
+use std::sync::Arc;
 
 /// Order of a list by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,18 +33,18 @@ pub(super) struct Changes {
     /// Filter.
     pub filter: Filter,
     /// What is remembered of a record.
-    pub pointers: Vec<(String, Pointer)>,
+    pub marks: Arc<Marks>,
 }
 
 impl Changes {
     /// The new records behind `position`, the oldest first.
-    pub(super) fn select<'a>(&self, mut records: Vec<&'a RawValue>, position: &Position) -> Vec<&'a RawValue> {
+    pub(super) fn select(&self, body: &str, mut records: Vec<Span>, position: &Position) -> Vec<Span> {
         let time = |values: &[(String, String)]| {
             let (_, text) = values.iter().find(|(name, _)| name == "timestamp")?;
             instant::parse(text)
         };
-        let time_of =
-            |record: Option<&&'a RawValue>| record.and_then(|record| time(&named_values(&self.pointers, record)));
+        let offset = |record: &Span| record.json(body).map(|record| self.marks.offset(record)).unwrap_or_default();
+        let time_of = |record: Option<&Span>| record.and_then(|record| time(&offset(record)));
         let newest_first = match self.order {
             Order::Ascending => false,
             Order::Descending => true,
@@ -55,11 +55,12 @@ impl Changes {
         }
         let (last, mut behind_last) = (time(&position.named), false);
         records.retain(|record| {
-            let values = named_values(&self.pointers, record);
+            let values = offset(record);
             // Without a time, a record counts as one of now.
             let newer = time(&values).is_none_or(|time| last.is_none_or(|last| time > last));
             let kept = self.filter == Filter::None || newer || (self.filter == Filter::Offset && behind_last);
-            behind_last |= values == position.named;
+            // A stored offset may have its values in another order, and fewer of them.
+            behind_last |= !position.named.is_empty() && position.named.iter().all(|stored| values.contains(stored));
             kept
         });
         records
@@ -69,19 +70,30 @@ impl Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::pointer::items;
+    use crate::source::{
+        marks::TimestampParser,
+        pointer::{Pointer, items},
+    };
+    use serde_json::value::RawValue;
 
     #[test]
     fn only_what_is_new_counts() {
         let list = r#"[{"t":3,"k":"d"},{"t":2,"k":"c"},{"t":2,"k":"b"},{"t":1,"k":"a"}]"#;
-        let list: &RawValue = serde_json::from_str(list).unwrap();
+        let (body, list): (_, &RawValue) = (list, serde_json::from_str(list).unwrap());
         let pointer = |text| Pointer::parse(text).unwrap();
         let pointers = vec![("timestamp".to_owned(), pointer("/t")), ("key".to_owned(), pointer("/k"))];
+        let parser = TimestampParser { regex: None, millis_first: true, pattern: None, zone: jiff::tz::TimeZone::UTC };
+        let marks =
+            Arc::new(Marks { named: pointers, key: Vec::new(), timestamp: None, value: Pointer::default(), parser });
         let selected = |filter, named: &[(&str, &str)]| {
             let named = named.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-            let changes = Changes { order: Order::Implicit, filter, pointers: pointers.clone() };
-            let found = changes.select(items(list).unwrap(), &Position { named, ..Position::default() });
-            found.into_iter().map(|record| pointer("/k").text(record).unwrap()).collect::<String>()
+            let changes = Changes { order: Order::Implicit, filter, marks: Arc::clone(&marks) };
+            let found = changes.select(
+                body,
+                items(list).unwrap().map(|row| Span::new(body, row.get())).collect(),
+                &Position { named, ..Position::default() },
+            );
+            found.into_iter().map(|record| pointer("/k").text(record.json(body).unwrap()).unwrap()).collect::<String>()
         };
         assert_eq!(selected(Filter::Offset, &[]), "abcd");
         let last = [("timestamp", "1970-01-01T00:00:00.002Z"), ("key", "b")];

@@ -61,7 +61,7 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     if !passing {
         return Vec::new();
     }
-    if !answer.status.is_success() {
+    if !settings.process.as_ref().map_or(answer.status.is_success(), |codes| codes.contains(status)) {
         return vec![finding(key, format!("{place} answers {}", answer.text()))];
     }
     let rows = response::text(&answer.headers, &answer.body).and_then(|body| {

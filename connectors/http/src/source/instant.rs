@@ -1,14 +1,18 @@
 //! Points in time as APIs write them: milliseconds or seconds since 1970, or ISO 8601.
 
-use levada_java::calendar::{DAY_MS, civil, days_from_civil};
+use levada_java::{
+    calendar::{DAY_MS, civil, days_from_civil},
+    simple_date::ParsedTime,
+};
 
 /// Milliseconds since 1970 of a number of them, or of an ISO 8601 text; without a zone it is UTC.
 pub(super) fn parse(text: &str) -> Option<i64> {
     let text = text.trim();
-    text.parse().ok().or_else(|| iso(text))
+    text.parse().ok().or_else(|| iso(text).map(|time| time.local_ms - time.offset_ms.unwrap_or(0)))
 }
 
-fn iso(text: &str) -> Option<i64> {
+/// An ISO 8601 date or time.
+pub(super) fn iso(text: &str) -> Option<ParsedTime> {
     let number = |from: usize, to: usize| {
         let digits = text.get(from..to).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
         digits.parse::<i64>().ok()
@@ -20,7 +24,7 @@ fn iso(text: &str) -> Option<i64> {
     }
     let mut millis = days_from_civil(year, month, day) * DAY_MS;
     if text.len() == 10 {
-        return Some(millis);
+        return Some(ParsedTime { local_ms: millis, offset_ms: None });
     }
     let (hour, minute) = (number(11, 13)?, number(14, 16)?);
     if !is(10, b"Tt ") || !is(13, b":") || hour > 24 || minute > 59 {
@@ -38,13 +42,12 @@ fn iso(text: &str) -> Option<i64> {
         millis += thousandths.parse::<i64>().ok()?;
         rest = fraction.get(digits..)?;
     }
-    Some(millis - zone(rest)?)
+    Some(ParsedTime { local_ms: millis, offset_ms: if rest.is_empty() { None } else { Some(zone(rest)?) } })
 }
 
-/// Milliseconds that a zone is ahead of UTC: of `Z`, `+01:00`, `+0100`, `+01` or nothing.
-fn zone(text: &str) -> Option<i64> {
+/// Milliseconds that a zone is ahead of UTC: of `Z`, `+01:00`, `+0100` or `+01`.
+pub(super) fn zone(text: &str) -> Option<i64> {
     let (sign, rest) = match text.split_at_checked(1) {
-        None => return Some(0),
         Some(("Z" | "z", "")) => return Some(0),
         Some(("+", rest)) => (1, rest),
         Some(("-", rest)) => (-1, rest),
@@ -52,7 +55,7 @@ fn zone(text: &str) -> Option<i64> {
     };
     let digits = rest.replace(':', "");
     let (hours, minutes) = (digits.get(..2)?.parse::<i64>().ok()?, digits.get(2..)?);
-    let minutes = if minutes.is_empty() { 0 } else { minutes.parse::<i64>().ok()? };
+    let minutes = if minutes.is_empty() { 0 } else { minutes.parse::<u8>().ok()?.into() };
     Some(sign * (hours * 60 + minutes) * 60_000)
 }
 

@@ -9,7 +9,9 @@ mod check;
 mod config;
 mod connector;
 mod dedup;
+mod identity;
 mod instant;
+mod marks;
 mod paging;
 mod pointer;
 mod position;
@@ -22,9 +24,9 @@ mod text;
 // What the webhook receiver makes its records with.
 pub(crate) use config::{ValueFormat, value_form};
 pub(crate) use connector::HttpSource;
-pub(crate) use pointer::Pointer;
 #[cfg(test)]
-pub(crate) use response::from_json;
+pub(crate) use levada_formats::value_of as from_json;
+pub(crate) use pointer::Pointer;
 pub(crate) use response::{Format, parse};
 pub(crate) use response::{Reading, Row, ValueForm};
 

@@ -1,14 +1,15 @@
 //! Where the next page begins. Pure.
 
-use super::{instant, pointer::Pointer, position::Position};
+use super::{marks::Marks, pointer::Pointer, position::Position};
 use reqwest::{
     Url,
     header::{HeaderMap, LINK},
 };
 use serde_json::value::RawValue;
+use std::sync::Arc;
 
 /// How an endpoint gives its records in parts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) enum Paging {
     /// It gives all at once.
     Single,
@@ -33,7 +34,7 @@ pub(super) enum Paging {
     /// By a text of the last record.
     Last(Pointer),
     /// By texts of the last record, each with its name.
-    Named(Vec<(String, Pointer)>),
+    Named(Arc<Marks>),
     /// By time: what changed from here to there.
     Window(Window),
 }
@@ -78,15 +79,20 @@ impl Paging {
     /// The position behind `page`, which was asked for at `position`. With `restart` the end is followed by the begin;
     /// else the last page is read again, without the records that were taken.
     pub(crate) fn advance(&self, position: &Position, page: &Page<'_>, restart: bool) -> Result<Step, String> {
-        let next = self.next(position, page)?.filter(|next| position.at.as_ref() != Some(next));
-        if let Some(next) = next {
+        let next = self.next(position, page)?;
+        // A server that repeats the cursor has nothing new yet. Only a missing cursor is the end.
+        let restart = restart && !(matches!(self, Self::Cursor(_)) && next.is_some());
+        if let Some(next) = next.filter(|next| position.at.as_ref() != Some(next)) {
             let position = Position { at: Some(next), previous: page.count, ..Position::default() };
             let more = !matches!(self, Self::Window(_)) || self.window(&position, page.now).is_some();
             return Ok(Step { position, more });
         }
         let stay = |taken, previous| Position { at: position.at.clone(), taken, previous, ..Position::default() };
         let position = match self {
-            Self::Named(pointers) => Position { named: named(pointers, page, position), ..Position::default() },
+            Self::Named(marks) => {
+                let named = page.last.map_or_else(|| position.named.clone(), |last| marks.offset(last));
+                Position { named, ..Position::default() }
+            }
             _ if restart => Position::default(),
             Self::Single => Position::default(),
             Self::Page { first, .. } if page.count == 0 && position.taken == 0 => {
@@ -110,7 +116,7 @@ impl Paging {
             Self::Single | Self::Named(_) => None,
             Self::Page { first, size } => {
                 let full = page.count > 0 && size.is_none_or(|size| page.count >= size);
-                number(position, *first).filter(|_| full).map(|at| (at + 1).to_string())
+                number(position, *first).filter(|_| full).map(|at| at.saturating_add(1).to_string())
             }
             Self::Count { first } => {
                 let count = i64::try_from(page.count).unwrap_or(i64::MAX);
@@ -143,21 +149,6 @@ pub(crate) fn is_url(text: &str) -> bool {
 
 fn number(position: &Position, first: i64) -> Option<i64> {
     position.at.as_ref().map_or(Some(first), |at| at.parse().ok())
-}
-
-/// The values of the last record; those of before where there is none.
-fn named(pointers: &[(String, Pointer)], page: &Page<'_>, position: &Position) -> Vec<(String, String)> {
-    page.last.map_or_else(|| position.named.clone(), |last| named_values(pointers, last))
-}
-
-/// What a record has at these pointers; its timestamp as ISO 8601, if it can be read as one.
-pub(crate) fn named_values(pointers: &[(String, Pointer)], record: &RawValue) -> Vec<(String, String)> {
-    let value = |(name, pointer): &(String, Pointer)| {
-        let text = pointer.text(record)?;
-        let time = instant::parse(&text).filter(|_| name == "timestamp");
-        Some((name.clone(), time.map_or(text, instant::to_iso)))
-    };
-    pointers.iter().filter_map(value).collect()
 }
 
 /// The next page's URL. Credentials go along, so it must be on the same host.
@@ -229,7 +220,9 @@ mod tests {
         let cursor = Paging::Cursor(Pointer::parse("/next").unwrap());
         assert_eq!(behind(&cursor, &at("", 0, 0), 2, r#"{"next":"c1"}"#, false), (at("c1", 0, 2), true));
         assert_eq!(behind(&cursor, &at("c1", 0, 2), 2, r#"{"next":null}"#, false), (at("c1", 2, 2), false));
-        assert_eq!(behind(&cursor, &at("c1", 0, 2), 2, r#"{"next":"c1"}"#, true), (at("", 0, 0), false), "no circle");
+        assert_eq!(behind(&cursor, &at("c1", 0, 2), 2, r#"{"next":"c1"}"#, true), (at("c1", 2, 2), false), "no circle");
+        assert_eq!(behind(&cursor, &at("c1", 0, 2), 0, r#"{"next":"c1"}"#, true), (at("c1", 0, 2), false));
+        assert_eq!(behind(&cursor, &at("c1", 0, 2), 0, r#"{"next":null}"#, true), (at("", 0, 0), false));
         let next = Paging::NextUrl(Pointer::parse("/next").unwrap());
         assert_eq!(behind(&next, &at("", 0, 0), 2, r#"{"next":"?p=2"}"#, false).0, at("https://h/list?p=2", 0, 2));
         let secret = behind(&next, &at("", 0, 0), 2, r#"{"next":"?k=s3cr3t&p=a%20b"}"#, false).0;

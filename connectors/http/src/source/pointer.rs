@@ -1,7 +1,6 @@
 //! JSON pointers (RFC 6901) into JSON text, which stays as it came: no number is rounded.
 
 use serde_json::value::RawValue;
-use std::collections::HashMap;
 
 /// A pointer. `/` alone means the whole document, as in castorm's connector, and not a field without a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,12 +26,17 @@ impl Pointer {
     /// What it points to.
     pub(crate) fn find<'a>(&self, root: &'a RawValue) -> Option<&'a RawValue> {
         self.0.iter().try_fold(root, |value, step| {
-            if value.get().starts_with('[') {
-                return items(value)?.get(step.parse::<usize>().ok()?).copied();
+            if let Some(mut items) = items(value) {
+                return items.nth(step.parse().ok()?);
             }
-            let mut fields: HashMap<std::borrow::Cow<'a, str>, &'a RawValue> =
-                serde_json::from_str(value.get()).ok()?;
-            fields.remove(step.as_str())
+            let mut parts = parts(value.get().strip_prefix('{')?);
+            let is_step = |name: &str| match name.get(1..name.len() - 1) {
+                Some(plain) if !plain.contains('\\') => plain == step,
+                _ => serde_json::from_str::<String>(name).is_ok_and(|name| name == *step),
+            };
+            // The last of several fields with one name counts.
+            let fields = std::iter::from_fn(|| parts.next().zip(parts.next()));
+            fields.filter(|(name, _)| is_step(name.get())).last().map(|(_, value)| value)
         })
     }
 
@@ -47,9 +51,22 @@ impl Pointer {
     }
 }
 
-/// The values of an array; none for what is no array.
-pub(super) fn items(value: &RawValue) -> Option<Vec<&RawValue>> {
-    serde_json::from_str(value.get()).ok()
+/// The values of an array, one at a time; none for what is no array.
+pub(super) fn items(value: &RawValue) -> Option<impl Iterator<Item = &RawValue>> {
+    value.get().strip_prefix('[').map(parts)
+}
+
+/// The values, or the names and values, that follow the opening bracket of valid JSON.
+fn parts(mut rest: &str) -> impl Iterator<Item = &RawValue> {
+    std::iter::from_fn(move || {
+        rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
+        if rest.starts_with([']', '}']) {
+            return None;
+        }
+        let part: &RawValue = serde_json::Deserializer::from_str(rest).into_iter().next()?.ok()?;
+        rest = rest.get(part.get().len()..)?;
+        Some(part)
+    })
 }
 
 #[cfg(test)]

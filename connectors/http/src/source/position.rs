@@ -24,7 +24,7 @@ pub(super) struct Position {
 }
 
 /// Keys of the stored object.
-const AT: &str = "offset";
+pub(super) const AT: &str = "offset";
 const TAKEN: &str = "taken";
 const PREVIOUS: &str = "previous.taken";
 const ETAG: &str = "etag";

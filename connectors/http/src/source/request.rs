@@ -94,7 +94,7 @@ impl RequestTemplate {
         Ok(Some(Call { method: self.method.clone(), url, headers, body }))
     }
 
-    fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, String> {
+    pub(super) fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, String> {
         let mut url =
             Url::parse(&self.url.fill(variables, true)).map_err(|cause| format!("the URL is none: {cause}"))?;
         let mut more: Vec<(&str, String)> =

@@ -2,13 +2,15 @@
 
 use super::{
     instant,
+    marks::Marks,
     pointer::{Pointer, items},
 };
 use encoding_rs::Encoding;
-use levada_connector_api::{Schema, SchemaType, SourceRecord, Str, Value};
+use levada_connector_api::{Schema, SchemaType, SourceRecord, Value};
+use levada_formats::{ReadLimits, json_read, value_of};
 use md5::{Digest as _, Md5};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
-use serde_json::{Value as Json, value::RawValue};
+use serde_json::value::RawValue;
 use std::{
     borrow::Cow,
     sync::{Arc, LazyLock},
@@ -56,6 +58,8 @@ pub(crate) struct Reading {
     pub key: Option<Pointer>,
     /// Within a record: its timestamp.
     pub timestamp: Option<Pointer>,
+    /// castorm's key and timestamp, instead of those.
+    pub marks: Option<Arc<Marks>>,
     /// What values become.
     pub form: ValueForm,
 }
@@ -69,12 +73,36 @@ pub(crate) enum Row<'a> {
     Text(&'a str),
 }
 
+/// Where a row is in its body. A body may have millions, so this is small.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    start: u32,
+    end: u32,
+}
+
+impl Span {
+    /// `part` is a slice of `body`, which `response.max.bytes` keeps below 4 GiB.
+    pub(super) fn new(body: &str, part: &str) -> Self {
+        let start = part.as_ptr().addr() - body.as_ptr().addr();
+        Self { start: start as u32, end: (start + part.len()) as u32 }
+    }
+
+    fn text(self, body: &str) -> &str {
+        body.get(self.start as usize..self.end as usize).unwrap_or_default()
+    }
+
+    /// `None` if the row is not JSON.
+    pub(super) fn json(self, body: &str) -> Option<&RawValue> {
+        serde_json::from_str(self.text(body)).ok()
+    }
+}
+
 /// The rows of a body.
 pub(crate) struct Found<'a> {
     /// The whole, if it is one JSON document.
     pub root: Option<&'a RawValue>,
     /// The rows.
-    pub rows: Vec<Row<'a>>,
+    pub rows: Vec<Span>,
     /// Whether there is nothing where the list should be.
     pub missing: bool,
 }
@@ -107,22 +135,39 @@ impl Reading {
         let blank = body.trim().is_empty();
         match self.format {
             _ if blank => Ok(Found { root: None, rows: Vec::new(), missing: false }),
-            Format::Text => Ok(Found { root: None, rows: vec![Row::Text(body)], missing: false }),
+            Format::Text => Ok(Found { root: None, rows: vec![Span::new(body, body)], missing: false }),
             Format::JsonLines => {
                 let lines = body.lines().filter(|line| !line.trim().is_empty());
-                let rows = lines.map(|line| parse(line).map(Row::Json)).collect::<Result<_, _>>()?;
+                let rows = lines.map(|line| parse(line).map(|_| Span::new(body, line))).collect::<Result<_, _>>()?;
                 Ok(Found { root: None, rows, missing: false })
             }
             Format::Json => {
                 let root = parse(body)?;
-                let listed = self.list.find(root).filter(|list| list.get() != "null");
-                let rows = match listed {
+                let listed = self.list.find(root);
+                let span = |row: &RawValue| Span::new(body, row.get());
+                let rows = match listed.filter(|list| list.get() != "null") {
                     None => Vec::new(),
-                    Some(list) => items(list).unwrap_or_else(|| vec![list]).into_iter().map(Row::Json).collect(),
+                    Some(list) => items(list).map_or_else(|| vec![span(list)], |items| items.map(span).collect()),
                 };
-                Ok(Found { root: Some(root), rows, missing: self.list.find(root).is_none() })
+                Ok(Found { root: Some(root), rows, missing: listed.is_none() })
             }
         }
+    }
+
+    /// The row at a span of [`Reading::rows`].
+    pub(super) fn row<'a>(&self, body: &'a str, span: Span) -> Row<'a> {
+        let json = if self.format == Format::Text { None } else { span.json(body) };
+        json.map_or_else(|| Row::Text(span.text(body)), Row::Json)
+    }
+
+    /// The timestamp of a row as it is written, and in milliseconds if it can be parsed.
+    pub(super) fn time(&self, raw: &RawValue) -> Option<(String, Option<i64>)> {
+        let text = match &self.marks {
+            Some(marks) => marks.timestamp(raw)?,
+            None => self.timestamp.as_ref()?.text(raw)?,
+        };
+        let millis = self.marks.as_ref().map_or_else(|| instant::parse(&text), |marks| marks.parser.parse(&text));
+        Some((text, millis))
     }
 
     /// Makes a record for `topic`.
@@ -135,13 +180,16 @@ impl Reading {
             }
         };
         let value = self.value.find(raw).ok_or("a record has nothing where its value should be")?;
-        let key = self.key.as_ref().and_then(|pointer| pointer.text(raw));
-        let time = self.timestamp.as_ref().and_then(|pointer| pointer.text(raw));
-        let timestamp = match &time {
-            None => None,
-            Some(text) => Some(instant::parse(text).ok_or_else(|| {
-                format!("a record's timestamp {text:?} is neither milliseconds since 1970 nor ISO 8601")
-            })?),
+        let key = self.marks.as_ref().map_or_else(|| self.key.as_ref()?.text(raw), |marks| marks.key(raw));
+        let timestamp = match self.time(raw) {
+            Some((text, None)) => {
+                let text: String = text.chars().take(60).collect();
+                let fix = if self.marks.is_some() { "; set http.response.record.timestamp.parser.pattern" } else { "" };
+                return Err(format!(
+                    "a record's timestamp {text:?} is neither milliseconds since 1970 nor ISO 8601{fix}"
+                ));
+            }
+            time => time.and_then(|(_, millis)| millis),
         };
         let mut record = SourceRecord { timestamp, ..SourceRecord::new(Arc::clone(topic), Value::Null) };
         match &self.form {
@@ -198,7 +246,7 @@ impl Envelope {
 }
 
 /// Java's `UUID.nameUUIDFromBytes`: the key of a record that has none.
-fn name_of(text: &str) -> String {
+pub(super) fn name_of(text: &str) -> String {
     let mut number = u128::from_be_bytes(Md5::digest(text.as_bytes()).into());
     number = number & !(0xf << 76) | 3 << 76;
     number = number & !(0b11 << 62) | 0b10 << 62;
@@ -208,24 +256,14 @@ fn name_of(text: &str) -> String {
 }
 
 fn structured(raw: &RawValue) -> Result<Value, String> {
-    serde_json::from_str(raw.get()).map(from_json).map_err(|cause| format!("a record is no JSON: {cause}"))
-}
-
-/// JSON as Connect's values, without a schema.
-pub(crate) fn from_json(json: Json) -> Value {
-    match json {
-        Json::Null => Value::Null,
-        Json::Bool(value) => Value::Boolean(value),
-        Json::Number(number) => match number.as_i64() {
-            Some(whole) => Value::Int64(whole),
-            None => Value::Float64(number.as_f64().unwrap_or(f64::NAN)),
-        },
-        Json::String(text) => Value::String(Str::from(text)),
-        Json::Array(items) => Value::Array(items.into_iter().map(from_json).collect()),
-        Json::Object(fields) => {
-            Value::Map(fields.into_iter().map(|(name, value)| (Value::string(name), from_json(value))).collect())
-        }
+    let limits = ReadLimits::default();
+    if json_read::has_too_many_values(raw.get().as_bytes(), limits) {
+        return Err(format!(
+            "a record has more than {} values; point to the list of records, or keep values as text",
+            limits.values()
+        ));
     }
+    serde_json::from_str(raw.get()).map(value_of).map_err(|cause| format!("a record is no JSON: {cause}"))
 }
 
 #[cfg(test)]

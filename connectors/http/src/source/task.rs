@@ -5,19 +5,20 @@
 
 use super::{
     config::{Dialect, Endpoint, Settings},
+    identity::{self, UrlSecrets},
     paging::{Page, Paging, Step},
     position::Position,
     rate_limit::asked_wait,
-    response::{self, Found, Row},
+    response::{self, Found, Row, Span},
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Problem, Result, Severity, SourceBatch, SourceRecord, SourceTask,
-    SourceTaskContext,
+    Checkpoint, Config, ConnectorError, Problem, Result, Severity, SourceBatch, SourceTask, SourceTaskContext,
 };
-use levada_http::{Auth, CallError, HttpClient, HttpResponse, shown};
+use levada_formats::ValueSize;
+use levada_http::{Auth, Call, CallError, HttpClient, HttpResponse, shown};
 use reqwest::{
-    StatusCode, Url,
+    StatusCode,
     header::{ETAG, HeaderMap, LAST_MODIFIED},
 };
 use std::{
@@ -32,6 +33,12 @@ use tokio::{runtime::Runtime, time::timeout};
 const LOOK: Duration = Duration::from_millis(100);
 /// Longest wait between tries that grows by itself.
 const LONGEST_GROWN: Duration = Duration::from_secs(60);
+/// Memory of records after which a batch ends (invariant 9).
+const BATCH_BYTES: usize = 8 * 1024 * 1024;
+/// About what a record takes besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 256;
+/// Positions that are remembered against circles. A feed may never end.
+const MAX_WALK: usize = 10_000;
 
 /// Milliseconds since 1970.
 pub(super) fn now_ms() -> i64 {
@@ -48,6 +55,7 @@ pub(super) struct HttpSourceTask {
 /// An endpoint with where it stands.
 struct Reader {
     endpoint: Endpoint,
+    secrets: UrlSecrets,
     position: Position,
     /// The position that was last given out as an offset.
     stored: Position,
@@ -64,9 +72,42 @@ struct Reader {
 /// A request under way.
 struct Asked {
     reader: usize,
-    url: Url,
+    call: Call,
     now: i64,
     answer: Pin<Box<dyn Future<Output = Result<HttpResponse, CallError>> + Send>>,
+}
+
+/// A response whose records are being handed over, a batch at a time.
+struct PendingPage {
+    topic: Arc<str>,
+    /// For errors.
+    url: String,
+    body: String,
+    rows: std::vec::IntoIter<Span>,
+    /// Follows the last record.
+    checkpoint: Option<Checkpoint>,
+}
+
+impl PendingPage {
+    fn next_batch(&mut self, settings: &Settings) -> Result<SourceBatch> {
+        let (mut batch, mut bytes) = (SourceBatch::default(), 0);
+        for span in self.rows.by_ref() {
+            let record = settings.reading.record(&self.topic, settings.reading.row(&self.body, span));
+            let record =
+                record.map_err(|reason| ConnectorError::data(format!("the answer of {}: {reason}", self.url)))?;
+            bytes +=
+                ValueSize::of(&record.key).memory() + ValueSize::of(&record.value).memory() + RECORD_OVERHEAD_BYTES;
+            batch.records.push(record);
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        if self.rows.len() == 0 {
+            let after = batch.records.len();
+            batch.checkpoints.extend(self.checkpoint.take().map(|checkpoint| Checkpoint { after, ..checkpoint }));
+        }
+        Ok(batch)
+    }
 }
 
 struct Running {
@@ -76,6 +117,7 @@ struct Running {
     client: Arc<HttpClient>,
     readers: Vec<Reader>,
     asked: Option<Asked>,
+    pending: Option<PendingPage>,
     last_request: Option<Instant>,
 }
 
@@ -92,23 +134,38 @@ impl SourceTask for HttpSourceTask {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
             runtime.map_err(|error| ConnectorError::retriable("no runtime can be started").caused_by(error))?;
-        let partitions: Vec<_> = settings.endpoints.iter().map(|endpoint| (*endpoint.partition).clone()).collect();
-        let offsets = context.offsets(&partitions)?;
-        let reader = |(endpoint, offset): (&Endpoint, Option<_>)| {
-            let position = offset.as_ref().map_or_else(|| settings.start.clone(), Position::from_offset);
-            Reader {
-                endpoint: endpoint.clone(),
+        let written =
+            |key: &str| context.unresolved_value(key).or_else(|| config.get(key).cloned()).unwrap_or_default();
+        let written = ["url", "http.request.parameters", "entity.names"].map(written).join(" ");
+        let reader = |endpoint: &Endpoint| {
+            let configured = settings.request.url(&endpoint.variables, &Paging::Single).ok();
+            let has_urls = matches!(settings.paging, Paging::Cursor(_) | Paging::Link | Paging::NextUrl(_));
+            let secrets = UrlSecrets::new(configured.filter(|_| has_urls), written.clone());
+            let (partition, stored) = identity::locate(&*context, &endpoint.partition, &secrets)?;
+            let position = stored.unwrap_or_else(|| settings.start.clone());
+            Ok(Reader {
+                endpoint: Endpoint { partition: Arc::new(partition), ..endpoint.clone() },
+                secrets,
                 stored: position.clone(),
                 position,
                 due: Instant::now(),
                 failures: 0,
                 walk: HashSet::new(),
                 trouble: None,
-            }
+            })
         };
-        let readers = settings.endpoints.iter().zip(offsets).map(reader).collect();
+        let readers = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
         let client = Arc::new(HttpClient::new(&settings.client)?);
-        self.running = Some(Running { runtime, context, settings, client, readers, asked: None, last_request: None });
+        self.running = Some(Running {
+            runtime,
+            context,
+            settings,
+            client,
+            readers,
+            asked: None,
+            pending: None,
+            last_request: None,
+        });
         Ok(())
     }
 
@@ -132,6 +189,13 @@ impl Running {
             if self.context.cancelled() {
                 return Ok(SourceBatch::default());
             }
+            if let Some(page) = &mut self.pending {
+                let batch = page.next_batch(&self.settings)?;
+                self.pending.take_if(|page| page.rows.len() == 0);
+                if !batch.records.is_empty() || !batch.checkpoints.is_empty() {
+                    return Ok(batch);
+                }
+            }
             let left = until.saturating_duration_since(Instant::now());
             let Some(asked) = &mut self.asked else {
                 match self.ask()? {
@@ -151,10 +215,7 @@ impl Running {
                 continue;
             };
             let Some(asked) = self.asked.take() else { continue };
-            let batch = self.take(&asked, answered)?;
-            if !batch.records.is_empty() || !batch.checkpoints.is_empty() {
-                return Ok(batch);
-            }
+            self.pending = self.take(&asked, answered)?;
         }
     }
 
@@ -177,17 +238,17 @@ impl Running {
             }
             return Ok(None);
         };
-        let (client, limit, url) = (Arc::clone(&self.client), self.settings.max_bytes, call.url.clone());
-        let answer = Box::pin(async move { client.call(&call, limit).await });
+        let (client, limit, sent) = (Arc::clone(&self.client), self.settings.max_bytes, call.clone());
+        let answer = Box::pin(async move { client.call(&sent, limit).await });
         self.last_request = Some(now);
-        self.asked = Some(Asked { reader: index, url, now: wall, answer });
+        self.asked = Some(Asked { reader: index, call, now: wall, answer });
         Ok(None)
     }
 
-    fn take(&mut self, asked: &Asked, answered: Result<HttpResponse, CallError>) -> Result<SourceBatch> {
+    fn take(&mut self, asked: &Asked, answered: Result<HttpResponse, CallError>) -> Result<Option<PendingPage>> {
         let (settings, context) = (&self.settings, &self.context);
-        let Some(reader) = self.readers.get_mut(asked.reader) else { return Ok(SourceBatch::default()) };
-        let taken = reader.take(settings, &**context, asked, answered);
+        let Some(reader) = self.readers.get_mut(asked.reader) else { return Ok(None) };
+        let taken = reader.take(settings, &**context, &self.client, asked, answered);
         let mut troubles: Vec<_> = self.readers.iter().filter_map(|reader| reader.trouble.clone()).collect();
         if self.readers.iter().any(|reader| reader.trouble.is_none()) {
             // Others are read all the same.
@@ -205,9 +266,10 @@ impl Reader {
         &mut self,
         settings: &Settings,
         context: &dyn SourceTaskContext,
+        client: &HttpClient,
         asked: &Asked,
         answered: Result<HttpResponse, CallError>,
-    ) -> Result<SourceBatch> {
+    ) -> Result<Option<PendingPage>> {
         let now = Instant::now();
         let answer = match answered {
             Ok(answer) => answer,
@@ -216,11 +278,14 @@ impl Reader {
         };
         let asked_for = asked_wait(&answer, SystemTime::now());
         let status = answer.status;
-        if !status.is_success() && status != StatusCode::NOT_MODIFIED {
-            let text = format!("{} answers {}", shown(&asked.url), answer.text());
+        let has_records =
+            settings.process.as_ref().map_or(status.is_success(), |codes| codes.contains(status.as_u16()));
+        if !has_records && status != StatusCode::NOT_MODIFIED {
+            let answer = HttpResponse { body: client.without_credentials(&asked.call, &answer.body), ..answer };
+            let text = format!("{} answers {}", shown(&asked.call.url), answer.text());
             if settings.skip.contains(status.as_u16()) {
                 self.due = now + asked_for.unwrap_or_default().max(settings.interval);
-                return Ok(SourceBatch::default());
+                return Ok(None);
             }
             if status.is_server_error() || matches!(status.as_u16(), 408 | 425 | 429) {
                 return self.failed(settings, text, asked_for);
@@ -239,27 +304,29 @@ impl Reader {
             context.warn(&text);
             self.trouble = Some(Problem::stalled(text));
             self.due = now + asked_for.unwrap_or_default().max(settings.interval);
-            return Ok(SourceBatch::default());
+            return Ok(None);
         }
         if answer.cut {
-            let text = format!("the answer of {} has more than {} bytes", shown(&asked.url), settings.max_bytes);
+            let text = format!("the answer of {} has more than {} bytes", shown(&asked.call.url), settings.max_bytes);
             return Err(ConnectorError::config(format!("{text}; set response.max.bytes, or ask for smaller pages")));
         }
         (self.failures, self.trouble) = (0, None);
         let unreadable =
-            |reason: String| ConnectorError::data(format!("the answer of {}: {reason}", shown(&asked.url)));
+            |reason: String| ConnectorError::data(format!("the answer of {}: {reason}", shown(&asked.call.url)));
         let body = response::text(&answer.headers, &answer.body).map_err(unreadable)?;
-        let (records, step) = self.read(settings, asked, &answer, &body).map_err(unreadable)?;
-        let wait = self.go_on(settings, context, step, &records);
+        let (rows, step) = self.read(settings, asked, &answer, &body).map_err(unreadable)?;
+        let last_time = rows.last().and_then(|last| settings.reading.time(last.json(&body)?)?.1);
+        let wait = self.go_on(settings, context, step, last_time);
         self.due = now + wait.max(asked_for.unwrap_or_default());
-        let mut batch = SourceBatch { records, checkpoints: Vec::new() };
+        let mut checkpoint = None;
         // Between the pages of a walk without records nothing needs to be stored.
-        if self.position != self.stored && (!batch.records.is_empty() || self.walk.is_empty()) {
+        if self.position != self.stored && (!rows.is_empty() || self.walk.is_empty()) {
             self.stored = self.position.clone();
-            let (partition, offset) = (Arc::clone(&self.endpoint.partition), self.position.to_offset());
-            batch.checkpoints.push(Checkpoint::new(batch.records.len(), partition, offset));
+            let (partition, offset) = (Arc::clone(&self.endpoint.partition), self.secrets.offset(&self.position));
+            checkpoint = Some(Checkpoint::new(0, partition, offset));
         }
-        Ok(batch)
+        let (topic, url) = (Arc::clone(&self.endpoint.topic), shown(&asked.call.url));
+        Ok(Some(PendingPage { topic, url, body: body.into_owned(), rows: rows.into_iter(), checkpoint }))
     }
 
     /// The records of an answer that are new, and the step behind it.
@@ -269,7 +336,7 @@ impl Reader {
         asked: &Asked,
         answer: &HttpResponse,
         body: &str,
-    ) -> Result<(Vec<SourceRecord>, Step), String> {
+    ) -> Result<(Vec<Span>, Step), String> {
         let unchanged = answer.status == StatusCode::NOT_MODIFIED;
         let found = if unchanged {
             Found { root: None, rows: Vec::new(), missing: false }
@@ -277,37 +344,38 @@ impl Reader {
             settings.reading.rows(body)?
         };
         if found.missing {
-            let text = format!("the answer of {} has nothing where its records should be", shown(&asked.url));
+            let text = format!("the answer of {} has nothing where its records should be", shown(&asked.call.url));
             self.trouble = Some(Problem::note(format!("{text}; check the JSON pointer")));
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
         let mut rows = found.rows;
         if let Some(changes) = &settings.changes {
-            let all = rows.iter().filter_map(|row| if let Row::Json(raw) = row { Some(*raw) } else { None }).collect();
-            rows = changes.select(all, &self.position).into_iter().map(Row::Json).collect();
+            rows = changes.select(body, rows, &self.position);
         }
-        let last = rows.last().and_then(|row| if let Row::Json(raw) = row { Some(*raw) } else { None });
+        let json = |span: &Span| if let Row::Json(raw) = settings.reading.row(body, *span) { Some(raw) } else { None };
+        let last = rows.last().and_then(json);
         let secret = match &settings.client.auth {
             Auth::Parameter(name, _) => Some(name.as_str()),
             _ => None,
         };
-        let page =
-            Page { url: &asked.url, headers: &answer.headers, root: found.root, count, last, now: asked.now, secret };
+        let page = Page {
+            url: &asked.call.url,
+            headers: &answer.headers,
+            root: found.root,
+            count,
+            last,
+            now: asked.now,
+            secret,
+        };
         let mut step = settings.paging.advance(&self.position, &page, settings.restart)?;
         if step.position.at.is_none() {
             // A walk that begins again begins at the configured start.
             step.position.at.clone_from(&settings.start.at);
         }
         let mut seen = std::mem::take(&mut self.position.seen);
-        let mut records = Vec::with_capacity(rows.len());
-        for row in rows.into_iter().skip(usize::try_from(self.position.taken).unwrap_or(usize::MAX)) {
-            let id = match (&settings.id, row) {
-                (Some((pointer, kept)), Row::Json(raw)) => pointer.text(raw).map(|id| (id, *kept)),
-                _ => None,
-            };
-            if id.is_none_or(|(id, kept)| seen.is_new(&id, kept)) {
-                records.push(settings.reading.record(&self.endpoint.topic, row)?);
-            }
+        rows.drain(..usize::try_from(self.position.taken).unwrap_or(usize::MAX).min(rows.len()));
+        if let Some((pointer, kept)) = &settings.id {
+            rows.retain(|row| json(row).and_then(|raw| pointer.text(raw)).is_none_or(|id| seen.is_new(&id, *kept)));
         }
         step.position.seen = seen;
         // The same request comes again: it may say what it knows.
@@ -318,7 +386,7 @@ impl Reader {
             step.position.etag = text(ETAG, &self.position.etag);
             step.position.modified = text(LAST_MODIFIED, &self.position.modified);
         }
-        Ok((records, step))
+        Ok((rows, step))
     }
 
     /// Goes to the next position and tells how long to wait before it is asked for.
@@ -327,9 +395,12 @@ impl Reader {
         settings: &Settings,
         context: &dyn SourceTaskContext,
         step: Step,
-        records: &[SourceRecord],
+        last_time: Option<i64>,
     ) -> Duration {
         let Step { position, mut more } = step;
+        if self.walk.len() >= MAX_WALK {
+            self.walk.clear();
+        }
         if more && !self.walk.insert(position.at.clone().unwrap_or_default()) {
             context
                 .warn("the pages lead back to one that was read already; the next one is asked for after the interval");
@@ -342,14 +413,19 @@ impl Reader {
         if more && settings.at_once {
             return Duration::ZERO;
         }
-        let old = records.last().and_then(|record| record.timestamp).is_some_and(|time| {
+        let old = last_time.is_some_and(|time| {
             now_ms().saturating_sub(time) > i64::try_from(settings.interval.as_millis()).unwrap_or(i64::MAX)
         });
         if old { settings.catchup } else { settings.interval }
     }
 
     /// The same request again later, or the end.
-    fn failed(&mut self, settings: &Settings, text: String, asked_for: Option<Duration>) -> Result<SourceBatch> {
+    fn failed(
+        &mut self,
+        settings: &Settings,
+        text: String,
+        asked_for: Option<Duration>,
+    ) -> Result<Option<PendingPage>> {
         self.failures = self.failures.saturating_add(1);
         if let Some(max) = settings.tries.max.filter(|max| self.failures > *max) {
             let text = format!("{text}; tried {} times (max.retries={max})", self.failures);
@@ -361,7 +437,7 @@ impl Reader {
         tracing::warn!(error = %text, wait_ms = wait.as_millis() as u64, "a request failed and is tried again");
         self.trouble = Some(Problem::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
         self.due = Instant::now() + wait;
-        Ok(SourceBatch::default())
+        Ok(None)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Texts of a request with places for the position: `https://host/items?since=${offset}`.
 
 use super::instant;
+use levada_java::simple_date::SimpleDate;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 
@@ -13,19 +14,48 @@ pub(super) type Variables = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Fixed(String),
-    Variable {
-        name: String,
-        /// As milliseconds, though it is kept as ISO 8601.
-        as_millis: bool,
-    },
+    Variable { name: String, form: Form },
+}
+
+/// The expressions of FreeMarker, which castorm's connector has, that are supported.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Form {
+    Plain,
+    /// `?datetime.iso?long`.
+    Millis,
+    /// `?datetime.iso?string['pattern']`, in UTC.
+    Date(SimpleDate),
+}
+
+impl Form {
+    /// Of what follows the first `?`.
+    fn parse(built_ins: &str) -> Option<Self> {
+        let conversion = built_ins.strip_prefix("datetime.iso?")?;
+        if matches!(conversion, "long" | "long?c") {
+            return Some(Self::Millis);
+        }
+        let inside =
+            |open: &str, close: &str| conversion.strip_prefix("string")?.strip_prefix(open)?.strip_suffix(close);
+        let pattern = [("['", "']"), ("[\"", "\"]"), ("('", "')"), ("(\"", "\")")]
+            .into_iter()
+            .find_map(|(open, close)| inside(open, close))?;
+        SimpleDate::parse_pattern(&pattern.replace("\\'", "'")).ok().map(Self::Date)
+    }
+
+    fn write(&self, value: &str) -> String {
+        let time = || instant::parse(value);
+        let written = match self {
+            Self::Plain => None,
+            Self::Millis => time().map(|millis| millis.to_string()),
+            Self::Date(pattern) => time().map(|millis| pattern.format(millis)),
+        };
+        written.unwrap_or_else(|| value.to_owned())
+    }
 }
 
 /// A text with places.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Text(Vec<Part>);
-
-/// The one expression of FreeMarker, which castorm's connector has, that is known.
-const AS_MILLIS: [&str; 2] = ["?datetime.iso?long", "?datetime.iso?long?c"];
 
 impl Text {
     /// Reads one.
@@ -36,16 +66,19 @@ impl Text {
             if !before.is_empty() {
                 parts.push(Part::Fixed(before.to_owned()));
             }
-            let name = name.trim();
-            let short = AS_MILLIS.iter().find_map(|form| name.strip_suffix(form));
-            let (name, as_millis) = short.map_or((name, false), |name| (name, true));
+            let expression = name.trim();
+            let (name, form) = match expression.split_once('?') {
+                Some((name, built_ins)) => (name, Form::parse(built_ins)),
+                None => (expression, Some(Form::Plain)),
+            };
             let name = name.strip_prefix("offset.").unwrap_or(name);
-            if name.is_empty() || name.contains(['?', '!', '(', ' ', '{']) {
+            let Some(form) = form.filter(|_| !name.is_empty() && !name.contains(['!', '(', ' ', '{'])) else {
                 return Err(format!(
-                    "${{{name}}} is no name; expressions are not known, but for ${{offset.timestamp?datetime.iso?long}}"
+                    "${{{expression}}} is not supported; use a name, NAME?datetime.iso?long, or \
+                     NAME?datetime.iso?string['PATTERN'] with a pattern of SimpleDateFormat"
                 ));
-            }
-            parts.push(Part::Variable { name: name.to_owned(), as_millis });
+            };
+            parts.push(Part::Variable { name: name.to_owned(), form });
             rest = after;
         }
         if !rest.is_empty() {
@@ -68,10 +101,8 @@ impl Text {
         for part in &self.0 {
             match part {
                 Part::Fixed(fixed) => text.push_str(fixed),
-                Part::Variable { name, as_millis } => {
-                    let Some(value) = variables.get(name) else { continue };
-                    let millis = Some(value).filter(|_| *as_millis).and_then(|value| instant::parse(value));
-                    let value = millis.map_or_else(|| value.clone(), |millis| millis.to_string());
+                Part::Variable { name, form } => {
+                    let Some(value) = variables.get(name).map(|value| form.write(value)) else { continue };
                     if in_url { text.extend(utf8_percent_encode(&value, ENCODED)) } else { text.push_str(&value) }
                 }
             }
@@ -91,6 +122,8 @@ mod tests {
         let filled = |text: &str, in_url| Text::parse(text).unwrap().fill(&variables, in_url);
         assert_eq!(filled("x?o=${offset}&t=${offset.timestamp}", true), "x?o=a%20b&t=1970-01-01T00%3A00%3A01Z");
         assert_eq!(filled("${timestamp?datetime.iso?long} ${nothing}", false), "1000 ");
+        assert_eq!(filled("${offset.timestamp?datetime.iso?string['yyyy/MM/dd HH:mm']}", false), "1970/01/01 00:00");
+        assert_eq!(filled("${timestamp?datetime.iso?string(\"dd'T'ss\")}", false), "01T01");
         for bad in ["${offset", "${}", "${offset.key!''}", "${x?upper_case}"] {
             assert!(Text::parse(bad).is_err(), "{bad}");
         }

@@ -36,6 +36,7 @@ impl Maker {
                 value: Pointer::default(),
                 key,
                 timestamp: None,
+                marks: None,
                 form: value_form(keys.value_format, config),
             },
             max_bytes: usize::try_from(keys.max_bytes).unwrap_or(usize::MAX),

@@ -1,24 +1,31 @@
-//! What a CSV file says of itself: its separator, and a title above its header.
+//! What a CSV file says of itself: its line ends and its separator.
 
-use super::parser::{CsvField, Dialect, RowParser};
+use super::{
+    parser::{CsvField, Dialect, RowParser},
+    title::MAX_TITLE_ROWS,
+};
 use crate::{FormatError, Result};
 
 /// Separators that are looked for.
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Rows that are looked at.
 const ROWS: usize = 100;
-/// Most rows that may stand above the header.
-const ABOVE: usize = 10;
+
+/// The byte that ends lines: a carriage return only if no line feed occurs outside of quotes.
+pub(super) fn line_end(sample: &[u8], dialect: Dialect) -> u8 {
+    let unquoted = || sample.split(|byte| Some(*byte) == dialect.quote).step_by(2).flatten();
+    if unquoted().any(|byte| *byte == b'\n') || !unquoted().any(|byte| *byte == b'\r') { b'\n' } else { b'\r' }
+}
 
 /// Whole rows at the start of `sample`, each with its first line, blank ones left out.
 pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec<CsvField>)> {
     let (mut parser, mut rows, mut first) = (RowParser::default(), Vec::new(), 1);
-    let mut lines: Vec<&str> = sample.split(if sample.contains('\n') { '\n' } else { '\r' }).collect();
+    let mut lines: Vec<&str> = sample.split('\n').collect();
     if !whole || lines.last().is_some_and(|last| last.is_empty()) {
         lines.pop();
     }
     for (number, line) in (1..).zip(lines) {
-        match parser.line(line.strip_suffix('\r').unwrap_or(line).as_bytes(), number, dialect) {
+        match parser.line(line.strip_suffix('\r').unwrap_or(line).as_bytes(), b"\n", number, dialect) {
             Ok(Some(row)) => {
                 if row.iter().any(|field| !field.text.trim().is_empty()) {
                     rows.push((first, row));
@@ -41,7 +48,7 @@ fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
     let most = rows.iter().map(|(_, row)| row.len()).max().filter(|most| *most > 1)?;
     let above = rows.iter().take_while(|(_, row)| row.len() < most).count();
     let below = rows.get(above..)?;
-    (above <= ABOVE && below.iter().all(|(_, row)| row.len() == most)).then_some(above)
+    (above <= MAX_TITLE_ROWS && below.iter().all(|(_, row)| row.len() == most)).then_some(above)
 }
 
 /// The separator that a first line such as `sep=;` declares, as files for Excel have it.
@@ -89,6 +96,11 @@ pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u
 /// The separator of a file that has one column, or rows of different lengths. A wrong comma would turn each line of a
 /// damaged file into one field, without an error.
 fn separator_of_uneven_rows(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
+    let first_line = sample.lines().next().unwrap_or_default().as_bytes();
+    let is_too_wide = |separator: &u8| memchr::memchr_iter(*separator, first_line).count() >= crate::MAX_COLUMNS;
+    if let Some(separator) = SEPARATORS.into_iter().find(is_too_wide) {
+        return Ok(separator);
+    }
     let splits = SEPARATORS.map(|separator| (separator, rows(sample, whole, Dialect { separator, ..dialect })));
     if let Some((separator, _)) = splits.iter().find(|(_, rows)| rows.first().is_some_and(|(_, row)| row.len() > 1)) {
         return Ok(*separator);
@@ -108,22 +120,6 @@ fn name(separator: u8) -> String {
     if separator == b'\t' { "tabs".to_owned() } else { format!("`{}`", char::from(separator)) }
 }
 
-/// The first line of the header, where a title stands above it: rows with one text alone, above rows with several.
-pub(crate) fn header_line(sample: &str, whole: bool, dialect: Dialect) -> u64 {
-    let rows = rows(sample, whole, dialect);
-    let filled = |row: &[CsvField]| row.iter().filter(|field| !field.text.trim().is_empty()).count();
-    let first = rows.first().map_or(1, |(line, _)| *line);
-    let Some(most) = rows.iter().map(|(_, row)| row.len()).max().filter(|most| *most > 1) else { return first };
-    let titles = rows.iter().take_while(|(_, row)| filled(row) == 1).count();
-    // `price` above `1,5` is a header above a decimal comma, not a title above the columns `1` and `5`.
-    let has_name = |row: &[CsvField]| row.iter().any(|field| field.text.trim().parse::<f64>().is_err());
-    match rows.get(titles).filter(|(_, row)| has_name(row)) {
-        // A header has a name for more than one column; else what is above may be one itself.
-        Some((line, row)) if (1..=ABOVE).contains(&titles) && row.len() == most && filled(row) > 1 => *line,
-        _ => first,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,14 +137,5 @@ mod tests {
         assert_eq!(found("one\ntwo\n").unwrap(), ',', "a single column");
         let error = found("1;2,5\n2;3,5\n").unwrap_err().to_string();
         assert!(error.contains("line 1") && error.contains("`csv.separator.char` to 44 or 59"), "{error}");
-    }
-
-    #[test]
-    fn a_title_is_no_header() {
-        let line = |text: &str| header_line(text, true, Dialect::default());
-        assert_eq!(line("Sales 2025\n\nid,name\n1,a\n"), 3);
-        assert_eq!(line("Sales 2025,,\nid,name,x\n1,a,b\n"), 2);
-        assert_eq!(line("\nid,name\n1,a\n"), 2);
-        assert_eq!(line("id\n1\n2\n"), 1);
     }
 }

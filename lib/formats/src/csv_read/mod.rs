@@ -6,21 +6,30 @@
 
 mod detect;
 mod parser;
+#[cfg(test)]
+mod properties;
 mod records;
+mod title;
 
 pub use parser::{CsvField, Dialect};
 pub(crate) use records::CsvRecords;
 
-use crate::{FormatError, Result, text::TextReader};
+use crate::{
+    FormatError, ReadLimits, Result,
+    text::{Binary, NotText, TextReader},
+};
 use encoding_rs::Encoding;
 use parser::RowParser;
 use std::{
     collections::HashMap,
     io::{BufRead, BufReader, Chain, Cursor, Read},
 };
+use title::HeaderLine;
 
 /// Bytes that are looked at to tell what the options leave open.
 const SAMPLE: usize = 64 * 1024;
+/// The sample grows up to this size until it has a few whole lines.
+const MAX_SAMPLE: usize = 4 * 1024 * 1024;
 
 /// How to read a CSV file.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +48,14 @@ pub struct CsvReadOptions {
     pub columns: Option<Vec<String>>,
     /// Whether a carriage return before a line feed belongs to the text.
     pub keep_carriage_return: bool,
+    /// Whether line ends inside quotes become line feeds, as in OpenCSV. Otherwise they stay as they are.
+    pub normalize_line_ends: bool,
+    /// Names that the header is expected to have, which tell it from a title.
+    pub expected_names: Vec<String>,
+    /// The key that sets `skip_lines`, if the connector has one.
+    pub skip_lines_key: Option<&'static str>,
+    /// Bounds a row.
+    pub limits: ReadLimits,
 }
 
 type Input = BufReader<Chain<Cursor<Vec<u8>>, TextReader<Box<dyn Read + Send>>>>;
@@ -53,7 +70,11 @@ pub struct CsvReader {
     lines: u64,
     line_end: u8,
     keep_carriage_return: bool,
+    normalize_line_ends: bool,
+    limits: ReadLimits,
     line: Vec<u8>,
+    /// What was cut off the end of `line`.
+    ending: &'static [u8],
     /// The first row of a file without header, read to count its columns.
     first: Option<Row>,
 }
@@ -71,42 +92,47 @@ impl CsvReader {
     /// Begins a file, unpacked, at its start.
     pub fn new(input: Box<dyn Read + Send>, options: &CsvReadOptions) -> Result<Self> {
         let mut text = TextReader::new(input, options.encoding).map_err(|cause| failed(&cause, 1))?;
-        let mut sample = Vec::new();
-        let complete = match text.by_ref().take(SAMPLE as u64).read_to_end(&mut sample) {
-            Ok(length) => length < SAMPLE,
-            // This error comes again when the rows reach the bytes; then their line is known.
-            Err(cause) if matches!(cause.get_ref(), Some(inner) if inner.is::<crate::text::NotText>()) => false,
-            Err(cause) => return Err(failed(&cause, 1)),
-        };
-        let shown = String::from_utf8_lossy(&sample);
+        let (sample, complete) = sample(&mut text)?;
         let mut dialect = options.dialect;
+        let line_end = detect::line_end(&sample, dialect);
+        let mut shown = String::from_utf8_lossy(&sample);
+        if line_end == b'\r' {
+            shown = shown.replace('\n', " ").replace('\r', "\n").into();
+        }
         let declared = detect::declared_separator(&shown);
         let skipped = options.skip_lines.unwrap_or(0).max(declared.map_or(0, |_| 1));
-        let line_end = if shown.contains('\r') && !shown.contains('\n') { b'\r' } else { b'\n' };
-        let lines = shown.split_inclusive(char::from(line_end));
+        let lines = shown.split_inclusive('\n');
         let below = lines.skip(usize::try_from(skipped).unwrap_or(usize::MAX)).collect::<String>();
         if !options.separator_given {
             dialect.separator = declared.map_or_else(|| detect::separator(&below, complete, dialect), Ok)?;
         }
         let title = match options.skip_lines {
-            None if options.header => skipped + detect::header_line(&below, complete, dialect) - 1,
+            None if options.header => {
+                match title::header_line(&detect::rows(&below, complete, dialect), &options.expected_names) {
+                    HeaderLine::Certain(line) => skipped + line - 1,
+                    HeaderLine::Either(first, later) => {
+                        return Err(ambiguous_header(skipped + first, skipped + later, options));
+                    }
+                }
+            }
             _ => skipped,
         };
         drop(shown);
         let mut reader = Self {
             input: BufReader::with_capacity(SAMPLE, Cursor::new(sample).chain(text)),
             dialect,
-            parser: RowParser::default(),
+            parser: RowParser::new(options.limits),
             columns: Vec::new(),
             lines: 0,
             line_end,
             keep_carriage_return: options.keep_carriage_return,
+            normalize_line_ends: options.normalize_line_ends,
+            limits: options.limits,
             line: Vec::new(),
+            ending: b"",
             first: None,
         };
-        for _ in 0..title {
-            reader.next_line()?;
-        }
+        while reader.lines < title && reader.next_line()? {}
         reader.read_columns(options)?;
         Ok(reader)
     }
@@ -148,6 +174,10 @@ impl CsvReader {
         // A separator at the end of each line makes no column.
         while names.last().is_some_and(String::is_empty) {
             names.pop();
+        }
+        // pandas and R leave the column of the index unnamed.
+        if let Some(index) = names.first_mut().filter(|name| name.is_empty()) {
+            "column01".clone_into(index);
         }
         let mut places = HashMap::new();
         for (place, name) in (1..).zip(&names) {
@@ -192,7 +222,8 @@ impl CsvReader {
                     self.parser.end(self.dialect)?;
                     return Ok(None);
                 }
-                if let Some(fields) = self.parser.line(&self.line, self.lines, self.dialect)? {
+                let ending: &[u8] = if self.normalize_line_ends { b"\n" } else { self.ending };
+                if let Some(fields) = self.parser.line(&self.line, ending, self.lines, self.dialect)? {
                     break fields;
                 }
             };
@@ -205,24 +236,63 @@ impl CsvReader {
     /// Reads a line without its end. False at the end of the file.
     fn next_line(&mut self) -> Result<bool> {
         self.line.clear();
-        let read =
-            self.input.read_until(self.line_end, &mut self.line).map_err(|cause| failed(&cause, self.lines + 1))?;
+        // Room for CRLF and one byte too many.
+        let most = self.limits.record_bytes() + 3;
+        let read = (&mut self.input).take(most as u64).read_until(self.line_end, &mut self.line);
+        let read = read.map_err(|cause| failed(&cause, self.lines + 1))?;
         if read == 0 {
             return Ok(false);
         }
         self.lines += 1;
-        if self.line.last() == Some(&self.line_end) {
-            self.line.pop();
-            if self.line.last() == Some(&b'\r') && !self.keep_carriage_return {
-                self.line.pop();
-            }
+        if read == most {
+            return Err(self.limits.too_large(format_args!("line {}", self.lines)));
         }
+        self.ending = match self.line.as_slice() {
+            [.., b'\r'] if self.line_end == b'\r' => b"\r",
+            _ if self.line_end == b'\r' => b"",
+            [.., b'\r', b'\n'] if !self.keep_carriage_return => b"\r\n",
+            [.., b'\n'] => b"\n",
+            _ => b"",
+        };
+        self.line.truncate(read - self.ending.len());
         Ok(true)
     }
 }
 
+/// The start of a file, and whether that is all of it.
+fn sample(text: &mut impl Read) -> Result<(Vec<u8>, bool)> {
+    let mut sample = Vec::new();
+    loop {
+        let wanted = sample.len().max(SAMPLE);
+        let complete = match text.by_ref().take(wanted as u64).read_to_end(&mut sample) {
+            Ok(length) => length < wanted,
+            // This error comes again when the rows reach the bytes; then their line is known.
+            Err(cause) if cause.get_ref().is_some_and(|inner| inner.is::<NotText>()) => return Ok((sample, false)),
+            Err(cause) => return Err(failed(&cause, 1)),
+        };
+        if complete || sample.len() >= MAX_SAMPLE || memchr::memchr2_iter(b'\n', b'\r', &sample).nth(7).is_some() {
+            return Ok((sample, complete));
+        }
+    }
+}
+
+fn ambiguous_header(first: u64, later: u64, options: &CsvReadOptions) -> FormatError {
+    let fix = match options.skip_lines_key {
+        Some(key) => format!("set `{key}` to {} or {}", first - 1, later - 1),
+        None => "remove the title".to_owned(),
+    };
+    FormatError::record(format!(
+        "the header may be line {first}, or line {later} below a title: {fix}, and put quotes around fields that contain \
+         the separator"
+    ))
+}
+
 fn failed(cause: &std::io::Error, line: u64) -> FormatError {
-    match cause.get_ref().and_then(|inner| inner.downcast_ref::<crate::text::NotText>()) {
+    let inner = cause.get_ref();
+    if let Some(binary) = inner.and_then(|inner| inner.downcast_ref::<Binary>()) {
+        return FormatError::record(binary.to_string());
+    }
+    match inner.and_then(|inner| inner.downcast_ref::<NotText>()) {
         Some(text) => FormatError::record(format!(
             "line {line} is no text in {} (byte {}); the file is likely to be in {}: set `csv.file.charset` to what it is in",
             text.encoding, text.at, text.likely
@@ -266,7 +336,7 @@ mod tests {
         assert_eq!(expected.1, [["1", "Müller", "a\nb"], ["2", "Ana", "x, y"]]);
         let same = |text: &str| assert_eq!(read(text.as_bytes(), &with_header()).unwrap(), expected, "{text}");
         same(&format!("\u{feff}{plain}"));
-        same(&plain.replace('\n', "\r\n"));
+        same(&plain.replace('\n', "\r\n").replace("a\r\nb", "a\nb"));
         same(
             &plain
                 .replace("id,name,note", "id;name;note")
@@ -306,6 +376,7 @@ mod tests {
             ("Sales\na;b\n1;2;3\n4;5\n", "`csv.separator.char` to 44 or 59"),
             ("price\n1,5\n2,5\n", "line 2 has 2 fields"),
             ("a;b\n1,5;2\n3,5\n", "line 3 has 1 fields"),
+            ("comment\nfine\nlate, but ok\n", "may be line 1, or line 3"),
             ("a,a\n1,2\n", "both named \"a\""),
             ("a,,c\n1,2,3\n", "column 2 has no name"),
             ("a;b,c\n1;2,3\n", "`csv.separator.char` to 44 or 59"),
@@ -326,5 +397,29 @@ mod tests {
         let unnamed = CsvReadOptions { skip_lines: Some(2), ..CsvReadOptions::default() };
         let (columns, rows) = read(text.as_bytes(), &unnamed).unwrap();
         assert_eq!((columns.as_slice(), rows.len()), (["column01".to_owned(), "column02".to_owned()].as_slice(), 2));
+    }
+
+    #[test]
+    fn line_ends_inside_quotes_are_kept_unless_normalized() {
+        let text = b"a,b\r\n\"x\r\ny\nz\",1\r\n";
+        assert_eq!(read(text, &with_header()).unwrap().1, [["x\r\ny\nz", "1"]]);
+        let normalized = CsvReadOptions { normalize_line_ends: true, ..with_header() };
+        assert_eq!(read(text, &normalized).unwrap().1, [["x\ny\nz", "1"]]);
+    }
+
+    #[test]
+    fn an_unnamed_index_column_is_named_by_its_position() {
+        let (columns, rows) = read(b",name\n0,Ida\n1,Tom\n", &with_header()).unwrap();
+        assert_eq!(columns, ["column01", "name"]);
+        assert_eq!(rows, [["0", "Ida"], ["1", "Tom"]]);
+    }
+
+    #[test]
+    fn wide_headers_keep_their_separator_up_to_the_column_limit() {
+        let header =
+            |columns: usize| (0..columns).map(|number| format!("c{number}")).collect::<Vec<_>>().join(";") + "\n";
+        assert_eq!(read(header(15_000).as_bytes(), &with_header()).unwrap().0.len(), 15_000);
+        let error = read(header(crate::MAX_COLUMNS + 1).as_bytes(), &with_header()).unwrap_err().to_string();
+        assert!(error.contains("more than 65536 fields"), "{error}");
     }
 }

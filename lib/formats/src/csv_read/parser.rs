@@ -3,11 +3,8 @@
 //! The `csv` crate keeps neither which fields had quotes, which tells an empty text from none, nor the line that a row began
 //! in, and so can't say what this must; it is the oracle in the tests.
 
-use crate::{FormatError, Result};
+use crate::{FormatError, MAX_COLUMNS, ReadLimits, Result};
 use memchr::{memchr, memchr2};
-
-/// Longest row (invariant 9): a quote that is never closed would take the whole file in.
-const MOST: usize = 16 * 1024 * 1024;
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,16 +56,32 @@ pub(super) struct RowParser {
     size: usize,
     /// Line in which the open quote began.
     opened: u64,
+    limits: ReadLimits,
 }
 
 impl RowParser {
-    /// Takes the next line, without its end; `number` is for errors. The row is whole when this gives it; else it goes on in
-    /// the next line.
-    pub(super) fn line(&mut self, line: &[u8], number: u64, dialect: Dialect) -> Result<Option<Vec<CsvField>>> {
+    pub(super) fn new(limits: ReadLimits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
+    /// Takes the next line; `line_end` is what it adds to a quoted field, and `number` is for errors. Returns the row once it
+    /// is complete.
+    pub(super) fn line(
+        &mut self,
+        line: &[u8],
+        line_end: &[u8],
+        number: u64,
+        dialect: Dialect,
+    ) -> Result<Option<Vec<CsvField>>> {
         let mut rest = line;
         self.size += line.len();
-        if self.size > MOST {
-            return Err(self.unclosed(dialect));
+        if self.size > self.limits.record_bytes() {
+            return Err(match self.place {
+                Place::Quoted => {
+                    self.limits.too_large(format_args!("the row with the unclosed quote in line {}", self.opened))
+                }
+                _ => self.limits.too_large(format_args!("line {number}")),
+            });
         }
         loop {
             rest = match self.place {
@@ -93,13 +106,17 @@ impl RowParser {
                 if !rest.is_empty() {
                     continue;
                 }
-                self.field.push(b'\n');
+                self.field.extend_from_slice(line_end);
+                self.size += line_end.len();
                 return Ok(None);
             }
             match rest.split_first() {
                 Some((byte, behind)) if *byte == dialect.separator && self.place != Place::Start => {
                     self.end_field(dialect);
                     rest = behind;
+                    if self.fields.len() >= MAX_COLUMNS {
+                        return Err(FormatError::record(format!("line {number} has more than {MAX_COLUMNS} fields")));
+                    }
                     if rest.is_empty() {
                         self.end_field(dialect);
                         return Ok(Some(self.end_row()));
@@ -210,7 +227,7 @@ mod tests {
     fn rows(text: &str, dialect: Dialect) -> Result<Vec<Vec<String>>> {
         let (mut parser, mut rows) = (RowParser::default(), Vec::new());
         for (number, line) in text.lines().enumerate() {
-            if let Some(row) = parser.line(line.as_bytes(), number as u64 + 1, dialect)? {
+            if let Some(row) = parser.line(line.as_bytes(), b"\n", number as u64 + 1, dialect)? {
                 rows.push(row.into_iter().map(|field| field.text).collect());
             }
         }

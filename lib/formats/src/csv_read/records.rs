@@ -1,7 +1,7 @@
 //! The rows of a CSV file with a header, as structs of texts.
 
 use super::{CsvField, CsvReadOptions, CsvReader};
-use crate::{Datum, Result, read::RecordReader};
+use crate::{Datum, ReadLimits, Result, read::RecordReader};
 use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::{io::Read, sync::Arc};
@@ -18,8 +18,9 @@ impl CsvRecords {
         input: Box<dyn Read + Send>,
         separator: Option<u8>,
         encoding: Option<&'static Encoding>,
+        limits: ReadLimits,
     ) -> Result<Self> {
-        let mut options = CsvReadOptions { header: true, encoding, ..CsvReadOptions::default() };
+        let mut options = CsvReadOptions { header: true, encoding, limits, ..CsvReadOptions::default() };
         if let Some(separator) = separator {
             (options.dialect.separator, options.separator_given) = (separator, true);
         }

@@ -1,10 +1,12 @@
 //! Apache Parquet. The columns are filled straight from Connect's values, so that Arrow is not needed.
 
+mod bounds;
 mod columns;
 mod reader;
 mod schema;
+mod thrift;
 mod writer;
 
-pub use reader::ParquetReader;
+pub use reader::{ParquetReader, Unsigned64};
 pub(crate) use writer::ParquetWriter;
 pub use writer::{ParquetCodec, ParquetOptions};

@@ -1,79 +1,183 @@
 //! Reads Parquet files.
 
+use super::bounds::{self, ReadAt};
 use crate::{
-    Datum, FormatError, Result,
+    Datum, FormatError, ReadLimits, Result, ValueSize,
     read::{RecordReader, failed},
 };
 use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use parquet::{
     basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical},
     data_type::Decimal,
-    errors::ParquetError,
-    file::reader::{ChunkReader, FileReader, SerializedFileReader},
-    record::{Field, Row, reader::RowIter},
+    file::{
+        metadata::{ColumnChunkMetaData, ParquetMetaData},
+        reader::{ChunkReader, FileReader, Length, SerializedFileReader},
+        statistics::Statistics,
+    },
+    record::{
+        Field, Row,
+        reader::{ReaderIter, TreeBuilder},
+    },
     schema::types::Type,
 };
-use std::{io::Read, sync::Arc};
+use std::{
+    io::Read,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
-/// Largest file that is read as a stream, and so as a whole.
-const MOST: u64 = 256 * 1024 * 1024;
+/// What unsigned 64-bit integers become. Connect's own integers are signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsigned64 {
+    /// A Decimal with scale 0.
+    Decimal,
+    /// An INT64 if the file's statistics show that all of them fit, otherwise a Decimal.
+    Narrowest,
+}
 
 /// Reads the rows of a file.
 pub struct ParquetReader {
     schema: Arc<Schema>,
-    rows: RowIter<'static>,
+    file: Box<dyn FileReader>,
+    read_at: Box<ReadAt>,
+    limits: ReadLimits,
+    next_group: usize,
+    rows: Option<ReaderIter>,
 }
 
-fn damaged(cause: ParquetError) -> FormatError {
-    FormatError::file(format!("the file is no Parquet file: {cause}"))
+/// A file that both the library and the checks read.
+struct SharedFile<R>(Arc<R>);
+
+impl<R: ChunkReader> Length for SharedFile<R> {
+    fn len(&self) -> u64 {
+        self.0.len()
+    }
+}
+
+impl<R: ChunkReader> ChunkReader for SharedFile<R> {
+    type T = R::T;
+
+    fn get_read(&self, start: u64) -> parquet::errors::Result<Self::T> {
+        self.0.get_read(start)
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> parquet::errors::Result<Bytes> {
+        self.0.get_bytes(start, length)
+    }
+}
+
+pub(super) fn damaged(cause: impl std::fmt::Display) -> FormatError {
+    // The library quotes whole values.
+    let cause: String = cause.to_string().chars().take(300).collect();
+    FormatError::file(format!("the file is not a valid Parquet file: {cause}"))
+}
+
+/// The library asserts on the contents of files.
+fn without_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| {
+        let reason = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+        Err(damaged(reason.unwrap_or("its structure is not supported")))
+    })
 }
 
 impl ParquetReader {
     /// Reads a file that comes as a stream: as a whole, since its schema stands at the end.
     pub fn new(input: Box<dyn Read + Send>) -> Result<Self> {
-        let mut bytes = Vec::new();
-        input.take(MOST + 1).read_to_end(&mut bytes).map_err(|cause| failed(&cause))?;
-        if bytes.len() as u64 > MOST {
-            return Err(FormatError::file(format!(
-                "a Parquet file of more than {MOST} bytes can't be read as a stream"
-            )));
+        Self::buffered(input, ReadLimits::default())
+    }
+
+    pub(crate) fn buffered(input: Box<dyn Read + Send>, limits: ReadLimits) -> Result<Self> {
+        let (mut bytes, max_bytes) = (Vec::new(), limits.buffer_bytes(8));
+        input.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|cause| failed(&cause))?;
+        if bytes.len() > max_bytes {
+            return Err(ReadLimits::exceeded("a Parquet file that is read as a stream", max_bytes, "bytes"));
         }
-        Self::open(Bytes::from(bytes))
+        Self::open_with(Bytes::from(bytes), limits, Unsigned64::Narrowest)
     }
 
     /// Reads a file at any place, a row group at a time.
     pub fn open(file: impl ChunkReader + 'static) -> Result<Self> {
-        let reader = SerializedFileReader::new(file).map_err(damaged)?;
-        let root = reader.metadata().file_metadata().schema_descr().root_schema_ptr();
-        let schema = Arc::new(structure(&root, 0)?);
-        Ok(Self { schema, rows: RowIter::from_file_into(Box::new(reader)) })
+        Self::open_with(file, ReadLimits::default(), Unsigned64::Narrowest)
+    }
+
+    /// [`ParquetReader::open`] with options.
+    pub fn open_with(file: impl ChunkReader + 'static, limits: ReadLimits, unsigned: Unsigned64) -> Result<Self> {
+        let file = Arc::new(file);
+        let shared = Arc::clone(&file);
+        let read_at: Box<ReadAt> = Box::new(move |start| Ok(Box::new(shared.get_read(start)?) as Box<dyn Read>));
+        bounds::check_footer(&*read_at, file.len(), limits)?;
+        without_panic(|| {
+            let file = SerializedFileReader::new(SharedFile(file)).map_err(damaged)?;
+            let narrow = unsigned == Unsigned64::Narrowest && fits_signed(file.metadata());
+            let columns = file.metadata().file_metadata().schema_descr();
+            if columns.num_columns() == 0 && file.metadata().row_groups().iter().any(|group| group.num_rows() != 0) {
+                return Err(damaged("it has rows but no columns"));
+            }
+            let schema = Arc::new(structure(columns.root_schema(), 0, narrow)?);
+            Ok(Self { schema, file: Box::new(file), read_at, limits, next_group: 0, rows: None })
+        })
+    }
+
+    fn next_row(&mut self) -> Result<Option<Row>> {
+        loop {
+            if let Some(row) = self.rows.as_mut().and_then(Iterator::next) {
+                return row.map(Some).map_err(damaged);
+            }
+            self.rows = None;
+            if self.next_group == self.file.num_row_groups() {
+                return Ok(None);
+            }
+            let group = self.file.get_row_group(self.next_group).map_err(damaged)?;
+            self.next_group += 1;
+            if group.metadata().num_rows() != 0 {
+                let batch_rows = bounds::check_row_group(&*self.read_at, &*group, self.limits)?;
+                let builder = TreeBuilder::new().with_batch_size(batch_rows);
+                self.rows = Some(builder.as_iter(group.metadata().schema_descr_ptr(), &*group).map_err(damaged)?);
+            }
+        }
     }
 }
 
 impl RecordReader for ParquetReader {
     fn next(&mut self) -> Result<Option<Datum>> {
-        let Some(row) = self.rows.next() else { return Ok(None) };
-        let value = row_value(&self.schema, row.map_err(damaged)?)?;
+        let Some(row) = without_panic(|| self.next_row())? else { return Ok(None) };
+        let value = row_value(&self.schema, row)?;
+        if ValueSize::of(&value).bytes > self.limits.record_bytes() {
+            return Err(self.limits.too_large("a Parquet row"));
+        }
         Ok(Some((Some(Arc::clone(&self.schema)), value)))
     }
+}
+
+/// Whether the statistics show that no unsigned 64-bit value has its highest bit set.
+fn fits_signed(metadata: &ParquetMetaData) -> bool {
+    let fits = |chunk: &ColumnChunkMetaData| match chunk.statistics() {
+        Some(Statistics::Int64(range)) => range.min_opt().into_iter().chain(range.max_opt()).all(|end| *end >= 0),
+        _ => chunk.num_values() == 0,
+    };
+    let chunks = metadata.row_groups().iter().flat_map(|group| group.columns());
+    chunks.filter(|chunk| chunk.column_descr().converted_type() == ConvertedType::UINT_64).all(fits)
 }
 
 /// Deeper schemas are refused (invariant 9).
 const MAX_DEPTH: u32 = 64;
 
-fn structure(kind: &Type, depth: u32) -> Result<Schema> {
+fn structure(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
     if depth > MAX_DEPTH {
         return Err(FormatError::file(format!("the file's schema is nested deeper than {MAX_DEPTH} levels")));
     }
-    let fields =
-        kind.get_fields().iter().map(|field| Ok((field.name().to_owned(), Arc::new(schema(field, depth + 1)?))));
+    let fields = kind
+        .get_fields()
+        .iter()
+        .map(|field| Ok((field.name().to_owned(), Arc::new(schema(field, depth + 1, narrow)?))));
     Ok(Schema::structure(fields.collect::<Result<Vec<_>>>()?))
 }
 
-fn schema(kind: &Type, depth: u32) -> Result<Schema> {
+/// `narrow` says that unsigned 64-bit integers become INT64.
+fn schema(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
     let info = kind.get_basic_info();
     let repetition = if info.has_repetition() { info.repetition() } else { Repetition::REQUIRED };
-    let mut found = if kind.is_primitive() { primitive(kind) } else { group(kind, depth)? };
+    let mut found = if kind.is_primitive() { primitive(kind, narrow) } else { group(kind, depth, narrow)? };
     if repetition == Repetition::REPEATED {
         return Ok(Schema::array(Arc::new(found)));
     }
@@ -81,34 +185,36 @@ fn schema(kind: &Type, depth: u32) -> Result<Schema> {
     Ok(found)
 }
 
-fn group(kind: &Type, depth: u32) -> Result<Schema> {
+fn group(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
     let info = kind.get_basic_info();
     let is = |logical: &LogicalType, converted| {
         info.logical_type_ref() == Some(logical) || info.converted_type() == converted
     };
     let inner = kind.get_fields().first().filter(|_| kind.get_fields().len() == 1);
-    let optional = |kind: &Type| schema(kind, depth + 1).map(Arc::new);
+    let optional = |kind: &Type| schema(kind, depth + 1, narrow).map(Arc::new);
     match inner {
         Some(entries) if is(&LogicalType::Map, ConvertedType::MAP) && entries.is_group() => {
             match entries.get_fields() {
                 [key, value] => Ok(Schema::map(optional(key)?, optional(value)?)),
-                _ => structure(kind, depth),
+                _ => structure(kind, depth, narrow),
             }
         }
         Some(list) if is(&LogicalType::List, ConvertedType::LIST) => {
             // Older writers have no group between list and item.
             let item = match list.is_group().then(|| list.get_fields()) {
-                Some([item]) if list.name() != "array" && !list.name().ends_with("_tuple") => schema(item, depth + 1)?,
-                Some(_) => structure(list, depth + 1)?,
-                None => primitive(list),
+                Some([item]) if list.name() != "array" && !list.name().ends_with("_tuple") => {
+                    schema(item, depth + 1, narrow)?
+                }
+                Some(_) => structure(list, depth + 1, narrow)?,
+                None => primitive(list, narrow),
             };
             Ok(Schema::array(Arc::new(item)))
         }
-        _ => structure(kind, depth),
+        _ => structure(kind, depth, narrow),
     }
 }
 
-fn primitive(kind: &Type) -> Schema {
+fn primitive(kind: &Type, narrow: bool) -> Schema {
     let info = kind.get_basic_info();
     let named = |kind, name: &str| Schema { version: Some(1), ..Schema::new(kind).named(name) };
     match (info.logical_type_ref(), info.converted_type()) {
@@ -117,6 +223,14 @@ fn primitive(kind: &Type) -> Schema {
             schema.parameters.insert("scale".to_owned(), kind.get_scale().to_string());
             schema
         }
+        (_, ConvertedType::UINT_64) if !narrow => {
+            let mut schema = named(SchemaType::Bytes, logical::DECIMAL);
+            schema.parameters.insert("scale".to_owned(), "0".to_owned());
+            schema.parameters.insert("connect.decimal.precision".to_owned(), "20".to_owned());
+            schema
+        }
+        (Some(LogicalType::Uuid), _) => named(SchemaType::String, "io.debezium.data.Uuid"),
+        (Some(LogicalType::Float16), _) => Schema::new(SchemaType::Float32),
         (_, ConvertedType::DATE) => named(SchemaType::Int32, logical::DATE),
         (_, ConvertedType::TIME_MILLIS) => named(SchemaType::Int32, logical::TIME),
         // Connect's own types have no microseconds; these names are known to those who read change events.
@@ -169,6 +283,11 @@ fn field_value(schema: &Arc<Schema>, field: Field) -> Result<Value> {
         Field::UByte(number) => Value::Int16(i16::from(number)),
         Field::UShort(number) => Value::Int32(i32::from(number)),
         Field::UInt(number) => Value::Int64(i64::from(number)),
+        Field::ULong(number) if schema.kind == SchemaType::Bytes => {
+            // The shortest two's complement has room for a sign bit.
+            let length = (u64::BITS - number.leading_zeros()) as usize / 8 + 1;
+            Value::Bytes(Bytes::copy_from_slice(&u128::from(number).to_be_bytes()[16 - length..]))
+        }
         Field::ULong(number) => {
             let fits =
                 i64::try_from(number).map_err(|_| FormatError::record(format!("{number} is too large for a long")));
@@ -181,6 +300,10 @@ fn field_value(schema: &Arc<Schema>, field: Field) -> Result<Value> {
         Field::Decimal(Decimal::Int64 { value, .. }) => Value::Bytes(Bytes::copy_from_slice(&value)),
         Field::Decimal(Decimal::Bytes { value, .. }) => Value::Bytes(Bytes::copy_from_slice(value.data())),
         Field::Str(text) => Value::string(text),
+        Field::Bytes(uuid) if schema.kind == SchemaType::String => {
+            let hex = format!("{:032x}", u128::from_be_bytes(uuid.data().try_into().map_err(damaged)?));
+            Value::string([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
+        }
         Field::Bytes(bytes) => Value::Bytes(Bytes::copy_from_slice(bytes.data())),
         Field::Group(row) => row_value(schema, row)?,
         Field::ListInternal(list) => {
@@ -252,5 +375,99 @@ mod tests {
             assert_eq!((found.unwrap(), read), (Arc::clone(&schema), value(number)), "{number}");
         }
         assert!(reader.next().unwrap().is_none());
+    }
+
+    /// A file with one INT64 column.
+    fn file(column: &str, codec: parquet::basic::Compression, values: &[i64], repetition: Option<&[i16]>) -> Bytes {
+        use parquet::{
+            data_type::Int64Type,
+            file::{properties::WriterProperties, writer::SerializedFileWriter},
+        };
+        let schema = parquet::schema::parser::parse_message_type(&format!("message m {{ {column}; }}")).unwrap();
+        let properties = WriterProperties::builder().set_compression(codec).build();
+        let mut writer = SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties)).unwrap();
+        let mut group = writer.next_row_group().unwrap();
+        let mut column = group.next_column().unwrap().unwrap();
+        let definition = repetition.map(|levels| vec![1; levels.len()]);
+        column.typed::<Int64Type>().write_batch(values, definition.as_deref(), repetition).unwrap();
+        column.close().unwrap();
+        group.close().unwrap();
+        writer.into_inner().unwrap().into()
+    }
+
+    fn first_column(file: Bytes, unsigned: Unsigned64) -> Result<Vec<Value>> {
+        let mut reader = ParquetReader::open_with(file, ReadLimits::default(), unsigned)?;
+        let first = |datum: Result<Datum>| match datum?.1 {
+            Value::Struct(row) => Ok(row.values[0].clone()),
+            other => panic!("{other:?}"),
+        };
+        std::iter::from_fn(|| reader.next().transpose()).map(first).collect()
+    }
+
+    #[test]
+    fn reads_lz4_and_brotli() {
+        use parquet::basic::{BrotliLevel, Compression::*};
+        for codec in [LZ4, LZ4_RAW, BROTLI(BrotliLevel::default())] {
+            let values = first_column(file("required int64 n", codec, &[1, -2], None), Unsigned64::Decimal);
+            assert_eq!(values.unwrap(), [Value::Int64(1), Value::Int64(-2)]);
+        }
+    }
+
+    #[test]
+    fn unsigned_64_bit_integers_keep_their_value() {
+        let read = |values: &[i64], unsigned| {
+            first_column(
+                file("required int64 n (UINT_64)", parquet::basic::Compression::SNAPPY, values, None),
+                unsigned,
+            )
+            .unwrap()
+        };
+        let decimal = |bytes: &[u8]| Value::Bytes(Bytes::copy_from_slice(bytes));
+        assert_eq!(read(&[0, 128], Unsigned64::Narrowest), [Value::Int64(0), Value::Int64(128)]);
+        assert_eq!(read(&[0, 128], Unsigned64::Decimal), [decimal(&[0]), decimal(&[0, 128])]);
+        let max = [0, 255, 255, 255, 255, 255, 255, 255, 255];
+        assert_eq!(read(&[1, -1], Unsigned64::Narrowest), [decimal(&[1]), decimal(&max)]);
+    }
+
+    #[test]
+    fn a_uuid_is_a_string() {
+        let column =
+            parquet::schema::parser::parse_message_type("message m { required fixed_len_byte_array(16) id (UUID); }");
+        let schema = Arc::new(primitive(&column.unwrap().get_fields()[0], false));
+        let value = field_value(&schema, Field::Bytes((0..16).collect::<Vec<u8>>().into())).unwrap();
+        assert_eq!(value, Value::string("00010203-0405-0607-0809-0a0b0c0d0e0f"));
+    }
+
+    #[test]
+    fn a_deep_schema_is_rejected_before_the_library_recurses() {
+        // Version 1, and a list of 100,001 elements: groups named "a" with one child each, then a leaf.
+        let mut footer = b"\x15\x02\x19\xfc\xa1\x8d\x06".to_vec();
+        footer.extend(b"\x35\x00\x18\x01a\x15\x02\x00".repeat(100_000));
+        footer.extend(b"\x15\x02\x25\x00\x18\x01a\x00\x16\x00\x19\x0c\x00");
+        let file = [&b"PAR1"[..], &footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat();
+        let error = first_column(file.into(), Unsigned64::Decimal).unwrap_err().to_string();
+        assert!(error.contains("nested deeper than 130 levels"), "{error}");
+    }
+
+    #[test]
+    fn a_row_with_too_many_values_is_rejected_before_it_is_built() {
+        let count = ReadLimits::default().values() + 1;
+        let mut levels = vec![1; count + 1];
+        (levels[0], levels[1]) = (0, 0);
+        let file = file("repeated int64 n", parquet::basic::Compression::SNAPPY, &vec![0; count + 1], Some(&levels));
+        let error = first_column(file, Unsigned64::Decimal).unwrap_err().to_string();
+        assert!(error.contains("more than 1048576 values"), "{error}");
+    }
+
+    #[test]
+    fn any_damaged_byte_gives_rows_or_an_error() {
+        let whole = file("repeated int64 n", parquet::basic::Compression::SNAPPY, &[1, 2, 3], Some(&[0, 1, 0]));
+        assert_eq!(first_column(whole.clone(), Unsigned64::Decimal).unwrap().len(), 2);
+        let rejected = (0..whole.len()).flat_map(|at| [(at, 1), (at, 0x7f), (at, 0xff)]).filter(|(at, bits)| {
+            let mut damaged = whole.to_vec();
+            damaged[*at] ^= bits;
+            first_column(damaged.into(), Unsigned64::Decimal).is_err()
+        });
+        assert!(rejected.count() > whole.len() / 2);
     }
 }

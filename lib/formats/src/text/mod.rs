@@ -3,6 +3,10 @@
 //! A byte order mark says the encoding, then the configuration, then text of two-byte units is known by its zeros; else it is
 //! UTF-8. Bytes that are no text are an error with their place and the likely encoding: which one it is only people know.
 
+mod binary;
+
+pub use binary::Binary;
+
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::io::{self, Read};
 
@@ -54,7 +58,7 @@ fn wide(bytes: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Reads a text file as UTF-8. Its errors of the kind [`io::ErrorKind::InvalidData`] hold a [`NotText`]; all text before the
+/// Reads a text file as UTF-8. Its errors of the kind [`io::ErrorKind::InvalidData`] hold a [`NotText`] or a [`Binary`]; all text before the
 /// place is read first.
 pub struct TextReader<R> {
     input: R,
@@ -70,6 +74,8 @@ pub struct TextReader<R> {
     text: Vec<u8>,
     given: usize,
     failure: Option<NotText>,
+    /// Whether the file starts with bytes that are unlikely in text.
+    looks_binary: bool,
 }
 
 impl<R: Read> TextReader<R> {
@@ -77,6 +83,10 @@ impl<R: Read> TextReader<R> {
     pub fn new(mut input: R, declared: Option<&'static Encoding>) -> io::Result<Self> {
         let mut raw = Vec::new();
         input.by_ref().take(SAMPLE as u64).read_to_end(&mut raw)?;
+        if let Some(binary) = Binary::of_signature(&raw) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, binary));
+        }
+        let looks_binary = wide(&raw).is_none() && Encoding::for_bom(&raw).is_none() && Binary::is_likely(&raw);
         let (encoding, mark) = match Encoding::for_bom(&raw) {
             Some(marked) => marked,
             None => (declared.or_else(|| wide(&raw)).unwrap_or(UTF_8), 0),
@@ -93,12 +103,16 @@ impl<R: Read> TextReader<R> {
             text: Vec::new(),
             given: 0,
             failure: None,
+            looks_binary,
         })
     }
 
     /// Decodes what was read, and reads more when all is decoded. False at the end.
     fn fill(&mut self) -> io::Result<bool> {
         if let Some(failure) = &self.failure {
+            if self.looks_binary {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, Binary::Other));
+            }
             return Err(io::Error::new(io::ErrorKind::InvalidData, failure.clone()));
         }
         if self.finished {
@@ -199,5 +213,19 @@ mod tests {
         reader.read_to_end(&mut before).unwrap_err();
         assert_eq!(before.len(), 140_002, "what is before is read");
         assert!(read(b"half \xe2\x82", "").is_err());
+    }
+
+    #[test]
+    fn binary_files_get_no_likely_encoding() {
+        let noise: Vec<u8> = (0..4000_u32).map(|number| (number.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        for (bytes, expected) in [
+            (&b"PAR1\x15\x04"[..], Binary::Parquet),
+            (b"PK\x03\x04\x14\0", Binary::Zip),
+            (b"%PDF-1.7\n%\xe2\xe3\xcf\xd3", Binary::Other),
+            (&noise, Binary::Other),
+        ] {
+            let error = TextReader::new(bytes, None).and_then(io::read_to_string).unwrap_err();
+            assert_eq!(error.get_ref().unwrap().downcast_ref(), Some(&expected));
+        }
     }
 }

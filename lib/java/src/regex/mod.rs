@@ -123,6 +123,12 @@ impl JavaRegex {
         Ok(self.whole.captures(text).map_err(|_| self.too_many_steps())?.map(Groups))
     }
 
+    /// Java's `find()` followed by `group(1)`.
+    pub fn first_group<'t>(&self, text: &'t str) -> Result<Option<&'t str>, RegexError> {
+        let captures = self.part.captures(text).map_err(|_| self.too_many_steps())?;
+        Ok(captures.and_then(|captures| captures.get(1)).map(|group| group.as_str()))
+    }
+
     /// Java's `replaceAll`.
     pub fn replace_all(&self, text: &str, replacement: &Replacement) -> Result<String, RegexError> {
         let replaced = self.part.try_replacen(text, 0, replacement);

@@ -1,6 +1,6 @@
 //! Keys of Confluent's HTTP sink.
 
-use super::{own::OwnKeys, settings::Dialect};
+use super::{own::OwnKeys, reporter::ReporterKeys, settings::Dialect};
 use crate::{
     client::{AuthKeys, ConnectionKeys},
     sink::template::Template,
@@ -107,16 +107,9 @@ pub(super) struct ConfluentConfig {
     /// 425, 429, 500 and 502 to 504.
     #[config(key = "retry.on.status.codes", check = check_statuses, group = "Errors")]
     pub retry_on: Option<String>,
-    /// Has no effect: answers are not written to topics.
-    #[config(key = "reporter.bootstrap.servers", importance = "low", group = "Errors")]
-    pub reporter_servers: Option<String>,
-    /// Has no effect: answers are not written to topics.
-    #[config(key = "reporter.result.topic.name", default = "success-responses", importance = "low", group = "Errors")]
-    pub result_topic: String,
-    /// Has no effect: refused records go to the dead letter queue, with the answer's text in the header
-    /// `__connect.errors.exception.message`.
-    #[config(key = "reporter.error.topic.name", default = "error-responses", importance = "low", group = "Errors")]
-    pub error_topic: String,
+    /// Result and error topics.
+    #[config(flatten)]
+    pub reporter: ReporterKeys,
     /// Keys of Levada's own.
     #[config(flatten)]
     pub own: OwnKeys,
@@ -143,14 +136,13 @@ fn patterns_rule(config: &Config) -> Vec<KeyError> {
 
 /// Keys that are set and change nothing, though somebody may count on them.
 pub(crate) fn without_effect(dialect: Dialect, config: &Config) -> Vec<KeyError> {
-    const KEYS: [&str; 3] = ["reporter.bootstrap.servers", "reporter.result.topic.name", "reporter.error.topic.name"];
-    let set = KEYS.iter().filter(|key| dialect == Dialect::Confluent && config.contains_key(**key));
-    let error = |key: &&str| KeyError {
-        key: (*key).to_owned(),
-        message: format!(
-            "{key} has no effect: answers are not written to topics; refused records go to \
-             errors.deadletterqueue.topic.name, with the answer's text in a header"
-        ),
+    let is_set = |key: &str| config.get(key).is_some_and(|value| !value.trim().is_empty());
+    let is_off = dialect == Dialect::Confluent && !is_set("reporter.bootstrap.servers");
+    let idle =
+        ["reporter.result.topic.name", "reporter.error.topic.name"].into_iter().find(|key| is_off && is_set(key));
+    let error = |key: &str| KeyError {
+        key: key.to_owned(),
+        message: format!("{key} has no effect unless reporter.bootstrap.servers is set"),
     };
-    set.take(1).map(error).collect()
+    idle.map(error).into_iter().collect()
 }

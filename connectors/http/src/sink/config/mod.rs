@@ -3,6 +3,7 @@
 mod aiven;
 mod confluent;
 mod own;
+mod reporter;
 mod settings;
 
 pub(crate) use confluent::without_effect;

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     client::headers,
-    sink::{body::Replacement, template::Template},
+    sink::{body::Replacement, reporter::Reporter, template::Template},
 };
 use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result};
 use levada_http::{
@@ -114,6 +114,8 @@ pub(crate) struct Settings {
     pub idempotency_key: bool,
     /// Whether bodies are packed.
     pub gzip: bool,
+    /// Result and error topics.
+    pub reporter: Reporter,
     /// The client.
     pub client: ClientSettings,
 }
@@ -217,6 +219,7 @@ impl Settings {
             max_in_flight: in_flight(&keys.own),
             idempotency_key: keys.own.idempotency_key,
             gzip: keys.own.compression == Compression::Gzip,
+            reporter: keys.reporter.reporter(config.get("name").map_or("", String::as_str)),
             client,
         })
     }
@@ -292,6 +295,7 @@ impl Settings {
             max_in_flight: in_flight(&keys.own),
             idempotency_key: keys.own.idempotency_key,
             gzip: keys.own.compression == Compression::Gzip,
+            reporter: Reporter::default(),
             client,
         })
     }

@@ -1,16 +1,19 @@
 //! Keys of castorm's HTTP source.
 
 use super::own::{check_text, check_url};
-use crate::source::pointer::Pointer;
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError, config::Secret};
+use crate::source::{instant, marks::TimestampParser, pointer::Pointer};
+use jiff::tz::{Offset, TimeZone};
+use levada_connector_api::{Config, ConnectorConfig, ConnectorError, config::KeyError, config::Secret};
+use levada_java::{java_time::TimePattern, regex::JavaRegex};
 use std::time::Duration;
 
 /// Keys of `com.github.castorm.kafka.connect.http.HttpSourceConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = classes_rule)]
+#[expect(dead_code, reason = "one key is known and has no effect")]
 pub(super) struct CastormConfig {
     /// URL that is read. `${offset.timestamp}`, `${offset.key}` and other names of `http.response.record.offset.pointer`
-    /// stand for what the last record had there.
+    /// stand for what the last record had there. `?datetime.iso?long` and `?datetime.iso?string['PATTERN']` format a time, in UTC.
     #[config(key = "http.request.url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
     /// Method.
@@ -34,6 +37,21 @@ pub(super) struct CastormConfig {
     /// Time between requests while records are older than `http.timer.interval.millis`.
     #[config(key = "http.timer.catchup.interval.millis", default = "30000", group = "Request")]
     pub catchup: Duration,
+    /// The former name of `http.timer.interval.millis`.
+    #[config(key = "http.throttler.interval.millis", importance = "low", group = "Request")]
+    pub former_interval: Option<Duration>,
+    /// The former name of `http.timer.catchup.interval.millis`.
+    #[config(key = "http.throttler.catchup.interval.millis", importance = "low", group = "Request")]
+    pub former_catchup: Option<Duration>,
+    /// Has no effect.
+    #[config(key = "http.client.ttl.millis", importance = "low", group = "Request")]
+    pub connection_ttl: Option<String>,
+    /// File with the client's certificates and its private key: PEM, PKCS#12 or JKS.
+    #[config(key = "http.client.keystore", importance = "low", group = "Request")]
+    pub keystore: Option<String>,
+    /// Password of that file and of its key.
+    #[config(key = "http.client.keystore.password", importance = "low", group = "Request")]
+    pub keystore_password: Option<Secret>,
     /// Longest time until a connection stands.
     #[config(key = "http.client.connection.timeout.millis", default = "2000", importance = "low", group = "Request")]
     pub connect_timeout: Duration,
@@ -89,6 +107,34 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub pointers: String,
+    /// JSON pointers from a record to the parts of its key, which are joined with `+`. Overrides `key` of the offset.
+    #[config(key = "http.response.record.key.pointer", default = "", group = "Records")]
+    pub key_pointers: Vec<String>,
+    /// JSON pointer from a record to its timestamp. Overrides `timestamp` of the offset.
+    #[config(key = "http.response.record.timestamp.pointer", check = Pointer::check, group = "Records")]
+    pub timestamp_pointer: Option<String>,
+    /// How timestamps are parsed: `EpochMillisOrDelegateTimestampParser` (the default), `EpochMillisTimestampParser`,
+    /// `DateTimeFormatterTimestampParser` or `RegexTimestampParser`.
+    #[config(key = "http.response.record.timestamp.parser", importance = "low", group = "Records")]
+    pub parser: Option<String>,
+    /// The parser of timestamps that are not milliseconds.
+    #[config(key = "http.response.record.timestamp.parser.delegate", importance = "low", group = "Records")]
+    pub delegate: Option<String>,
+    /// Pattern of timestamps, for Java's `DateTimeFormatter`. Milliseconds and ISO 8601 need none.
+    #[config(key = "http.response.record.timestamp.parser.pattern", check = check_pattern, importance = "low", group = "Records")]
+    pub pattern: Option<String>,
+    /// Time zone of timestamps without an offset.
+    #[config(key = "http.response.record.timestamp.parser.zone", default = "UTC", check = check_zone, importance = "low", group = "Records")]
+    pub zone: String,
+    /// `RegexTimestampParser`: a regular expression whose first group is the timestamp.
+    #[config(key = "http.response.record.timestamp.parser.regex", importance = "low", group = "Records")]
+    pub regex: Option<String>,
+    /// `RegexTimestampParser`: the parser of that group.
+    #[config(key = "http.response.record.timestamp.parser.regex.delegate", importance = "low", group = "Records")]
+    pub regex_delegate: Option<String>,
+    /// Responses that have records, as `200..299, 404`.
+    #[config(key = "http.response.policy.codes.process", default = "200..299", check = check_codes, importance = "low", group = "Records")]
+    pub process: String,
     /// Order of the list by time: `ASC`, `DESC`, or `IMPLICIT`, which looks at the first and the last record.
     #[config(
         key = "http.response.list.order.direction",
@@ -148,6 +194,48 @@ pub(super) struct CastormConfig {
     pub topic: String,
 }
 
+impl CastormConfig {
+    pub(super) fn timestamp_parser(&self) -> Result<TimestampParser, ConnectorError> {
+        let is = |class: &Option<String>, prefix: &str| {
+            class.as_deref().and_then(|class| class.rsplit('.').next()).is_some_and(|simple| simple.starts_with(prefix))
+        };
+        let delegates = !is(&self.parser, "DateTimeFormatter") && !is(&self.parser, "Regex");
+        let has_regex = is(&self.parser, "Regex") || (delegates && is(&self.delegate, "Regex"));
+        let regex = self.regex.as_deref().filter(|_| has_regex).map(JavaRegex::new).transpose();
+        let pattern = self.pattern.as_deref().filter(|pattern| !pattern.is_empty());
+        Ok(TimestampParser {
+            regex: regex.map_err(|cause| {
+                ConnectorError::config(format!("http.response.record.timestamp.parser.regex: {cause}"))
+            })?,
+            millis_first: if has_regex { is(&self.regex_delegate, "EpochMillis") } else { delegates },
+            pattern: pattern.and_then(|pattern| TimePattern::parse_pattern(pattern).ok()),
+            zone: zone(&self.zone).unwrap_or(TimeZone::UTC),
+        })
+    }
+}
+
+fn check_pattern(pattern: &str) -> Result<(), String> {
+    // ISO 8601 is understood without its pattern, whatever letters that has for fractions and zones.
+    if pattern.trim().starts_with("yyyy-MM-dd'T'HH:mm:ss") {
+        return Ok(());
+    }
+    TimePattern::parse_pattern(pattern).map(drop).map_err(|cause| cause.to_string())
+}
+
+/// A zone by the name that Java's `ZoneId` has for it.
+fn zone(name: &str) -> Option<TimeZone> {
+    let name = name.trim();
+    let offset = name.strip_prefix("UTC").or_else(|| name.strip_prefix("GMT")).unwrap_or(name);
+    match if offset.is_empty() { Some(0) } else { instant::zone(offset) } {
+        Some(millis) => Offset::from_seconds(i32::try_from(millis / 1000).ok()?).ok().map(TimeZone::fixed),
+        None => TimeZone::get(name).ok(),
+    }
+}
+
+fn check_zone(name: &str) -> Result<(), String> {
+    zone(name).map(drop).ok_or_else(|| "unknown time zone; use a name such as Europe/Berlin, UTC or +02:00".to_owned())
+}
+
 /// Reads `name=/pointer, name=/pointer`.
 pub(crate) fn pointers(text: &str) -> Result<Vec<(String, Pointer)>, String> {
     pairs(text)?.into_iter().map(|(name, pointer)| Ok((name, Pointer::parse(&pointer)?))).collect()
@@ -176,7 +264,7 @@ fn check_codes(text: &str) -> Result<(), String> {
 }
 
 /// Keys that name Java classes, with the simple names of those whose work is done here.
-const CLASSES: [(&str, &[&str]); 12] = [
+const CLASSES: [(&str, &[&str]); 15] = [
     ("http.timer", &["AdaptableIntervalTimer", "FixedIntervalTimer"]),
     ("http.request.factory", &["TemplateHttpRequestFactory"]),
     ("http.request.template.factory", &["BackwardsCompatibleFreeMarkerTemplateFactory", "FreeMarkerTemplateFactory"]),
@@ -186,10 +274,10 @@ const CLASSES: [(&str, &[&str]); 12] = [
     ("http.response.policy", &["StatusCodeHttpResponsePolicy"]),
     ("http.response.record.parser", &["JacksonKvRecordHttpResponseParser"]),
     ("http.response.record.mapper", &["SchemedKvSourceRecordMapper", "StringKvSourceRecordMapper"]),
-    (
-        "http.response.record.timestamp.parser",
-        &["EpochMillisOrDelegateTimestampParser", "EpochMillisTimestampParser", "DateTimeFormatterTimestampParser"],
-    ),
+    ("http.response.policy.parser", &["KvHttpResponseParser"]),
+    ("http.response.record.timestamp.parser", TIMESTAMP_PARSERS),
+    ("http.response.record.timestamp.parser.delegate", TIMESTAMP_PARSERS),
+    ("http.response.record.timestamp.parser.regex.delegate", TIMESTAMP_PARSERS),
     ("http.record.sorter", &["OrderDirectionSourceRecordSorter"]),
     (
         "http.record.filter.factory",
@@ -197,8 +285,12 @@ const CLASSES: [(&str, &[&str]); 12] = [
     ),
 ];
 
-const PATTERN: &str = "http.response.record.timestamp.parser.pattern";
-const ZONE: &str = "http.response.record.timestamp.parser.zone";
+const TIMESTAMP_PARSERS: &[&str] = &[
+    "EpochMillisOrDelegateTimestampParser",
+    "EpochMillisTimestampParser",
+    "DateTimeFormatterTimestampParser",
+    "RegexTimestampParser",
+];
 
 fn classes_rule(config: &Config) -> Vec<KeyError> {
     let wrong = |(key, known): &(&str, &[&str])| {
@@ -207,12 +299,5 @@ fn classes_rule(config: &Config) -> Vec<KeyError> {
         let reason = format!("Java classes are not run; what these do is built in: {}", known.join(", "));
         (!known.contains(&simple)).then(|| KeyError::invalid(key, given, &reason))
     };
-    let mut errors: Vec<_> = CLASSES.iter().filter_map(wrong).collect();
-    // Timestamps are milliseconds or ISO 8601, and in UTC where they name no zone.
-    for (key, fine) in [(PATTERN, "yyyy-MM-dd'T'HH:mm:ss"), (ZONE, "UTC")] {
-        let given = config.get(key).map(|text| text.trim()).filter(|text| !text.is_empty() && !text.starts_with(fine));
-        let reason = "timestamps are read as milliseconds since 1970 or ISO 8601, in UTC where they name no zone";
-        errors.extend(given.map(|given| KeyError::invalid(key, given, reason)));
-    }
-    errors
+    CLASSES.iter().filter_map(wrong).collect()
 }

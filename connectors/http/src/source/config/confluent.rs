@@ -21,7 +21,7 @@ pub(super) struct ConfluentConfig {
     #[config(flatten)]
     pub request: RequestKeys,
     /// What the position is: `SIMPLE_INCREMENTING` counts records, `CHAINING` takes it from the last record,
-    /// `CURSOR_PAGINATION` from the answer, and `SNAPSHOT_PAGINATION` from the last record, beginning anew after an answer
+    /// `CURSOR_PAGINATION` from the response, starting over when it has none, and `SNAPSHOT_PAGINATION` from the last record, beginning anew after an answer
     /// without records.
     #[config(
         key = "http.offset.mode",

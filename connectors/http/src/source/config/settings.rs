@@ -8,6 +8,7 @@ use super::{
 use crate::source::{
     changes::{Changes, Filter, Order},
     instant,
+    marks::Marks,
     paging::{Paging, Window},
     pointer::Pointer,
     position::Position,
@@ -16,7 +17,7 @@ use crate::source::{
     text::{Text, Variables},
 };
 use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SourcePartition};
-use levada_http::{Auth, ClientSettings, ProxySettings, Redirects, StatusRanges, TlsSettings};
+use levada_http::{Auth, ClientSettings, ProxySettings, Redirects, StatusRanges, StoreFile, TlsSettings};
 use reqwest::{Method, header::HeaderName};
 use std::{sync::Arc, time::Duration};
 
@@ -34,7 +35,7 @@ pub(crate) enum Dialect {
 /// Something that is read by itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
-    /// The source partition.
+    /// The source partition. Until a task has located it, it has the resolved URL.
     pub partition: Arc<SourcePartition>,
     /// Topic of its records.
     pub topic: Arc<str>,
@@ -82,6 +83,8 @@ pub(crate) struct Settings {
     pub tries: Tries,
     /// Whether an answer that no other try mends is passed over.
     pub ignore_errors: bool,
+    /// Responses with records; `None` for 2xx.
+    pub process: Option<StatusRanges>,
     /// Answers without records.
     pub skip: StatusRanges,
     /// Largest answer.
@@ -241,6 +244,7 @@ impl Settings {
             value: pointer("record.value.pointer", &keys.value)?,
             key: optional("record.key.pointer", keys.key.as_ref())?,
             timestamp: optional("record.timestamp.pointer", keys.timestamp.as_ref())?,
+            marks: None,
             form: value_form(keys.value_format, config),
         };
         let kept = usize::try_from(keys.ids).unwrap_or(1);
@@ -263,6 +267,7 @@ impl Settings {
             spacing: common.spacing,
             tries: common.tries,
             ignore_errors: common.ignore_errors,
+            process: None,
             skip: StatusRanges::default(),
             max_bytes: usize::try_from(keys.request.max_bytes).unwrap_or(usize::MAX),
             client: common.client,
@@ -308,6 +313,7 @@ impl Settings {
                 value: Pointer::default(),
                 key: None,
                 timestamp: None,
+                marks: None,
                 form: value_form(keys.value_format, config),
             },
             id: None,
@@ -317,6 +323,7 @@ impl Settings {
             spacing: common.spacing,
             tries: common.tries,
             ignore_errors: common.ignore_errors,
+            process: None,
             skip: StatusRanges::default(),
             max_bytes: usize::try_from(keys.request.max_bytes).unwrap_or(usize::MAX),
             client: common.client,
@@ -326,7 +333,24 @@ impl Settings {
     fn castorm(keys: &CastormConfig, config: &Config) -> Result<Self> {
         let pointers =
             castorm::pointers(&keys.pointers).map_err(|reason| wrong("http.response.record.offset.pointer", reason))?;
-        let find = |name: &str| pointers.iter().find(|(known, _)| known == name).map(|(_, pointer)| pointer.clone());
+        let key_parts = keys.key_pointers.iter().map(|part| pointer("http.response.record.key.pointer", part));
+        let marks = Arc::new(Marks {
+            named: pointers,
+            key: key_parts.collect::<Result<_>>()?,
+            timestamp: optional("http.response.record.timestamp.pointer", keys.timestamp_pointer.as_ref())?,
+            value: pointer("http.response.record.pointer", &keys.record)?,
+            parser: keys.timestamp_parser()?,
+        });
+        let interval = keys
+            .former_interval
+            .filter(|_| !config.contains_key("http.timer.interval.millis"))
+            .unwrap_or(keys.interval);
+        let catchup = keys
+            .former_catchup
+            .filter(|_| !config.contains_key("http.timer.catchup.interval.millis"))
+            .unwrap_or(keys.catchup);
+        let codes =
+            |key: &str, text: &str| castorm::codes(text).parse::<StatusRanges>().map_err(|reason| wrong(key, reason));
         let named = castorm::pairs(&keys.initial).map_err(|reason| wrong("http.offset.initial", reason))?;
         let fixed_interval = config.get("http.timer").is_some_and(|class| class.ends_with("FixedIntervalTimer"));
         let structs = !keys.mapper.ends_with("StringKvSourceRecordMapper");
@@ -354,8 +378,9 @@ impl Settings {
                 format: Format::Json,
                 list: pointer("http.response.list.pointer", &keys.list)?,
                 value: pointer("http.response.record.pointer", &keys.record)?,
-                key: find("key"),
-                timestamp: find("timestamp"),
+                key: None,
+                timestamp: None,
+                marks: Some(Arc::clone(&marks)),
                 form: if structs {
                     ValueForm::Envelope(Box::new(Envelope::new(&keys.key_field, &keys.value_field)))
                 } else {
@@ -373,21 +398,20 @@ impl Settings {
                     Some("OffsetTimestampRecordFilterFactory") => Filter::Timestamp,
                     _ => Filter::Offset,
                 },
-                pointers: pointers.clone(),
+                marks: Arc::clone(&marks),
             }),
-            paging: Paging::Named(pointers),
+            paging: Paging::Named(marks),
             restart: false,
             at_once: false,
             start: Position { named, ..Position::default() },
             id: None,
-            interval: keys.interval,
-            catchup: if fixed_interval { keys.interval } else { keys.catchup },
+            interval,
+            catchup: if fixed_interval { interval } else { catchup },
             spacing: Duration::ZERO,
             tries: Tries { max: None, backoff: Duration::from_secs(3) },
             ignore_errors: false,
-            skip: castorm::codes(&keys.skip)
-                .parse()
-                .map_err(|reason| wrong("http.response.policy.codes.skip", reason))?,
+            process: Some(codes("http.response.policy.codes.process", &keys.process)?),
+            skip: codes("http.response.policy.codes.skip", &keys.skip)?,
             max_bytes: 32 * 1024 * 1024,
             client: ClientSettings {
                 connect_timeout: keys.connect_timeout,
@@ -397,7 +421,14 @@ impl Settings {
                     port: u16::try_from(keys.proxy_port).unwrap_or(3128),
                     login: given(&keys.proxy_user).map(|user| (user, keys.proxy_password.clone().unwrap_or_default())),
                 }),
-                tls: TlsSettings::default(),
+                tls: TlsSettings {
+                    keystore: StoreFile::given(
+                        "http.client.keystore",
+                        keys.keystore.as_ref(),
+                        keys.keystore_password.as_ref(),
+                    ),
+                    ..TlsSettings::default()
+                },
                 auth: if keys.auth.eq_ignore_ascii_case("basic") {
                     Auth::basic(&keys.user, &password)
                 } else {

@@ -3,4 +3,5 @@
 mod auth;
 mod delivery;
 mod failures;
+mod reporter;
 pub(crate) mod world;

@@ -136,6 +136,80 @@ fn validation_names_what_is_missing_or_not_known() {
     assert_eq!(errors(CONFLUENT, &[("http.offset.mode", "CHAINING")]), ["http.offset.json.pointer"]);
     assert_eq!(errors(CONFLUENT, &[("topic.name.pattern", "a-${entityName}")]), ["entity.names"]);
     assert_eq!(errors(CASTORM, &[("http.record.filter.factory", "com.me.Mine")]), ["http.record.filter.factory"]);
-    let zone = ("http.response.record.timestamp.parser.zone", "Europe/Vienna");
+    let zone = ("http.response.record.timestamp.parser.zone", "Europe/Atlantis");
     assert_eq!(errors(CASTORM, &[zone]), ["http.response.record.timestamp.parser.zone"]);
+}
+
+#[test]
+fn confluents_cursor_waits_at_an_empty_page_that_repeats_it() {
+    let server = Server::start(|asked, before| match asked.path.as_str() {
+        "/?c=" => Reply::new(200, r#"{"d":[1],"n":"x"}"#),
+        "/?c=x" if before < 4 => Reply::new(200, r#"{"d":[],"n":"x"}"#),
+        _ => Reply::new(200, r#"{"d":[2],"n":"y"}"#),
+    });
+    let more = [
+        ("http.offset.mode", "CURSOR_PAGINATION"),
+        ("http.next.page.json.pointer", "/n"),
+        ("http.response.data.json.pointer", "/d"),
+    ];
+    let mut pages = run(CONFLUENT, &format!("{}/?c=${{offset}}", server.url), &more, &Offsets::default()).unwrap();
+    assert_eq!(pages.take_texts(2), ["1", "2"]);
+}
+
+#[test]
+fn castorms_key_and_timestamp_come_from_their_own_pointers() {
+    let more = [
+        ("http.request.params", "since=${offset.timestamp?datetime.iso?string['yyyy/MM/dd HH:mm']}&key=${offset.key}"),
+        ("http.offset.initial", "timestamp=2024-01-01T00:00:00Z"),
+        ("http.response.record.key.pointer", "/shop, /id"),
+        ("http.response.record.timestamp.pointer", "/at"),
+        ("http.response.record.timestamp.parser.zone", "Europe/Vienna"),
+        ("http.response.record.mapper", "com.github.castorm.kafka.connect.http.record.StringKvSourceRecordMapper"),
+        ("http.response.policy.codes.process", "200..299, 404"),
+    ];
+    let parser = "http.response.record.timestamp.parser";
+    let pattern = "http.response.record.timestamp.parser.pattern";
+    let regex = ("http.response.record.timestamp.parser.regex", r"Date\((\d+)");
+    for (at, keys) in [
+        ("2024-02-29T13:00:00", vec![]),
+        ("2024-02-29T12:00:00.000+0000", vec![(pattern, "yyyy-MM-dd'T'HH:mm:ss[.SSS]Z")]),
+        ("29.02.2024 13:00", vec![(pattern, "dd.MM.uuuu HH:mm[:ss]")]),
+        ("202402291300", vec![(pattern, "yyyyMMddHHmm"), (parser, "DateTimeFormatterTimestampParser")]),
+        ("/Date(1709208000000)/", vec![regex, (parser, "RegexTimestampParser")]),
+    ] {
+        let server = Server::start(move |_, _| Reply::new(404, format!(r#"[{{"shop":"a","id":7,"at":"{at}"}}]"#)));
+        let mut source = run(CASTORM, &server.url, &[&more[..], &keys].concat(), &Offsets::default()).unwrap();
+        let record = source.take(1).unwrap().remove(0);
+        assert_eq!((record.key, record.timestamp), (Value::string("a+7"), Some(1_709_208_000_000)), "{at}");
+        assert!(source.poll_until(|_| server.asked().len() > 2).is_empty(), "it comes once");
+        assert_eq!(server.asked()[1].path, "/?since=2024%2F02%2F29+12%3A00&key=a%2B7");
+    }
+}
+
+#[test]
+fn castorms_records_of_one_time_without_keys_come_once() {
+    let server = Server::start(|_, _| Reply::new(200, r#"[{"t":5,"n":1},{"t":5,"n":2}]"#));
+    let more = [("http.response.record.offset.pointer", "timestamp=/t")];
+    let mut source = run(CASTORM, &server.url, &more, &Offsets::default()).unwrap();
+    source.take(2).unwrap();
+    assert!(source.poll_until(|_| server.asked().len() > 2).is_empty());
+}
+
+#[test]
+fn a_large_response_comes_in_batches_with_the_offset_after_the_last() {
+    let server = Server::start(|_, before| {
+        Reply::new(200, if before == 0 { format!("[{}0]", "0,".repeat(59_999)) } else { "[]".to_owned() })
+    });
+    let mut source = run(OWN, &server.url, &[("pagination.mode", "offset")], &Offsets::default()).unwrap();
+    let first = std::iter::repeat_with(|| source.poll().unwrap().len()).find(|records| *records > 0).unwrap();
+    assert!(first < 30_000 && source.pending.is_empty(), "{first}");
+    source.take(60_000 - first).unwrap();
+    assert_eq!(source.pending[0].offset["offset"], "60000");
+}
+
+#[test]
+fn one_record_with_millions_of_values_is_not_parsed() {
+    let server = Server::start(|_, _| Reply::new(200, format!(r#"{{"a":[{}0]}}"#, "0,".repeat(1_100_000))));
+    let error = run(OWN, &server.url, &[("value.format", "json")], &Offsets::default()).unwrap().take_error();
+    assert!(error.message.contains("more than 1048576 values"), "{error}");
 }

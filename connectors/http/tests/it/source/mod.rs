@@ -3,4 +3,5 @@
 mod dialects;
 mod errors;
 mod pages;
+mod secrets;
 pub(crate) mod world;

@@ -1,0 +1,89 @@
+//! Streams the rows of one worksheet.
+
+use super::{
+    archive::{self, invalid},
+    cell::Cell,
+    reader::SheetSettings,
+};
+use calamine::{Reader, SheetType, SheetVisible, Xlsx};
+use levada_formats::{FormatError, MAX_COLUMNS, ReadLimits, Result};
+use std::{
+    fs::File,
+    io::{BufReader, Seek},
+    ops::ControlFlow,
+};
+
+/// A row with at least one cell that is not empty.
+#[derive(Default)]
+pub(super) struct SheetRow {
+    /// From 1.
+    pub number: u32,
+    /// With their column indexes, ascending.
+    pub cells: Vec<(u32, Cell)>,
+    /// Bytes of its strings.
+    pub bytes: usize,
+}
+
+/// A worksheet of an open workbook.
+pub(super) struct Sheet {
+    workbook: Xlsx<BufReader<File>>,
+    name: String,
+    skip_rows: u32,
+    limits: ReadLimits,
+}
+
+impl Sheet {
+    pub(super) fn open(file: File, settings: &SheetSettings, limits: ReadLimits) -> Result<Self> {
+        let mut file = BufReader::new(file);
+        archive::check(&mut file, limits)?;
+        file.rewind().map_err(invalid)?;
+        let workbook = Xlsx::new(file).map_err(invalid)?;
+        let sheets = workbook.sheets_metadata().iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
+        let found = sheets.clone().find(|sheet| match &settings.name {
+            // Sheet names are unique regardless of case.
+            Some(name) => sheet.name.trim().to_lowercase() == name.to_lowercase(),
+            None => sheet.visible == SheetVisible::Visible,
+        });
+        let Some(name) = found.map(|sheet| sheet.name.clone()) else {
+            let wanted =
+                settings.name.as_ref().map_or_else(|| "visible sheet".to_owned(), |name| format!("sheet {name:?}"));
+            let names: Vec<&str> = sheets.take(20).map(|sheet| sheet.name.as_str()).collect();
+            return Err(FormatError::record(format!(
+                "the workbook has no {wanted}: set `excel.sheet.name` to one of {names:?}"
+            )));
+        };
+        Ok(Self { workbook, name, skip_rows: settings.skip_rows, limits })
+    }
+
+    /// Visits the rows below the skipped ones.
+    pub(super) fn for_each_row(&mut self, mut visit: impl FnMut(SheetRow) -> ControlFlow<()>) -> Result<()> {
+        let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(invalid)?;
+        let (mut row, mut previous) = (SheetRow::default(), None);
+        while let Some(found) = cells.next_cell().map_err(invalid)? {
+            let (row_index, column) = found.get_position();
+            let Some(cell) = Cell::new(found.get_value()).filter(|_| row_index >= self.skip_rows) else { continue };
+            let number = row_index.saturating_add(1);
+            // Row numbers are the offsets.
+            if previous.replace((number, column)) >= Some((number, column)) || column as usize >= MAX_COLUMNS {
+                return Err(invalid(format_args!("a cell in row {number} is out of order or out of range")));
+            }
+            if number != row.number {
+                let complete = std::mem::replace(&mut row, SheetRow { number, ..SheetRow::default() });
+                if !complete.cells.is_empty() && visit(complete).is_break() {
+                    return Ok(());
+                }
+            }
+            if let Cell::Text(text) = &cell {
+                row.bytes += text.len();
+            }
+            if row.bytes > self.limits.record_bytes() {
+                return Err(self.limits.too_large(format_args!("row {number}")));
+            }
+            row.cells.push((column, cell));
+        }
+        if !row.cells.is_empty() {
+            let _ = visit(row);
+        }
+        Ok(())
+    }
+}

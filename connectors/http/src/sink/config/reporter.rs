@@ -1,0 +1,117 @@
+//! Keys of the reporter of Confluent's HTTP sink.
+
+use crate::sink::reporter::{ReportTopic, Reporter};
+use levada_connector_api::{ConfigEnum, ConnectorConfig, OutputTopic};
+
+/// How a string is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+enum Format {
+    /// As a JSON string.
+    Json,
+    /// As it is.
+    String,
+}
+
+/// The value of an error record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+enum ErrorForm {
+    /// A description.
+    #[config(name = "error_string")]
+    Description,
+    /// The response's body.
+    #[config(name = "http_response")]
+    Response,
+}
+
+/// Keys of the result and error topics.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(super) struct ReporterKeys {
+    /// Any value enables the result and error topics. They are always in the worker's own cluster.
+    #[config(key = "reporter.bootstrap.servers", importance = "low", group = "Reporter")]
+    servers: Option<String>,
+    /// Topic for the responses to delivered records; empty for none. `${connector}` stands for the connector's name.
+    #[config(
+        key = "reporter.result.topic.name",
+        default = "success-responses",
+        importance = "low",
+        group = "Reporter"
+    )]
+    result_topic: String,
+    /// Partitions of a new result topic.
+    #[config(
+        key = "reporter.result.topic.partitions",
+        default = "1",
+        min = 1,
+        max = 10000,
+        importance = "low",
+        group = "Reporter"
+    )]
+    result_partitions: i32,
+    /// Replication factor of a new result topic. The cluster's default applies if it is unset or cannot be met.
+    #[config(key = "reporter.result.topic.replication.factor", importance = "low", group = "Reporter")]
+    result_replicas: Option<i32>,
+    /// Keys of the result topic: a `json` string, or the plain `string`.
+    #[config(key = "reporter.result.topic.key.format", default = "json", importance = "low", group = "Reporter")]
+    result_key: Format,
+    /// Values of the result topic: a `json` string, or the plain `string`.
+    #[config(key = "reporter.result.topic.value.format", default = "json", importance = "low", group = "Reporter")]
+    result_value: Format,
+    /// Topic for rejected records; empty for none. `${connector}` stands for the connector's name.
+    #[config(key = "reporter.error.topic.name", default = "error-responses", importance = "low", group = "Reporter")]
+    error_topic: String,
+    /// Partitions of a new error topic.
+    #[config(
+        key = "reporter.error.topic.partitions",
+        default = "1",
+        min = 1,
+        max = 10000,
+        importance = "low",
+        group = "Reporter"
+    )]
+    error_partitions: i32,
+    /// Replication factor of a new error topic. The cluster's default applies if it is unset or cannot be met.
+    #[config(key = "reporter.error.topic.replication.factor", importance = "low", group = "Reporter")]
+    error_replicas: Option<i32>,
+    /// Keys of the error topic: a `json` string, or the plain `string`.
+    #[config(key = "reporter.error.topic.key.format", default = "json", importance = "low", group = "Reporter")]
+    error_key: Format,
+    /// Values of the error topic: a `json` string, or the plain `string`.
+    #[config(key = "reporter.error.topic.value.format", default = "json", importance = "low", group = "Reporter")]
+    error_value: Format,
+    /// Values of the error topic: a description (`error_string`), or the response's body (`http_response`).
+    #[config(key = "report.errors.as", default = "error_string", importance = "low", group = "Reporter")]
+    error_form: ErrorForm,
+}
+
+impl ReporterKeys {
+    /// `connector` is the connector's name.
+    pub(super) fn reporter(&self, connector: &str) -> Reporter {
+        let is_enabled = self.servers.as_ref().is_some_and(|servers| !servers.is_empty());
+        let topic = |name: &str, partitions, replicas: Option<i32>, key, value| {
+            let replication_factor =
+                replicas.and_then(|replicas| i16::try_from(replicas).ok()).filter(|replicas| *replicas > 0);
+            (is_enabled && !name.is_empty()).then(|| ReportTopic {
+                topic: OutputTopic { name: name.replace("${connector}", connector), partitions, replication_factor },
+                json_key: key == Format::Json,
+                json_value: value == Format::Json,
+            })
+        };
+        Reporter {
+            results: topic(
+                &self.result_topic,
+                self.result_partitions,
+                self.result_replicas,
+                self.result_key,
+                self.result_value,
+            ),
+            errors: topic(
+                &self.error_topic,
+                self.error_partitions,
+                self.error_replicas,
+                self.error_key,
+                self.error_value,
+            ),
+            errors_as_response: self.error_form == ErrorForm::Response,
+        }
+    }
+}

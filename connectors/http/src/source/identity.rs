@@ -1,0 +1,218 @@
+//! Keeps secrets out of source offsets, which the role `read` can see (invariant 12).
+//!
+//! The source partition is the configured URL, with placeholders of config providers unresolved and credentials hidden. So a
+//! rotated credential keeps its position, and another URL starts over. A stored next-page URL has the secrets of the
+//! configured URL hidden too, and gets the current ones back when it is read.
+
+use super::position::Position;
+use levada_connector_api::{Result, SourceOffset, SourcePartition, SourceTaskContext, config::HIDDEN};
+use levada_http::{is_credential_name, looks_like_token};
+use reqwest::Url;
+use serde_json::Value as Json;
+
+const URL: &str = "url";
+const ENTITY: &str = "entityName";
+
+/// A URL template without secrets; one that has none is unchanged. What only looks like a secret may be the id of a resource,
+/// so it is replaced by a hash. Applying this twice changes nothing.
+fn public_url(url: &str) -> String {
+    let public = |text: &str| {
+        if !looks_like_token(text) {
+            return text.to_owned();
+        }
+        let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+        format!("[{}]", hex::encode(&hash.as_ref()[..6]))
+    };
+    let (start, query) = url.split_once('?').map_or((url, None), |(start, query)| (start, Some(query)));
+    let (scheme, rest) = start.split_at(start.find("://").map_or(0, |at| at + 3));
+    let mut segments = rest.split('/');
+    let host = segments.next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default();
+    let mut out = format!("{scheme}{host}");
+    for segment in segments {
+        out.push('/');
+        out.push_str(&public(segment));
+    }
+    let Some(query) = query else { return out };
+    // The validity period of a signed URL changes with its signature.
+    let is_signed = query.split('&').any(|pair| pair.starts_with("sig=") || pair.starts_with("X-Amz-Signature="));
+    let pair = |pair: &str| match pair.split_once('=') {
+        Some((_, value)) if value.starts_with("${") && !value.contains(':') => pair.to_owned(),
+        Some((name, _)) if is_credential_name(name) || (is_signed && ["st", "se", "X-Amz-Date"].contains(&name)) => {
+            format!("{name}={HIDDEN}")
+        }
+        Some((name, value)) => format!("{name}={}", public(value)),
+        None => public(pair),
+    };
+    format!("{out}?{}", query.split('&').map(pair).collect::<Vec<_>>().join("&"))
+}
+
+/// The decoded name and value of each parameter of a URL, with its raw text.
+fn parameters(url: &Url) -> impl Iterator<Item = (String, String, &str)> {
+    let raw = url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    url.query_pairs().zip(raw).map(|((name, value), raw)| (name.into_owned(), value.into_owned(), raw))
+}
+
+/// Hides and restores the secrets of the configured URL in the URL of a next page.
+#[derive(Clone, Debug)]
+pub(super) struct UrlSecrets {
+    /// The configured URL, with the configured parameters.
+    configured: Option<Url>,
+    /// The configuration as written. What is in the URL and not here came from a config provider.
+    written: String,
+}
+
+impl UrlSecrets {
+    pub(super) fn new(configured: Option<Url>, written: String) -> Self {
+        Self { configured, written }
+    }
+
+    /// The offset to store for a position.
+    pub(super) fn offset(&self, position: &Position) -> SourceOffset {
+        let mut offset = position.to_offset();
+        if let Some(hidden) = position.at.as_deref().and_then(|at| self.hide(at)) {
+            offset.insert(super::position::AT.to_owned(), hidden.into());
+        }
+        offset
+    }
+
+    /// The position of a stored offset.
+    fn position(&self, offset: &SourceOffset) -> Position {
+        let mut position = Position::from_offset(offset);
+        position.at = position.at.map(|at| self.restore(&at).unwrap_or(at));
+        position
+    }
+
+    fn is_secret(&self, value: &str) -> bool {
+        looks_like_token(value) || !self.written.contains(value)
+    }
+
+    fn hide(&self, at: &str) -> Option<String> {
+        let (url, configured) = self.both(at)?;
+        let mut own = configured.path().split('/');
+        let segment = |segment| if own.next() == Some(segment) && self.is_secret(segment) { HIDDEN } else { segment };
+        let path: Vec<&str> = url.path().split('/').map(segment).collect();
+        let pair = |(name, value, raw): (String, String, &str)| {
+            let is_own = parameters(configured).any(|(own_name, own_value, _)| own_name == name && own_value == value);
+            if is_own && !value.is_empty() && (is_credential_name(&name) || self.is_secret(&value)) {
+                format!("{}={HIDDEN}", raw.split('=').next().unwrap_or_default())
+            } else {
+                raw.to_owned()
+            }
+        };
+        let query: Vec<String> = parameters(&url).map(pair).collect();
+        let separator = if url.query().is_some() { "?" } else { "" };
+        Some(format!("{}{}{separator}{}", url.origin().ascii_serialization(), path.join("/"), query.join("&")))
+    }
+
+    fn restore(&self, at: &str) -> Option<String> {
+        let (url, configured) = self.both(at)?;
+        let mut own = configured.path().split('/');
+        let path: Vec<&str> =
+            url.path().split('/').map(|segment| own.next().filter(|_| segment == HIDDEN).unwrap_or(segment)).collect();
+        let pair = |(name, value, raw): (String, String, &str)| {
+            if value != HIDDEN {
+                return Some(raw.to_owned());
+            }
+            parameters(configured).find(|(own_name, ..)| *own_name == name).map(|(.., raw)| raw.to_owned())
+        };
+        let query = parameters(&url).filter_map(pair).collect::<Vec<_>>().join("&");
+        // With the configured host and user: a config provider may have changed them.
+        let mut restored = configured.clone();
+        restored.set_path(&path.join("/"));
+        restored.set_query(url.query().map(|_| query.as_str()));
+        Some(restored.into())
+    }
+
+    /// `None` for a position that is not a URL.
+    fn both(&self, at: &str) -> Option<(Url, &Url)> {
+        Url::parse(at).ok().filter(|_| super::paging::is_url(at)).zip(self.configured.as_ref())
+    }
+}
+
+/// Returns the source partition of an endpoint and its stored position. `legacy` is the partition with the resolved URL.
+///
+/// Entries of earlier versions are moved to partitions without secrets. Each is written before the old one is deleted, so a
+/// crash in between loses nothing.
+pub(super) fn locate(
+    context: &dyn SourceTaskContext,
+    legacy: &SourcePartition,
+    secrets: &UrlSecrets,
+) -> Result<(SourcePartition, Option<Position>)> {
+    let stored = |partition: &SourcePartition| Ok(context.offsets(std::slice::from_ref(partition))?.pop().flatten());
+    let with_url = |url: String| {
+        let mut partition = legacy.clone();
+        partition.insert(URL.to_owned(), url.into());
+        partition
+    };
+    // castorm's partition is empty.
+    let Some(resolved) = legacy.get(URL).and_then(Json::as_str) else {
+        let offset: Result<Option<SourceOffset>> = stored(legacy);
+        return Ok((legacy.clone(), offset?.as_ref().map(Position::from_offset)));
+    };
+    let own = with_url(public_url(context.unresolved_value(URL).as_deref().map_or(resolved, str::trim)));
+    let mut entries = context.stored_offsets()?;
+    entries.retain(|(partition, _)| partition.get(ENTITY) == legacy.get(ENTITY) && *partition != own);
+    // The newest entry of a URL counts, and the one of the current URL most.
+    entries.reverse();
+    entries.sort_by_key(|(partition, _)| partition != legacy);
+    for (partition, offset) in &entries {
+        let Some(url) = partition.get(URL).and_then(Json::as_str) else { continue };
+        let public = public_url(url);
+        let target = if public == public_url(resolved) { own.clone() } else { with_url(public) };
+        if target == *partition {
+            continue;
+        }
+        if partition == legacy || stored(&target)?.is_none() {
+            let former = UrlSecrets::new(Url::parse(url).ok(), url.to_owned());
+            let secrets = if partition == legacy { secrets } else { &former };
+            context.store_offset(&target, Some(&secrets.offset(&Position::from_offset(offset))))?;
+        }
+        context.store_offset(partition, None)?;
+    }
+    let Some(offset) = stored(&own)? else { return Ok((own, None)) };
+    let position = secrets.position(&offset);
+    let hidden = secrets.offset(&position);
+    if hidden.get(super::position::AT).is_some_and(|at| at.as_str().is_some_and(|at| at.contains(HIDDEN)))
+        && hidden != offset
+    {
+        context.store_offset(&own, Some(&hidden))?;
+    }
+    Ok((own, Some(position)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_secrets_are_taken_out_of_a_url() {
+        for (url, expected) in [
+            (
+                "https://h:8/v1/items?sort_key=a&pageToken=${offset}",
+                "https://h:8/v1/items?sort_key=a&pageToken=${offset}",
+            ),
+            ("https://u:p@h/a@b?api_key=s&n=1", "https://h/a@b?api_key=[hidden]&n=1"),
+            (
+                "https://h/bot${file:/etc/bots:token}/x?key=${env:K}",
+                "https://h/bot${file:/etc/bots:token}/x?key=[hidden]",
+            ),
+            ("https://h/c?sp=r&se=2030&sig=s", "https://h/c?sp=r&se=[hidden]&sig=[hidden]"),
+        ] {
+            assert_eq!((public_url(url), public_url(expected)), (expected.to_owned(), expected.to_owned()));
+        }
+        let [one, other] = ["https://h/T0a1B2c3D4e5F6g7H8", "https://h/T0a1B2c3D4e5F6g7H9"].map(public_url);
+        assert!(one != other && !one.contains("T0a1") && public_url(&one) == one, "{one}");
+    }
+
+    #[test]
+    fn a_stored_next_page_gets_the_current_secrets() {
+        let of = |secret: &str| {
+            let url = format!("https://u:{secret}@h/{secret}/list?c={secret}&n=5").parse().ok();
+            UrlSecrets::new(url, "https://u:${env:S}@h/${env:S}/list?c=${env:S}&n=5".to_owned())
+        };
+        let at = Some("https://u:old@h/old/list?n=5&c=old&page_token=a%20b".to_owned());
+        let offset = of("old").offset(&Position { at, ..Position::default() });
+        assert_eq!(offset["offset"], "https://h/[hidden]/list?n=5&c=[hidden]&page_token=a%20b");
+        assert_eq!(of("new").position(&offset).at.unwrap(), "https://u:new@h/new/list?n=5&c=new&page_token=a%20b");
+    }
+}
