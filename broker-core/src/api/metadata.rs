@@ -48,7 +48,7 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
     MetadataResponse {
         brokers: brokers(services, ctx, &image),
         cluster_id: Some(image.cluster_id.to_string()),
-        controller_id: services.quorum.controller_id(),
+        controller_id: admin_node(services, &image),
         topics,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             services.authorizer.authorized_operations(&ctx.principal, Resource::CLUSTER)
@@ -57,6 +57,12 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
         },
         ..MetadataResponse::default()
     }
+}
+
+/// Where clients are to send admin requests: any node serves them. librdkafka does not ask again while it waits for a controller that is
+/// unknown or has just stopped, so this node stands in during an election.
+fn admin_node(services: &Services, image: &MetadataImage) -> i32 {
+    Some(services.quorum.controller_id()).filter(|id| image.is_active(*id)).unwrap_or(services.config.node_id)
 }
 
 /// Whether clients can reach the broker.
@@ -88,7 +94,7 @@ fn brokers(services: &Services, ctx: &RequestContext, image: &MetadataImage) -> 
 fn all_topics(services: &Services, ctx: &RequestContext, with_operations: bool) -> Vec<MetadataResponseTopic> {
     let image = services.quorum.image();
     let visible = |topic: &&Arc<TopicImage>| {
-        services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name))
+        services.authorizer.would_allow(&ctx.principal, Operation::Describe, Resource::topic(&topic.name))
     };
     image.topics().filter(visible).map(|topic| describe(services, ctx, topic, with_operations)).collect()
 }
@@ -132,7 +138,7 @@ async fn one_topic(
         let topic_authorized_operations = operations(services, ctx, &name, with_operations);
         return MetadataResponseTopic { topic_authorized_operations, ..refuse(Some(name), Uuid::nil(), code) };
     }
-    let allowed = services.authorizer.allows(&ctx.principal, Operation::Create, Resource::CLUSTER)
+    let allowed = services.authorizer.would_allow(&ctx.principal, Operation::Create, Resource::CLUSTER)
         || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(&name));
     if !allowed {
         return refuse(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);

@@ -108,6 +108,8 @@ pub struct ConsumerOptions {
     pub topics: Vec<String>,
     /// Topics by regular expression, instead of names; matched in full.
     pub topics_regex: Option<JavaRegex>,
+    /// Topics that `topics_regex` never matches.
+    pub excluded_topics: Vec<String>,
     /// `auto.offset.reset`.
     pub offset_reset: OffsetReset,
     /// `isolation.level=read_committed`.
@@ -118,10 +120,18 @@ pub struct ConsumerOptions {
     pub max_poll_records: usize,
     /// `session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`.
+    /// `heartbeat.interval.ms`. A rebalance lasts until every member has sent one, and the partitions of a task that moves wait for it.
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: how long the others wait for this member in a rebalance.
     pub rebalance_timeout: Duration,
+}
+
+impl ConsumerOptions {
+    /// Whether `topics_regex` selects `topic`. A pattern that takes too many steps on a name does not.
+    pub(crate) fn pattern_selects(&self, topic: &str) -> bool {
+        !self.excluded_topics.iter().any(|excluded| excluded == topic)
+            && self.topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
+    }
 }
 
 impl Default for ConsumerOptions {
@@ -132,12 +142,13 @@ impl Default for ConsumerOptions {
             instance_id: None,
             topics: Vec::new(),
             topics_regex: None,
+            excluded_topics: Vec::new(),
             offset_reset: OffsetReset::default(),
             read_committed: true,
             fetch_bytes: 1024 * 1024,
             max_poll_records: 10_000,
             session_timeout: Duration::from_secs(45),
-            heartbeat_interval: Duration::from_secs(3),
+            heartbeat_interval: Duration::from_millis(500),
             rebalance_timeout: Duration::from_secs(300),
         }
     }
@@ -197,8 +208,10 @@ pub struct GroupPosition {
     pub committed: Option<i64>,
     /// The first offset that there is.
     pub start: i64,
-    /// The offset behind the last record.
+    /// The offset after the last record that the consumer may read.
     pub end: i64,
+    /// The offset after the last record. It is beyond `end` while a transaction is open.
+    pub high_watermark: i64,
 }
 
 /// Consecutive records of one partition.

@@ -90,10 +90,22 @@ impl BusAdmin for NativeBus {
             let committed: HashMap<_, _> =
                 committed.into_iter().map(|found| ((found.topic, found.partition), found.offset)).collect();
             let starts = self.admin.list_offsets(&plain, EARLIEST, false).await.map_err(failed)?;
-            let ends = self.admin.list_offsets(&plain, LATEST, consumer.read_committed).await.map_err(failed)?;
-            let positions = plain.into_iter().zip(starts.into_iter().zip(ends)).map(|(key, (start, end))| {
+            // The high watermark first: a transaction that holds the end below it has then been open since before this call.
+            let watermarks = self.admin.list_offsets(&plain, LATEST, false).await.map_err(failed)?;
+            let mut ends = watermarks.clone();
+            if consumer.read_committed {
+                ends = self.admin.list_offsets(&plain, LATEST, true).await.map_err(failed)?;
+            }
+            let offsets = starts.into_iter().zip(ends).zip(watermarks);
+            let positions = plain.into_iter().zip(offsets).map(|(key, ((start, end), high_watermark))| {
                 let committed = committed.get(&key).copied();
-                GroupPosition { partition: TopicPartition { topic: key.0, partition: key.1 }, committed, start, end }
+                GroupPosition {
+                    partition: TopicPartition { topic: key.0, partition: key.1 },
+                    committed,
+                    start,
+                    end,
+                    high_watermark,
+                }
             });
             Ok(GroupPositions { partitions: positions.collect(), missing })
         })
@@ -152,12 +164,12 @@ impl BusAdmin for NativeBus {
 impl NativeBus {
     /// The topics that a consumer reads, as far as they exist.
     async fn topics_of(&self, consumer: &ConsumerOptions) -> Result<Vec<Topic>, ClientError> {
-        let Some(regex) = &consumer.topics_regex else {
+        if consumer.topics_regex.is_none() {
             let names: Vec<&str> = consumer.topics.iter().map(String::as_str).collect();
             return metadata::topics(&*self.transport, &names, false, super::CALL_DEADLINE).await;
-        };
+        }
         let all = self.admin.topics().await?;
-        Ok(all.into_iter().filter(|topic| !topic.internal && regex.matches(&topic.name).unwrap_or(false)).collect())
+        Ok(all.into_iter().filter(|topic| !topic.internal && consumer.pattern_selects(&topic.name)).collect())
     }
 
     async fn topic_names(&self) -> Result<Vec<TopicName>, ClientError> {

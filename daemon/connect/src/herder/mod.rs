@@ -11,6 +11,7 @@ mod events;
 mod fencing;
 mod handle;
 mod health_monitor;
+mod holds;
 mod model;
 mod offsets;
 mod operation;
@@ -28,10 +29,11 @@ mod workload;
 pub use error::HerderError;
 pub(crate) use events::EventLog;
 pub use handle::HerderHandle;
+pub use holds::{Holds, VALIDATION_LABEL};
 pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
 pub(crate) use positions::SinkPositions;
 pub(crate) use reports::TaskReports;
-pub(crate) use view::View;
+pub use view::View;
 pub(crate) use workload::Assignment;
 pub use workload::Workload;
 
@@ -135,8 +137,7 @@ impl Herder {
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
         let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));
-        let (clients, providers) = (self.options.clients.clone(), self.options.providers.clone());
-        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), clients, providers));
+        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), self.options.clone()));
         tokio::spawn(async move {
             actor.run().await;
             writer.abort();

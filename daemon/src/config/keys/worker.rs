@@ -42,7 +42,7 @@ keys! {
     SSL_PREFIX: Prefix = "ssl.", Kind::Prefix;
 
     /// Address of a listener of the schema registry alone, as HOST:PORT; without it the registry answers below
-    /// /registry of the REST API.
+    /// /registry of the REST API. It uses TLS if the REST listener does, unless it begins with http://.
     SCHEMA_REGISTRY_LISTEN: Option<Text> = "schema.registry.listen", Kind::Text;
 
     /// Whether the built-in schema registry runs. Unset: only with the broker of this process.
@@ -207,7 +207,7 @@ keys! {
     SESSION_TIMEOUT_MS: Duration = "session.timeout.ms", MILLIS, default "6000";
 
     /// Time between heartbeats of a worker; at most a third of the session.
-    HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "1500";
+    HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "500";
 
     /// Longest wait for all workers to join a rebalance.
     REBALANCE_TIMEOUT_MS: Duration = "rebalance.timeout.ms", MILLIS, default "60000";
@@ -235,4 +235,13 @@ keys! {
 
     /// Defaults of the connectors' admin clients.
     ADMIN_PREFIX: Prefix = "admin.", Kind::Prefix;
+    /// Host names that REST requests may use besides localhost, IP addresses and the listener's own; * allows all.
+    /// Unset: only a loopback listener without authentication checks names.
+    REST_ALLOWED_HOSTS: List = "rest.allowed.hosts", Kind::List;
+    /// The only files and directories that built-in connectors may use. Unset: all but the node's own.
+    FILE_ALLOWED_PATHS: List = "file.allowed.paths", Kind::List;
+    /// Connector classes that may not run, by any name that connector.class accepts.
+    CONNECTOR_CLASSES_DISABLED: List = "connector.classes.disabled", Kind::List;
+    /// Largest tasks.max of a connector.
+    TASKS_MAX_LIMIT: i64 = "tasks.max.limit", Kind::Integer(1, 100_000), default "1000";
 }
