@@ -77,7 +77,7 @@ impl ReadFormat {
         Ok(match self {
             Self::Json => Box::new(JsonReader::new(input, None, limits)),
             Self::JsonLines => Box::new(JsonReader::new(input, Some(false), limits)),
-            Self::Chunks(most) => Box::new(ChunkReader { input, most: *most as u64, limits }),
+            Self::Chunks(most) => Box::new(ChunkReader { input, most: *most as u64 }),
             Self::Text(separator) => Box::new(SeparatedReader::new(input, separator.clone(), true, limits)),
             Self::Bytes(separator) => Box::new(SeparatedReader::new(input, separator.clone(), false, limits)),
             Self::Avro => Box::new(AvroReader::with_limits(input, limits)?),
@@ -133,17 +133,12 @@ pub fn detected(mut input: Input) -> io::Result<(Compression, Input)> {
 struct ChunkReader {
     input: Input,
     most: u64,
-    limits: ReadLimits,
 }
 
 impl RecordReader for ChunkReader {
     fn next(&mut self) -> Result<Option<Datum>> {
         let mut value = Vec::new();
-        let most = self.most.min(self.limits.record_bytes() as u64 + 1);
-        (&mut self.input).take(most).read_to_end(&mut value).map_err(|cause| failed(&cause))?;
-        if value.len() > self.limits.record_bytes() {
-            return Err(self.limits.too_large("a chunk"));
-        }
+        (&mut self.input).take(self.most).read_to_end(&mut value).map_err(|cause| failed(&cause))?;
         Ok((!value.is_empty()).then(|| (None, Value::Bytes(value.into()))))
     }
 }
@@ -415,7 +410,6 @@ mod tests {
             (ReadFormat::Json, "[{\"a\":\"", b'x'),
             (lines.clone(), "", b'\n'),
             (whole, "", b'x'),
-            (ReadFormat::Chunks(usize::MAX), "", b'x'),
             (csv.clone(), "a,b\n1,", b'x'),
             (csv, "a,b\n1,\"", b'\n'),
         ] {

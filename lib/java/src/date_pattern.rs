@@ -42,12 +42,6 @@ pub enum PatternError {
     /// `X` is repeated more than three times.
     #[error("invalid ISO 8601 format: length={0}")]
     IsoZoneLength(usize),
-    /// `]` has no `[`.
-    #[error("Pattern invalid as it contains ] without previous [")]
-    UnopenedSection,
-    /// Optional sections allow too many combinations.
-    #[error("Too many optional sections")]
-    TooManySections,
 }
 
 /// Splits a pattern into fields and text. Letters are fields unless they are in single quotes, and two quotes are one literal

@@ -11,6 +11,20 @@ use crate::{
 /// Each optional section doubles the alternatives (invariant 9).
 const MAX_SECTIONS: usize = 8;
 
+/// Why a pattern is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimePatternError {
+    /// A letter or a quote is wrong.
+    #[error(transparent)]
+    Syntax(#[from] PatternError),
+    /// `]` has no `[`.
+    #[error("Pattern invalid as it contains ] without previous [")]
+    UnopenedSection,
+    /// Optional sections allow too many combinations.
+    #[error("more than {MAX_SECTIONS} optional sections")]
+    TooManySections,
+}
+
 /// A pattern such as `uuuu-MM-dd'T'HH:mm:ss[.SSS]X`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimePattern {
@@ -20,20 +34,20 @@ pub struct TimePattern {
 
 impl TimePattern {
     /// Parses a pattern.
-    pub fn parse_pattern(pattern: &str) -> Result<Self, PatternError> {
+    pub fn parse_pattern(pattern: &str) -> Result<Self, TimePatternError> {
         // Each character, with a bit for each section that it is in.
         let (mut characters, mut open, mut sections, mut quoted) = (Vec::new(), Vec::new(), 0, false);
         for c in pattern.chars() {
             quoted ^= c == '\'';
             let c = match c {
-                '[' if !quoted && sections == MAX_SECTIONS => return Err(PatternError::TooManySections),
+                '[' if !quoted && sections == MAX_SECTIONS => return Err(TimePatternError::TooManySections),
                 '[' if !quoted => {
                     open.push(1_u32 << sections);
                     sections += 1;
                     continue;
                 }
                 ']' if !quoted => {
-                    open.pop().ok_or(PatternError::UnopenedSection)?;
+                    open.pop().ok_or(TimePatternError::UnopenedSection)?;
                     continue;
                 }
                 'u' if !quoted => 'y',
@@ -72,7 +86,7 @@ mod tests {
             let time = TimePattern::parse_pattern(pattern).unwrap().parse(text).unwrap();
             assert_eq!(timestamp_text(time.local_ms - time.offset_ms.unwrap_or(0)), expected);
         }
-        assert_eq!(TimePattern::parse_pattern("yyyy]"), Err(PatternError::UnopenedSection));
-        assert_eq!(TimePattern::parse_pattern(&"[y]".repeat(9)), Err(PatternError::TooManySections));
+        assert_eq!(TimePattern::parse_pattern("yyyy]"), Err(TimePatternError::UnopenedSection));
+        assert_eq!(TimePattern::parse_pattern(&"[y]".repeat(9)), Err(TimePatternError::TooManySections));
     }
 }

@@ -138,7 +138,9 @@ pub(super) fn locate(
     legacy: &SourcePartition,
     secrets: &UrlSecrets,
 ) -> Result<(SourcePartition, Option<Position>)> {
-    let stored = |partition: &SourcePartition| Ok(context.offsets(std::slice::from_ref(partition))?.pop().flatten());
+    let stored = |partition: &SourcePartition| {
+        context.offsets(std::slice::from_ref(partition)).map(|mut found| found.pop().flatten())
+    };
     let with_url = |url: String| {
         let mut partition = legacy.clone();
         partition.insert(URL.to_owned(), url.into());
@@ -146,8 +148,7 @@ pub(super) fn locate(
     };
     // castorm's partition is empty.
     let Some(resolved) = legacy.get(URL).and_then(Json::as_str) else {
-        let offset: Result<Option<SourceOffset>> = stored(legacy);
-        return Ok((legacy.clone(), offset?.as_ref().map(Position::from_offset)));
+        return Ok((legacy.clone(), stored(legacy)?.as_ref().map(Position::from_offset)));
     };
     let own = with_url(public_url(context.unresolved_value(URL).as_deref().map_or(resolved, str::trim)));
     let mut entries = context.stored_offsets()?;

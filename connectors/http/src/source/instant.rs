@@ -55,7 +55,7 @@ pub(super) fn zone(text: &str) -> Option<i64> {
     };
     let digits = rest.replace(':', "");
     let (hours, minutes) = (digits.get(..2)?.parse::<i64>().ok()?, digits.get(2..)?);
-    let minutes = if minutes.is_empty() { 0 } else { minutes.parse::<u8>().ok()?.into() };
+    let minutes = if minutes.is_empty() { 0 } else { i64::from(minutes.parse::<u8>().ok()?) };
     Some(sign * (hours * 60 + minutes) * 60_000)
 }
 

@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_block_is_not_decompressed_beyond_its_limit() {
-        let packed = zstd::encode_all(&[0; 100_000][..], 1).unwrap();
+        let packed = zstd::encode_all(io::repeat(0).take(100_000), 1).unwrap();
         let error = decompressed(Codec::Zstandard, packed, 99_999).unwrap_err().to_string();
         assert!(error.contains("an Avro block has more than 99999 bytes"), "{error}");
     }

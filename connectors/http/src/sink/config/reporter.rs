@@ -87,7 +87,7 @@ impl ReporterKeys {
     /// `connector` is the connector's name.
     pub(super) fn reporter(&self, connector: &str) -> Reporter {
         let is_enabled = self.servers.as_ref().is_some_and(|servers| !servers.is_empty());
-        let topic = |name: &str, partitions, replicas: Option<i32>, key, value| {
+        let topic = |name: &str, partitions: i32, replicas: Option<i32>, key: Format, value: Format| {
             let replication_factor =
                 replicas.and_then(|replicas| i16::try_from(replicas).ok()).filter(|replicas| *replicas > 0);
             (is_enabled && !name.is_empty()).then(|| ReportTopic {
