@@ -1,7 +1,7 @@
 //! The seams to the operating system: time, randomness, disk, network, threads and signals.
 //!
 //! Everything else in the workspace reaches the machine through an [`Env`], so that a whole broker can run in one thread on a simulated
-//! clock and a simulated disk ([`sim`]) with the same seed giving the same trace. This is the only crate that names `std::fs`, sockets,
+//! clock, disk and network ([`sim`]) with the same seed giving the same trace. This is the only crate that names `std::fs`, sockets,
 //! threads, `Instant::now`, `SystemTime` or a source of entropy.
 
 #![allow(clippy::disallowed_methods, reason = "this crate is where the banned operating-system calls live")]

@@ -40,6 +40,8 @@ pub enum IoClass {
     Read,
     /// Retention, cleaning, checkpoints, recovery.
     Maintenance,
+    /// The log and the snapshots of the metadata quorum. Elections wait for these jobs, so they must not queue behind compaction.
+    Consensus,
     /// Work on data in memory that takes longer than a task of the async runtime may.
     Compute,
 }

@@ -25,6 +25,8 @@ const MAX_SLICES: usize = 1024;
 const SYNC_THREADS: usize = 8;
 const READ_THREADS: usize = 4;
 const MAINTENANCE_THREADS: usize = 2;
+/// One for the log and one for a snapshot.
+const CONSENSUS_THREADS: usize = 2;
 const COMPUTE_THREADS: usize = 2;
 /// Without a free descriptor an operation tries again so often, ...
 const DESCRIPTOR_TRIES: u32 = 500;
@@ -37,6 +39,7 @@ pub struct RealDisk {
     sync: Pool,
     read: Pool,
     maintenance: Pool,
+    consensus: Pool,
     compute: Pool,
     relief: Mutex<Option<Relief>>,
 }
@@ -49,6 +52,7 @@ impl RealDisk {
             sync: Pool::new("log-sync", SYNC_THREADS),
             read: Pool::new("log-read", READ_THREADS),
             maintenance: Pool::new("log-maint", MAINTENANCE_THREADS),
+            consensus: Pool::new("raft-disk", CONSENSUS_THREADS),
             compute: Pool::new("log-compute", COMPUTE_THREADS),
             relief: Mutex::new(None),
         }
@@ -208,6 +212,7 @@ impl Disk for RealDisk {
             IoClass::Sync => self.sync.submit(job),
             IoClass::Read => self.read.submit(job),
             IoClass::Maintenance => self.maintenance.submit(job),
+            IoClass::Consensus => self.consensus.submit(job),
             IoClass::Compute => self.compute.submit(job),
         }
     }
@@ -314,5 +319,17 @@ mod tests {
         assert_eq!(crate::disk::run(&disk, IoClass::Append { lane: 3 }, || 42).await, Ok(42));
         let lost: Result<(), _> = crate::disk::run(&disk, IoClass::Sync, || panic!("expected by the test")).await;
         assert!(lost.is_err());
+    }
+
+    #[tokio::test]
+    async fn consensus_jobs_do_not_wait_for_maintenance() {
+        let disk = RealDisk::new();
+        let mut releases = Vec::new();
+        for _ in 0..MAINTENANCE_THREADS {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            disk.submit(IoClass::Maintenance, Box::new(move || released.recv().unwrap_or_default()));
+            releases.push(release);
+        }
+        assert_eq!(crate::disk::run(&disk, IoClass::Consensus, || 7).await, Ok(7));
     }
 }

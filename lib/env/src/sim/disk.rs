@@ -39,6 +39,8 @@ pub struct SimFaults {
     pub refuse_truncations: u32,
     /// Append jobs wait while this is set: a disk that hangs.
     pub stall_appends: bool,
+    /// All jobs that use the disk wait while this is set.
+    pub stall_all: bool,
     /// Files whose path ends with this can't be opened, for lack of permission.
     pub deny: Option<String>,
     /// Files that may be open at once; opening one more fails with EMFILE.
@@ -378,13 +380,16 @@ impl Disk for SimDisk {
         let micros = match class {
             IoClass::Append { .. } => self.inner.rng.below(300),
             IoClass::Sync => 200 + self.inner.rng.below(10_000),
-            IoClass::Read | IoClass::Maintenance | IoClass::Compute => self.inner.rng.below(1000),
+            IoClass::Read | IoClass::Maintenance | IoClass::Consensus | IoClass::Compute => self.inner.rng.below(1000),
         };
         let inner = Arc::clone(&self.inner);
         tokio::spawn(async move {
             crate::time::sleep(Duration::from_micros(micros)).await;
             while matches!(class, IoClass::Append { .. }) && inner.faults.lock().stall_appends {
                 crate::time::sleep(Duration::from_millis(1)).await;
+            }
+            while class != IoClass::Compute && inner.faults.lock().stall_all {
+                crate::time::sleep(Duration::from_millis(50)).await;
             }
             if !inner.dead.load(Ordering::SeqCst) {
                 job();

@@ -1,13 +1,16 @@
-//! Simulated time and disk for seeded tests of whole nodes. Use under a current-thread tokio runtime with its clock paused.
+//! Simulated time, disk and network for seeded tests of whole nodes. Use under a current-thread tokio runtime with its clock paused.
 
 mod disk;
 mod file_system;
+mod network;
 mod tree;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 pub use disk::{SimDisk, SimFaults};
+pub use network::{SimHost, SimNetwork};
+pub(crate) use network::{SimListener, SimSocket};
 
 use crate::clock::Clock;
 use crate::rng::SeededRng;

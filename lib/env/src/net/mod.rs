@@ -1,26 +1,32 @@
-//! Sockets: tokio's, with sendfile from a [`DiskFile`].
+//! Sockets, real or simulated, with sendfile from a [`DiskFile`].
+
+mod socket;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::io::Interest;
-pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-pub use tokio::net::{TcpListener, TcpStream};
 
+use self::socket::Backend;
+pub use self::socket::{TcpListener, TcpStream};
 use crate::disk::DiskFile;
+use crate::sim::SimHost;
 
 /// One sendfile call moves at most this, so that a large answer leaves the runtime's thread to others now and then.
 const SENDFILE_CHUNK: u64 = 512 * 1024;
 
 /// Binds a listener (call it on a runtime) with `SO_REUSEADDR`, `SO_KEEPALIVE` and a deep backlog.
 pub fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+    if let Some(host) = SimHost::current() {
+        return host.listen(address).map(|listener| TcpListener(Backend::Sim(listener)));
+    }
     let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4()? } else { tokio::net::TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     // Accepted sockets inherit it: a peer whose machine vanished is noticed in the end.
     socket.set_keepalive(true)?;
     socket.bind(address)?;
-    socket.listen(backlog)
+    socket.listen(backlog).map(|listener| TcpListener(Backend::Real(listener)))
 }
 
 /// The first address of a host name or literal address; empty is all interfaces.
@@ -37,6 +43,10 @@ pub fn host_name() -> String {
 /// Whether the peer has closed its side of the connection, for as far as the system has told so far. What it sent before
 /// may be unread still.
 pub async fn is_read_closed(stream: &TcpStream) -> bool {
+    let stream = match &stream.0 {
+        Backend::Real(real) => real,
+        Backend::Sim(sim) => return sim.is_read_closed(),
+    };
     let ready = stream.ready(Interest::READABLE);
     let now = std::future::ready(());
     tokio::select! {
@@ -46,8 +56,8 @@ pub async fn is_read_closed(stream: &TcpStream) -> bool {
     }
 }
 
-/// Sends `len` bytes of `file` from `offset` without copying them through the process. Fails with `Unsupported` where the file has no
-/// descriptor (simulation) and with `UnexpectedEof` where the file was cut meanwhile: then the peer has part of an answer and the
+/// Sends `len` bytes of `file` from `offset` without copying them through the process. Fails with `Unsupported` for a simulated file
+/// on a real socket, and with `UnexpectedEof` where the file was cut meanwhile: then the peer has part of an answer and the
 /// connection must be closed. Pages that are not in memory block the calling thread: have cold ranges read ahead first. `progress` grows by
 /// what is sent, for those who watch over it.
 pub async fn sendfile(
@@ -57,6 +67,12 @@ pub async fn sendfile(
     len: u64,
     progress: &AtomicU64,
 ) -> io::Result<()> {
+    let Backend::Real(stream) = &stream.0 else {
+        let mut bytes = vec![0; len as usize];
+        file.read_exact_at(&mut bytes, offset)?;
+        progress.fetch_add(stream.try_write(&bytes)? as u64, Ordering::Relaxed);
+        return Ok(());
+    };
     let descriptor = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
     let (mut position, end) = (offset, offset.saturating_add(len));
     while position < end {
