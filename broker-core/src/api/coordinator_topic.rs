@@ -14,7 +14,7 @@ use crate::coordinator::runtime::{CoordinatorLog, LogChunk, LogFault};
 use crate::coordinator::transaction::{TRANSACTIONS_TOPIC, WeakTransactionCoordinator};
 use crate::log::{AppendOrigin, FrameRoom, ValidationError};
 use crate::quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum};
-use crate::replica::{AppendRules, Partition, ReadWish, ReplicaError, ReplicaManager, TopicRef};
+use crate::replica::{AppendRules, Partition, ReadOptions, ReplicaError, ReplicaManager, TopicRef};
 
 /// Bytes read at a time when groups are loaded.
 const READ_BYTES: usize = 1 << 20;
@@ -63,8 +63,8 @@ impl CoordinatorTopic {
         let partition = self.partition(index).await?;
         let position = partition.position();
         let offset = offset.max(position.log_start_offset);
-        let wish = ReadWish { max_bytes: READ_BYTES, at_least_one: true, from_files: false };
-        let Some(read) = partition.read(offset, wish).await.map_err(unavailable)? else {
+        let options = ReadOptions { max_bytes: READ_BYTES, at_least_one: true, from_files: false };
+        let Some(read) = partition.read(offset, options).await.map_err(unavailable)? else {
             return Ok(LogChunk { next_offset: offset, end_offset: position.high_watermark, ..Default::default() });
         };
         let batches = partition.log().materialise(read.data).await.map_err(|e| unavailable(e.into()))?;

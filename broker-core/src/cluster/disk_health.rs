@@ -51,17 +51,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
         let _ = cluster.founded.subscribe().wait_for(|founded| *founded).await;
         let mut stalls = Stalls::default();
         loop {
-            let mut probe = std::pin::pin!(is_any_full(&cluster.logs));
-            let mut checks = 0;
-            let is_full = loop {
-                if let Ok(is_full) = timeout(INTERVAL, &mut probe).await {
-                    break is_full;
-                }
-                checks += 1;
-                if checks >= HUNG_AFTER {
-                    report(&cluster, DiskHealth::Hung);
-                }
-            };
+            let is_full = is_any_full(&cluster.logs, || report(&cluster, DiskHealth::Hung)).await;
             let logs = cluster.logs.partitions();
             let waiting = logs.iter().filter(|log| log.is_syncing() && log.durable_end_offset() < log.log_end_offset());
             let stall = stalls.check(waiting.map(|log| (log.topic_partition().clone(), log.durable_end_offset())));
@@ -85,12 +75,28 @@ fn has_failed(logs: &LogManager) -> bool {
     logs.log_dirs().iter().any(|(dir, _)| dir.offline_cause().is_some())
 }
 
-async fn is_any_full(logs: &LogManager) -> bool {
+async fn is_any_full(logs: &LogManager, on_hang: impl Fn()) -> bool {
     let mut is_full = false;
     for (dir, _) in logs.log_dirs() {
-        is_full |= dir.probe_is_full().await;
+        is_full |= await_probe(dir.clone().probe_is_full(), || dir.append_jobs(), &on_hang).await;
     }
     is_full
+}
+
+/// Waits for a probe that queues behind other jobs, and calls `on_hang` while the count of `finished_jobs` stalls. A long queue is no hang.
+async fn await_probe<T>(probe: impl Future<Output = T>, finished_jobs: impl Fn() -> u64, on_hang: impl Fn()) -> T {
+    let mut probe = std::pin::pin!(probe);
+    let mut checks = 0;
+    loop {
+        let before = finished_jobs();
+        if let Ok(result) = timeout(INTERVAL, &mut probe).await {
+            return result;
+        }
+        checks = if finished_jobs() == before { checks + 1 } else { 0 };
+        if checks >= HUNG_AFTER {
+            on_hang();
+        }
+    }
 }
 
 fn report(cluster: &Cluster, health: DiskHealth) {
@@ -128,6 +134,16 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_behind_a_moving_queue_is_no_hang() {
+        for (is_moving, is_hung) in [(true, false), (false, true)] {
+            let (start, reported) = (levada_env::Instant::now(), std::cell::Cell::new(false));
+            let finished_jobs = || if is_moving { start.elapsed().as_secs() } else { 0 };
+            await_probe(sleep(3 * HUNG_AFTER * INTERVAL), finished_jobs, || reported.set(true)).await;
+            assert_eq!(reported.get(), is_hung);
+        }
+    }
 
     #[test]
     fn a_busy_log_is_stalled_only_while_its_durable_end_does_not_move() {

@@ -10,28 +10,28 @@ use crate::replica::state::IsrAnswer;
 /// Most sets that change at a time.
 const AT_ONCE: usize = 1000;
 
-struct Wish {
+struct Request {
     change: IsrChange,
     answer: oneshot::Sender<IsrAnswer>,
 }
 
-/// Where wishes for in-sync sets go.
-pub(super) struct IsrChanges(mpsc::Sender<Wish>);
+/// The queue of ISR change requests.
+pub(super) struct IsrChanges(mpsc::Sender<Request>);
 
 impl IsrChanges {
-    /// Carries wishes out until this is dropped.
+    /// Submits requests until this is dropped.
     pub(super) fn start(quorum: QuorumHandle, rules: ConfiguredRules) -> Self {
-        let (wishes, queue) = mpsc::channel(AT_ONCE);
+        let (requests, queue) = mpsc::channel(AT_ONCE);
         tokio::spawn(run(quorum, rules, queue));
-        Self(wishes)
+        Self(requests)
     }
 
     /// Asks for one set.
     pub(super) fn alter(&self, change: IsrChange) -> impl Future<Output = IsrAnswer> + Send + use<> {
-        let wishes = self.0.clone();
+        let requests = self.0.clone();
         async move {
             let (answer, answered) = oneshot::channel();
-            if wishes.send(Wish { change, answer }).await.is_err() {
+            if requests.send(Request { change, answer }).await.is_err() {
                 return IsrAnswer::Lost;
             }
             answered.await.unwrap_or(IsrAnswer::Lost)
@@ -39,24 +39,24 @@ impl IsrChanges {
     }
 }
 
-async fn run(quorum: QuorumHandle, rules: ConfiguredRules, mut queue: mpsc::Receiver<Wish>) {
-    let mut wishes = Vec::new();
-    while queue.recv_many(&mut wishes, AT_ONCE).await > 0 {
-        let answers = decide(&quorum, &rules, &wishes).await;
-        for (wish, answer) in wishes.drain(..).zip(answers) {
+async fn run(quorum: QuorumHandle, rules: ConfiguredRules, mut queue: mpsc::Receiver<Request>) {
+    let mut requests = Vec::new();
+    while queue.recv_many(&mut requests, AT_ONCE).await > 0 {
+        let answers = decide(&quorum, &rules, &requests).await;
+        for (request, answer) in requests.drain(..).zip(answers) {
             // Who asked may have stopped leading.
-            let _ = wish.answer.send(answer);
+            let _ = request.answer.send(answer);
         }
     }
 }
 
-async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, wishes: &[Wish]) -> Vec<IsrAnswer> {
+async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Request]) -> Vec<IsrAnswer> {
     let decided = change(quorum, |image| {
         let mut image = image.clone();
         let mut records = Vec::new();
-        let answers: Vec<IsrAnswer> = wishes
+        let answers: Vec<IsrAnswer> = requests
             .iter()
-            .map(|wish| match alter_isr(&image, rules, &wish.change) {
+            .map(|request| match alter_isr(&image, rules, &request.change) {
                 Ok(record) => {
                     let partition = partition_of(&record);
                     image.apply_all(std::slice::from_ref(&record));
@@ -75,7 +75,7 @@ async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, wishes: &[Wish])
         Ok((answers, _)) => answers,
         Err(error) => {
             tracing::debug!(%error, "in-sync sets are not changed now");
-            wishes.iter().map(|_| IsrAnswer::Lost).collect()
+            requests.iter().map(|_| IsrAnswer::Lost).collect()
         }
     }
 }

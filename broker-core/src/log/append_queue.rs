@@ -221,6 +221,7 @@ impl Inner {
             }
             self.write_chunk(&mut writer, &mut chunk);
         }
+        self.log_dir.count_append_job();
         let mut pending = self.pending.lock();
         pending.running = !pending.queue.is_empty();
         if pending.running {

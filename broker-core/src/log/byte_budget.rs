@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_comes_first_is_served_first_and_the_largest_wish_is_met_alone() {
+    async fn requests_are_served_in_order_and_an_oversized_one_runs_alone() {
         let budget = ByteBudget::new(10 << 10);
         let first = budget.take(6 << 10).await.unwrap();
         let mut large = tokio::spawn({

@@ -56,6 +56,8 @@ pub struct LogDir {
     offline: RwLock<Option<Arc<str>>>,
     offline_listener: OnceLock<OfflineListener>,
     refused: AtomicU64,
+    /// Append jobs that have ended.
+    append_jobs: AtomicU64,
     /// When a write was last refused for lack of space.
     last_refused: Mutex<Option<Instant>>,
     /// When a full disk was last told of; `None` while there is space.
@@ -97,6 +99,7 @@ impl LogDir {
             offline: RwLock::new(None),
             offline_listener: OnceLock::new(),
             refused: AtomicU64::new(0),
+            append_jobs: AtomicU64::new(0),
             last_refused: Mutex::new(None),
             told_full: Mutex::new(None),
             cleaning: Cleaning::new(options.cleaner_bytes),
@@ -160,6 +163,15 @@ impl LogDir {
     pub(crate) async fn probe_is_full(self: Arc<Self>) -> bool {
         let (disk, class) = (self.env.disk.clone(), IoClass::Append { lane: self.lane });
         levada_env::disk::run(&*disk, class, move || self.is_refusing()).await.unwrap_or(false)
+    }
+
+    /// Grows while the append thread makes progress. A probe that waits meanwhile is only queued.
+    pub(crate) fn append_jobs(&self) -> u64 {
+        self.append_jobs.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_append_job(&self) {
+        self.append_jobs.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether `bytes` more may be written. Ordinary topics leave the reserve alone, the broker's own topics the last part of it.

@@ -10,6 +10,7 @@ pub(super) struct Divergence {
     pub(super) high_watermark: i64,
     /// Up to here the follower, as a former leader, may have acknowledged `acks=1`.
     pub(super) acknowledged_end_offset: i64,
+    /// How far the leader's log may be committed.
     pub(super) leader_high_watermark: i64,
     /// Where the follower's epochs end in the leader's log. If that is not below the follower's high watermark, compaction may only have
     /// removed an epoch there.

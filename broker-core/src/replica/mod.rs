@@ -35,6 +35,6 @@ pub(crate) use fetch_signal::Watch;
 pub(crate) use fetch_signal::{FetchSignal, GrowthMark};
 pub(crate) use isr::FollowerId;
 pub(crate) use manager::{ReplicaManager, TopicRef};
-pub(crate) use partition::{AppendRules, Partition, PendingAppend, PendingDeletion, ReadWish, Reader};
+pub(crate) use partition::{AppendRules, Partition, PendingAppend, PendingDeletion, ReadOptions, Reader};
 pub(crate) use repair::{incomplete_replicas, log_positions};
 pub(crate) use roles::ReplicaContext;

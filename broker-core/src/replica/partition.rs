@@ -72,7 +72,7 @@ pub enum Reader {
 
 /// How much to read.
 #[derive(Debug, Clone, Copy)]
-pub struct ReadWish {
+pub struct ReadOptions {
     /// Bytes wanted at most.
     pub max_bytes: usize,
     /// The first batch even if it is larger.
@@ -196,6 +196,20 @@ impl Partition {
         self.high_watermark().max(self.epoch_start.load(Ordering::Acquire))
     }
 
+    /// Whether other brokers hold the partition too.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.has_followers.load(Ordering::Acquire)
+    }
+
+    /// The high watermark to report to a follower whose epochs end at `epoch_end_offset` in this log.
+    ///
+    /// After a crash the high watermark is a checkpoint's, so records of earlier leaders above it may be committed. If some are of epochs
+    /// that the follower lacks, it must not take over, which would discard them (invariant 1): see [`super::divergence`].
+    pub(crate) fn high_watermark_for_diverged(&self, epoch_end_offset: i64) -> i64 {
+        let has_later_epochs = self.epoch_start.load(Ordering::Acquire) > epoch_end_offset;
+        if has_later_epochs { self.consumer_end() } else { self.high_watermark() }
+    }
+
     /// Fails if the high watermark may be lower than one that clients have seen: this leader is too new (KIP-207), or it is cut off and
     /// may have a successor.
     pub(crate) async fn check_end_is_current(&self) -> Result<(), ReplicaError> {
@@ -317,8 +331,8 @@ impl Partition {
 
     /// Read whole batches from `offset` on, below the high watermark. An offset between the high watermark and the log's
     /// end gives nothing yet.
-    pub async fn read(&self, offset: i64, wish: ReadWish) -> Result<Option<LogRead>, ReplicaError> {
-        self.read_as(Reader::Consumer, offset, wish).await
+    pub async fn read(&self, offset: i64, options: ReadOptions) -> Result<Option<LogRead>, ReplicaError> {
+        self.read_as(Reader::Consumer, offset, options).await
     }
 
     /// The same as far as `reader` may see.
@@ -326,7 +340,7 @@ impl Partition {
         &self,
         reader: Reader,
         offset: i64,
-        wish: ReadWish,
+        options: ReadOptions,
     ) -> Result<Option<LogRead>, ReplicaError> {
         let position = self.position();
         let log_end_offset = self.log.log_end_offset();
@@ -346,8 +360,8 @@ impl Partition {
         if offset >= end_offset {
             return Ok(None);
         }
-        let limits = ReadLimits { max_bytes: wish.max_bytes, end_offset, at_least_one: wish.at_least_one };
-        let read = if wish.from_files {
+        let limits = ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one };
+        let read = if options.from_files {
             self.log.read_from_files(offset, limits).await
         } else {
             self.log.read(offset, limits).await

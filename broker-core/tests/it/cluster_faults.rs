@@ -10,7 +10,7 @@ use levada_wire::messages::elect_leaders::ElectLeadersRequest;
 use uuid::Uuid;
 
 use crate::machines::{Backup, Machines, eventually};
-use crate::support::{TestBroker, fetch_request, one_partition};
+use crate::support::{TestBroker, fetch_request, one_partition, records_of};
 
 const MIN_ONE: [(&str, &str); 1] = [("min.insync.replicas", "1")];
 
@@ -110,6 +110,32 @@ async fn a_follower_replaces_a_leader_that_lacks_committed_records() {
     nodes.start(&[2]).await;
     nodes.serves(topic, 0..6).await;
     nodes.in_sync(topic).await;
+}
+
+#[tokio::test]
+async fn records_committed_after_a_loss_survive_a_crash_and_the_return_of_the_old_replica() {
+    let mut nodes = Machines::three().await;
+    let topic = nodes.create("t", &[1, 2, 3], &[]).await;
+    nodes.write(topic, 0..2).await;
+    nodes.in_sync(topic).await;
+    nodes[1].stop().await;
+    nodes.write(topic, 2..6).await;
+    nodes[3].stop().await;
+    nodes[2].kill().await;
+    // Now only node 3 has the values 2 to 5, and it knows that they are committed.
+    let mut files = nodes[2].backup();
+    files.retain(|path, _| !path.parent().unwrap().ends_with("t-0"));
+    nodes[2].restore(&files);
+    nodes.start(&[1, 2]).await;
+    if nodes.image().topic_by_id(topic).unwrap().partitions[0].leader == -1 {
+        elect_uncleanly(&nodes, topic).await;
+    }
+    nodes.write(topic, 10..12).await;
+    // The checkpoint of the high watermark is from before these writes, unless the machine is slow.
+    nodes.power_cut().await;
+    nodes.start(&[1, 3]).await;
+    nodes.write(topic, 12..13).await;
+    nodes.serves(topic, [0, 1, 10, 11, 12]).await;
 }
 
 /// Asks for unclean elections until the topic has a leader.
@@ -293,6 +319,30 @@ async fn a_damaged_leader_is_repaired_and_its_hole_does_not_spread() {
         eventually("the damaged replica is copied again", async || has_first_record(1).then_some(())).await;
         nodes.in_sync(topic).await;
     }
+}
+
+#[tokio::test]
+async fn a_follower_that_finds_damage_while_in_sync_is_copied_again() {
+    let mut nodes = Machines::three().await;
+    let topic = nodes.create("t", &[1, 2, 3], &[]).await;
+    nodes.write(topic, 0..5).await;
+    nodes.in_sync(topic).await;
+    // After a restart the records are read from the file.
+    nodes[3].stop().await;
+    nodes.start(&[3]).await;
+    nodes.in_sync(topic).await;
+    let segment = nodes[3].config().log_dir.join("t-0/00000000000000000000.log");
+    nodes[3].disk.edit(&segment, |bytes| bytes[65] ^= 1).unwrap();
+    let mut request = fetch_request(topic, &[(0, 0)], 0);
+    request.rack_id = "near-the-follower".to_owned();
+    eventually("the follower serves its first record again", async || {
+        let records = records_of(&one_partition(nodes[3].ask(request.clone()).await));
+        (records.first()?.offset == 0 && records[0].value.as_deref() == Some(b"0")).then_some(())
+    })
+    .await;
+    nodes.in_sync(topic).await;
+    nodes[3].stop().await;
+    assert!(nodes[3].backup().keys().any(|path| path.to_string_lossy().contains("-stray/")), "the damaged log is kept");
 }
 
 #[tokio::test]

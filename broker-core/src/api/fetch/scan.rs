@@ -12,7 +12,7 @@ use crate::api::error_map::ToErrorCode;
 use crate::api::new_leader;
 use crate::api::response_memory::HeldMemory;
 use crate::log::{LogError, LogRead, PartitionLog, ReadData};
-use crate::replica::{GrowthMark, Partition, ReadWish, Reader, ReplicaError, TopicRef};
+use crate::replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
 
 /// What a slice takes beside its bytes.
 const SLICE_OVERHEAD: usize = 64;
@@ -137,6 +137,9 @@ impl Fetch {
                 if first {
                     partition.follower_is_at(follower, wanted.log_start_offset, wanted.fetch_offset, log_end);
                 }
+            } else if !first && reading.records.is_empty() && self.may_have_successor(&partition) {
+                // Only after the wait, so that consumers do not spin while the cluster has no majority.
+                return Err(ReplicaError::NotLeader);
             }
         }
         if self.read_committed {
@@ -150,10 +153,21 @@ impl Fetch {
         }
         data.records = Some(reading.records);
         let position = partition.position();
-        data.high_watermark = position.high_watermark;
+        data.high_watermark = match data.diverging_epoch.end_offset {
+            end_offset if end_offset >= 0 && self.follower.is_some() => {
+                partition.high_watermark_for_diverged(end_offset)
+            }
+            _ => position.high_watermark,
+        };
         data.last_stable_offset = position.last_stable_offset;
         data.log_start_offset = position.log_start_offset;
         Ok((data, reading.counted, Some(Watched { partition, since, room: reading.room })))
+    }
+
+    /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error makes a consumer
+    /// look for that one.
+    fn may_have_successor(&self, partition: &Partition) -> bool {
+        partition.is_replicated() && self.services.cluster.quorum_problem().is_some()
     }
 
     fn failure(&self, wanted: &Wanted, error: &ReplicaError) -> PartitionData {
@@ -194,12 +208,12 @@ async fn read(
     if max_bytes == 0 && !left.at_least_one {
         return Ok(Reading { room: 1, ..Reading::default() });
     }
-    let wish = ReadWish { max_bytes, at_least_one: left.at_least_one, from_files: false };
-    let mut read = partition.read_as(reader, wanted.fetch_offset, wish).await?;
+    let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
+    let mut read = partition.read_as(reader, wanted.fetch_offset, options).await?;
     if let Some(found) = &read
         && !memory.try_add(memory_of(&found.data))
     {
-        read = partition.read_as(reader, wanted.fetch_offset, ReadWish { from_files: true, ..wish }).await?;
+        read = partition.read_as(reader, wanted.fetch_offset, ReadOptions { from_files: true, ..options }).await?;
     }
     let Some(read) = read else { return Ok(Reading { room: max_bytes.max(1) as u64, ..Reading::default() }) };
     let bytes = read.data.len();

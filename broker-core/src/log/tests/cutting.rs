@@ -113,3 +113,27 @@ async fn a_deleted_partition_is_gone_at_once_and_its_files_later() {
     levada_env::time::sleep(Duration::from_secs(70)).await;
     assert_eq!(left(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tail_is_copied_aside_only_if_half_of_the_reserve_stays_free() {
+    let sim = levada_env::sim::SimEnv::new(16);
+    let manager = LogManager::open(sim.env(), LogManagerOptions { reserve_bytes: 40_000, ..options() }).await.unwrap();
+    let log = manager.create(partition(), None, small_segments()).await.unwrap();
+    fill(&log, 0, 40).await;
+    let leave_free = |bytes: u64| {
+        sim.disk.faults(|faults| faults.capacity = Some(1 << 30));
+        let used = (1 << 30) - sim.disk.available_space(log.dir()).unwrap();
+        sim.disk.faults(|faults| faults.capacity = Some(used + bytes));
+    };
+    let entries = || sim.disk.read_dir(log.dir().parent().unwrap()).unwrap();
+    let before = entries();
+    leave_free(20_000 + log.size() - 1);
+    assert!(matches!(log.copy_tail_aside(0).await, Err(LogError::StorageFull { .. })));
+    assert_eq!(entries(), before);
+    assert_values(&log, 0, 40).await;
+
+    leave_free(20_000 + log.size());
+    let dir = log.copy_tail_aside(0).await.unwrap().unwrap();
+    let files = sim.disk.read_dir(&dir).unwrap();
+    assert_eq!(files.iter().map(|file| sim.disk.metadata(&dir.join(&file.name)).unwrap().len).sum::<u64>(), log.size());
+}

@@ -26,16 +26,19 @@ impl Default for Replication {
 pub(crate) fn grow_replication(
     image: &MetadataImage,
     rules: &dyn TopicRules,
-    wish: Replication,
+    policy: Replication,
 ) -> Vec<MetadataRecord> {
     let mut load = Load::of(image);
     let mut records = Vec::new();
     for topic in image.topics() {
-        let wanted =
-            if image.has_chosen_replication(topic.id) { image.factor_to_restore(topic.id) } else { Some(wish.factor) };
+        let wanted = if image.has_chosen_replication(topic.id) {
+            image.factor_to_restore(topic.id)
+        } else {
+            Some(policy.factor)
+        };
         let Some(factor) = wanted.map(|wanted| wanted.min(load.brokers())) else { continue };
         for (partition, index) in topic.partitions.iter().zip(0..) {
-            if load.moving + records.len() >= wish.at_once {
+            if load.moving + records.len() >= policy.at_once {
                 return records;
             }
             let small = partition.replicas.len() < factor && !is_moving(partition) && partition.leader != -1;

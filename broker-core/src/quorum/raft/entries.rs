@@ -79,7 +79,7 @@ pub(super) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce(&dyn levada_env::Disk) -> std::io::Result<T> + Send + 'static,
 ) -> std::io::Result<T> {
     let disk = env.disk.clone();
-    levada_env::disk::run(&*env.disk, levada_env::IoClass::Maintenance, move || work(&*disk))
+    levada_env::disk::run(&*env.disk, levada_env::IoClass::Consensus, move || work(&*disk))
         .await
         .map_err(std::io::Error::other)?
 }

@@ -70,6 +70,14 @@ impl LogStore {
         Ok(Self { env: env.clone(), dir, inner, writing: Arc::default() })
     }
 
+    /// Keeps the member `id` from resuming its term as the leader, which `openraft` does without an election. If this log was restored from a
+    /// backup, it would write other entries under ids that it has used, and the followers would take them for the ones that they have.
+    pub(super) fn forget_leadership(&self, id: NodeId) {
+        if let Some(vote) = self.inner.lock().vote.as_mut().filter(|vote| vote.leader_id.voted_for() == Some(id)) {
+            vote.committed = false;
+        }
+    }
+
     /// Index of the last entry that is known to be committed.
     pub(super) fn committed_index(&self) -> Option<u64> {
         self.inner.lock().committed.map(|committed| committed.index)

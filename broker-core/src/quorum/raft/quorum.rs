@@ -125,6 +125,7 @@ impl RaftQuorum {
         peers: Arc<dyn Peers>,
     ) -> Result<Arc<Self>, RaftError> {
         let log = LogStore::open(env, &options.dir).await?;
+        log.forget_leadership(options.id);
         let machine = StateMachine::open(env, &options.dir, first, options.start).await?;
         let applied = machine.applied();
         let config = Config {

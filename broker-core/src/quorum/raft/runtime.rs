@@ -4,10 +4,11 @@
 
 use std::cell::RefCell;
 use std::future::Future;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use levada_env::Rng;
 use levada_env::time::Duration;
-use levada_env::{Rng, SystemRng};
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, impls::TokioRuntime};
 
 thread_local! {
@@ -44,7 +45,9 @@ impl rand_core::RngCore for Dice {
     }
 
     fn next_u64(&mut self) -> u64 {
-        SEEDED.with_borrow(|seeded| seeded.as_ref().map_or_else(|| SystemRng.next_u64(), |rng| rng.next_u64()))
+        // The source from which tokio seeds its own choices, so the cluster simulation controls both at once.
+        let unseeded = || RandomState::new().hash_one(0u8);
+        SEEDED.with_borrow(|seeded| seeded.as_ref().map_or_else(unseeded, |rng| rng.next_u64()))
     }
 
     fn fill_bytes(&mut self, out: &mut [u8]) {
