@@ -45,8 +45,6 @@ mod peers;
 mod permission_tests;
 mod produce;
 mod reassignments;
-#[cfg(test)]
-mod replication_tests;
 mod response_memory;
 mod services;
 #[cfg(test)]

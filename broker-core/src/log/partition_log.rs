@@ -318,12 +318,6 @@ impl PartitionLog {
         self.inner.retains_deletes.store(retains, Ordering::Release);
     }
 
-    /// Whether compaction keeps tombstones and markers at the moment.
-    #[cfg(test)]
-    pub(crate) fn retains_deletes(&self) -> bool {
-        self.inner.retains_deletes.load(Ordering::Acquire)
-    }
-
     /// Exclusive: below it no transaction is undecided. Given what consumers may see at all.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         self.inner.transactions.last_stable_offset(high_watermark)
