@@ -8,13 +8,18 @@ mod base_keys;
 mod exactly_once;
 mod findings;
 mod items;
+mod restrictions;
 mod rules;
 mod transforms;
+mod unknown;
 
 pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
+pub(crate) use restrictions::reserved_topic_text;
+pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
+pub use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Resolved},
@@ -22,6 +27,7 @@ use crate::{
 };
 use indexmap::IndexMap;
 use levada_connector_api::{Config, ConfigDef, ConnectorKind};
+use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -51,6 +57,10 @@ pub struct Policy {
     pub exactly_once_sources: ExactlyOnceSources,
     /// `group.id` of the worker, which no sink may use.
     pub worker_group: String,
+    /// What protects the node from connectors.
+    pub restrictions: Restrictions,
+    /// Whether validation skips the plugin's rules, which may connect to servers.
+    pub is_offline: bool,
 }
 
 /// A configuration that can't even be validated.
@@ -163,7 +173,14 @@ pub fn validate(
     items.add(base, base.validate(config));
     let mut slips = transforms::check(&mut items, config);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
-    items.add(own, own.validate(config));
+    let violations = policy.restrictions.violations(plugin, config);
+    if violations.is_empty() && !policy.is_offline {
+        items.add(own, own.validate(config));
+    } else {
+        // The plugin's rules would open the forbidden file, or connect to a server.
+        let keys_only = ConfigDef { keys: own.keys.clone(), ..ConfigDef::default() };
+        items.add(&keys_only, keys_only.validate(config));
+    }
     rules::converters(&mut items, converters, config);
     if plugin.info.kind == ConnectorKind::Sink {
         rules::sink_topics(&mut items, config, policy);
@@ -174,11 +191,15 @@ pub fn validate(
     for (key, _) in raw.iter().filter(|(_, value)| value.is_none()) {
         items.error(key, None, "Null value can not be supplied as the configuration value.");
     }
+    for error in violations.into_iter().chain(policy.restrictions.too_many_tasks(config)) {
+        items.error(&error.key, config.get(&error.key).map(String::as_str), error.message);
+    }
     items.restore(&stored, &resolved);
+    items.mask_errors(&Masks::of_config(own, config));
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
-    let mut warnings = warnings(base, own, config);
+    let mut warnings = unknown_keys(plugin, converters, config);
     warnings.append(&mut slips);
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
@@ -189,7 +210,8 @@ pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(S
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
     let found = plugin.info.config_def.advice(&resolved.config).into_iter();
-    found.map(|found| (found.key, resolved.masked(&found.message))).collect()
+    let masks = Masks::of_config(&plugin.info.config_def, &resolved.config);
+    found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
 }
 
 /// A configuration with its placeholders resolved; those that can't be stay, with an error each.
@@ -215,7 +237,12 @@ pub(crate) fn base_def(kind: ConnectorKind) -> &'static ConfigDef {
 
 /// A plugin's definitions followed by the common ones it does not have, as `/connector-plugins/X/config` lists them.
 pub fn plugin_definitions(plugin: &Plugin) -> Vec<Json> {
-    plugin.info.config_def.clone().merged(base_def(plugin.info.kind).clone()).info()
+    all_keys(plugin).info()
+}
+
+/// The same as a definition.
+pub fn all_keys(plugin: &Plugin) -> ConfigDef {
+    plugin.info.config_def.clone().merged(base_def(plugin.info.kind).clone())
 }
 
 /// Whether a change of this key means that running tasks must be made anew even when their own configs are the same:
@@ -248,10 +275,4 @@ fn class_of(raw: &RawConfig) -> Result<String, ValidateError> {
 fn unknown_class(registry: &Registry, class: &str) -> ValidateError {
     let available: Vec<&str> = registry.plugins().iter().map(|plugin| plugin.info.class.as_str()).collect();
     ValidateError::UnknownClass { class: class.to_owned(), available: available.join(", ") }
-}
-
-fn warnings(base: &ConfigDef, own: &ConfigDef, config: &Config) -> Vec<String> {
-    let all = own.clone().merged(base.clone());
-    let elsewhere = |key: &str| base.key(key).is_some() || is_worker_key(key) || key.starts_with("config.");
-    all.unknown_keys(config, elsewhere).iter().map(ToString::to_string).collect()
 }
