@@ -32,6 +32,16 @@ pub(crate) fn default_value(codec: &Codec, type_name: &str, scale: Option<i32>, 
     }
 }
 
+/// Whether a default is an expression in parentheses that is more than a constant, such as `('a'::text || 'b'::text)`.
+/// [`default_value`] would take its first literal, or its own text, for the value.
+pub(crate) fn is_computed(expression: &str) -> bool {
+    let is_constant = |c: char| c == '\'' || c == '-' || c.is_ascii_digit();
+    let has_operator = |code: &str| code.contains(['|', '+', '*', '/', '%', '<', '>', '=']) || code.contains(" - ");
+    expression.starts_with('(')
+        && (!expression.trim_start_matches('(').starts_with(is_constant)
+            || expression.split('\'').step_by(2).any(has_operator))
+}
+
 /// Gives the field of a NOT NULL column that the server fills in a default, or else makes it optional. A required field without
 /// a default could not be added to an Avro schema, nor to a sink's table, although the column can be added to its own.
 pub(crate) fn make_addable(field: &mut Schema, codec: &Codec, expression: Option<&str>) {
@@ -129,6 +139,34 @@ mod tests {
     fn value(decode: Decode, type_name: &str, expression: &str) -> Option<Value> {
         let codec = Codec { schema: Schema::new(SchemaType::String), decode, placeholder: Value::Null };
         default_value(&codec, type_name, Some(2), expression)
+    }
+
+    #[test]
+    fn expressions_are_told_from_constants() {
+        for computed in ["('a'::text || 'b'::text)", "(gen_random_uuid())::text", "('2024-02-29'::date - 1)"] {
+            assert!(is_computed(computed), "{computed}");
+        }
+        for constant in ["(-1)", "('a|b'::text)::character varying(5)", "'(1+2)'::text"] {
+            assert!(!is_computed(constant), "{constant}");
+        }
+    }
+
+    #[test]
+    fn a_required_column_gets_its_default_or_becomes_optional() {
+        let texts = || Decode::Array(Box::new(Decode::Text), b',');
+        for (decode, expression, expected) in [
+            (texts(), Some("'{}'::text[]"), Some(Value::Array(Vec::new()))),
+            (texts(), Some("ARRAY[]::text[]"), Some(Value::Array(Vec::new()))),
+            (texts(), Some("'{a}'::text[]"), None),
+            (Decode::Text, Some("'::1'::inet"), Some(Value::string("::1"))),
+            (Decode::Text, Some("inet_client_addr()"), None),
+            (Decode::Int32, None, None),
+        ] {
+            let codec = Codec { schema: Schema::new(SchemaType::String), decode, placeholder: Value::Null };
+            let mut field = codec.schema.clone();
+            make_addable(&mut field, &codec, expression);
+            assert_eq!((field.optional, field.default), (expected.is_none(), expected), "{expression:?}");
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ mod time;
 
 pub(crate) use codec::Codec;
 pub(crate) use decode::{Decode, Placeholder, binary};
-pub(crate) use default::{default_value, make_addable};
+pub(crate) use default::{default_value, is_computed, make_addable};
 pub(crate) use error::DecodeError;
 pub(crate) use interval::interval_precision;
 pub(crate) use numeric::fixed;

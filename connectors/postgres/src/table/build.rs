@@ -4,7 +4,7 @@ use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters, placeholder
 use crate::{
     catalog::TableInfo,
     config::TypesConfig,
-    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, make_addable},
+    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, is_computed, make_addable},
     filter::Filters,
     mask::{Mask, Masks},
     naming::Naming,
@@ -177,7 +177,8 @@ impl Builder {
         if let (Some(expression), Some((info, ..))) = (known.and_then(|known| known.default.as_ref()), root) {
             let type_name = if matches!(info.kind, Kind::Enum(_)) { "enum" } else { &info.name };
             let scale = parameters::length_and_scale(&info.name, root.map_or(-1, |(.., modifier)| modifier)).1;
-            field.default = default_value(&codec, type_name, scale, expression);
+            field.default =
+                default_value(&codec, type_name, scale, expression).filter(|_| in_key || !is_computed(expression));
         }
         // Keys stay as Debezium has them: another schema would move their records to other partitions.
         if let Some(known) =
