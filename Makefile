@@ -5,7 +5,10 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 RELEASE = cargo build --release --locked -p levada
 .DEFAULT_GOAL := help
-.PHONY: help build demo check test test-long test-rust test-foreign bench package lint fmt clean-tools
+.PHONY: help build demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
+
+# No test may contact a cloud's instance metadata service.
+check test test-long test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -45,12 +48,13 @@ test: ## everything CI runs: linters, Rust tests, packages, foreign clients agai
 	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15
 	@$(PART) --end
 
-test-long: ## more seeds, more kill -9 rounds, fuzz runs, and the public Rust API against the last release
+test-long: ## more seeds, more kill -9 rounds, a second S3 server, and the public Rust API against the last release
 	@scripts/setup-test-tools.sh long
 	scripts/check-api.sh
 	$(RELEASE)
 	scripts/rust-tests.sh workspace
 	NEXTEST_PROFILE=long scripts/rust-tests.sh workspace --run-ignored only
+	scripts/test-seaweedfs.sh
 	@scripts/package.sh
 	$(PYTEST) tests/foreign --rounds 10
 
@@ -65,6 +69,10 @@ test-foreign: ## only the foreign-client suites; ARGS go to pytest
 	cargo build --locked -p levada-connector-api -p levada-streams --examples
 	$(PYTEST) tests/foreign $(ARGS)
 
+fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [ARGS='TARGET|all SECONDS']
+	@scripts/setup-test-tools.sh build
+	scripts/fuzz.sh $(ARGS)
+
 bench: ## speed and memory, side by side with Apache Kafka and Connect
 	@scripts/setup-test-tools.sh bench
 	$(RELEASE) -p levada-streams-bench
@@ -78,6 +86,7 @@ package: ## a Debian package and a tar archive in target/package, with OpenSSL c
 lint: ## all linters: rustfmt, clippy, tidy, cargo-deny, ruff, mypy, ESLint
 	@scripts/setup-test-tools.sh lint
 	cargo fmt --all --check
+	cargo fmt --manifest-path fuzz/Cargo.toml --check
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo xtask tidy
 	cargo deny --locked check --hide-inclusion-graph bans licenses sources

@@ -7,7 +7,7 @@
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python; Chromium for the web page
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
-#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry and cargo-semver-checks for `make test-long`
+#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS and cargo-semver-checks for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -254,6 +254,16 @@ setup_apicurio() {
   stamped apicurio
 }
 
+# The second S3 server of the long tests. Debian has no package of it.
+setup_seaweedfs() {
+  local dir=$TOOLS/seaweedfs
+  [ -x "$dir/bin/weed" ] && return
+  if have weed; then mkdir -p "$dir/bin"; ln -sf "$(command -v weed)" "$dir/bin/weed"; return; fi
+  have micromamba || { say "no SeaweedFS: put its weed on the PATH, or install micromamba, and run again"; exit 3; }
+  say "SeaweedFS from conda-forge into target/test-tools/seaweedfs"
+  micromamba create -y -q -p "$dir" -c conda-forge seaweedfs=4.18 >/dev/null
+}
+
 setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
   setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams
@@ -275,7 +285,7 @@ case "${1:-test}" in
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) setup_test; setup_apicurio; cargo_tool cargo-semver-checks 0.51.0 ;;
+  long) setup_test; setup_apicurio; setup_seaweedfs; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
   *) say "unknown: $1 (build, package, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac

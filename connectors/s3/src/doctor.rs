@@ -1,7 +1,8 @@
 //! What is wrong with a bucket, as validation, `levada doctor` and failed tasks say it.
 
-use crate::{config::StoreSettings, store::Error};
+use crate::config::StoreSettings;
 use levada_connector_api::{ConnectorError, config::KeyError};
+use levada_s3::{Endpoint, Error};
 
 /// Errors that no waiting mends: a connector with them is not made.
 pub(crate) fn errors(store: &StoreSettings) -> Vec<KeyError> {
@@ -14,16 +15,15 @@ pub(crate) fn advice(store: &StoreSettings) -> Vec<KeyError> {
 }
 
 fn found(store: &StoreSettings, passing: bool) -> Vec<KeyError> {
-    let Err(error) = store.quick_client().and_then(|client| client.check()) else { return Vec::new() };
+    let Err(error) = store.quick_client().and_then(|client| client.check(&())) else { return Vec::new() };
     // Who may write objects need not be allowed to list them.
-    let may_pass = error.is_transient() || matches!(error.code(), "AccessDenied" | "");
-    let may_pass = may_pass && !matches!(error, Error::Credentials(_) | Error::Config(_));
+    let may_pass = error.is_transient() || (error.status().is_some() && matches!(error.code(), "AccessDenied" | ""));
     if may_pass != passing {
         return Vec::new();
     }
     let (key, message) = match mend(store, &error) {
         Some((key, mend)) => (key, format!("{error}; {mend}")),
-        None if matches!(error, Error::Credentials(_)) => (store.keys.access_key, error.to_string()),
+        None if matches!(error, Error::Credentials { .. }) => (store.keys.access_key, error.to_string()),
         None => (store.keys.bucket, error.to_string()),
     };
     vec![KeyError { key: key.to_owned(), message }]
@@ -31,14 +31,14 @@ fn found(store: &StoreSettings, passing: bool) -> Vec<KeyError> {
 
 /// The key that an error is about, and what to do.
 pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str, String)> {
-    let keys = &store.keys;
+    let (keys, Endpoint { bucket, url, .. }) = (&store.keys, &store.options.endpoint);
     Some(match error {
         Error::Unreachable { .. } => {
-            let place = if store.url.is_some() { keys.endpoint } else { keys.region };
+            let place = if url.is_some() { keys.endpoint } else { keys.region };
             (place, format!("check {place} and the network between"))
         }
-        Error::Refused { code, status, .. } => match (code.as_str(), status) {
-            ("NoSuchBucket", _) => (keys.bucket, format!("make bucket {}, or set {}", store.bucket, keys.bucket)),
+        Error::Rejected { code, status, .. } => match (code.as_str(), status) {
+            ("NoSuchBucket", _) => (keys.bucket, format!("make bucket {bucket}, or set {}", keys.bucket)),
             ("InvalidAccessKeyId", _) => (keys.access_key, format!("set {} to a key that exists", keys.access_key)),
             ("SignatureDoesNotMatch", _) => {
                 (keys.secret_key, format!("set {} to the secret of {}", keys.secret_key, keys.access_key))
@@ -51,21 +51,25 @@ pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str
             | (_, 301) => (keys.region, format!("set {} to the bucket's region", keys.region)),
             ("AccessDenied", _) | (_, 401 | 403) => {
                 let rights = "s3:ListBucket, s3:GetObject, s3:PutObject and s3:AbortMultipartUpload";
-                (keys.access_key, format!("allow {rights} on bucket {} to these credentials", store.bucket))
+                (keys.access_key, format!("allow {rights} on bucket {bucket} to these credentials"))
             }
             _ => return None,
         },
-        // Their texts say it.
-        Error::Credentials(_) | Error::Answer { .. } | Error::Config(_) => return None,
+        Error::InvalidResponse { .. } if url.is_some() => (
+            keys.endpoint,
+            format!("check that {} is the address of an S3 API, and not of a web console", keys.endpoint),
+        ),
+        // Their messages name the fix.
+        _ => return None,
     })
+}
+
+/// The message of an error, with its fix if one is known.
+pub(crate) fn with_fix(store: &StoreSettings, error: &Error) -> String {
+    mend(store, error).map_or_else(|| error.to_string(), |(_, fix)| format!("{error}; {fix}"))
 }
 
 /// An error of the store with the key to set.
 pub(crate) fn explained(store: &StoreSettings, error: Error) -> ConnectorError {
-    let mend = mend(store, &error);
-    let plain = ConnectorError::from(error);
-    match mend {
-        Some((_, mend)) => ConnectorError { message: format!("{}; {mend}", plain.message), ..plain },
-        None => plain,
-    }
+    ConnectorError { message: with_fix(store, &error), ..error.into() }
 }

@@ -7,13 +7,12 @@ mod config;
 mod doctor;
 mod sink;
 mod source;
-mod store;
 
 use levada_connector_api::{SinkConnector, SourceConnector};
 
+pub use levada_s3::use_instance_metadata;
 pub(crate) use sink::S3Sink;
 pub(crate) use source::S3Source;
-pub use store::use_instance_metadata;
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -2,12 +2,17 @@
 
 use super::{
     UploadKeys,
-    store::{AIVEN_ROLE_SECONDS, KeyNames, StoreSettings, check_url},
+    store::{
+        AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
+    },
 };
-use crate::store::{AssumeRole, CredentialSource, Retries, StaticKeys};
-use levada_connector_api::{Config, ConnectorConfig, config::Secret};
+use levada_connector_api::{
+    Config, ConnectorConfig,
+    config::{KeyError, Secret},
+};
 use levada_connector_kit::sink::keys::{OwnKeys, rules};
 use levada_formats::Compression;
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Retries};
 use std::time::Duration;
 
 /// Keys of `io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector`.
@@ -43,13 +48,17 @@ pub(crate) struct AivenStore {
     /// Address of a store other than AWS's, such as `http://minio:9000`.
     #[config(key = "aws.s3.endpoint", check = check_url, group = "S3")]
     pub url: Option<String>,
-    /// Access key id. Without it credentials come from the worker's environment, its web identity or its profile file.
+    /// Access key id. Without it `aws.credentials.provider` decides.
     #[config(key = "aws.access.key.id", importance = "high", group = "S3")]
     pub access_key: Option<Secret>,
     /// Secret access key.
     #[config(key = "aws.secret.access.key", importance = "high", group = "S3")]
     pub secret_key: Option<Secret>,
-    /// A role to take on.
+    /// The Java class of a credential provider, such as `ContainerCredentialsProvider`. By default, the first of the worker's
+    /// environment, web identity, profile and container that has credentials.
+    #[config(key = "aws.credentials.provider", importance = "low", group = "S3")]
+    pub provider: Option<String>,
+    /// A role to assume.
     #[config(key = "aws.sts.role.arn", group = "S3")]
     pub role: Option<String>,
     /// Name of the role's session.
@@ -86,16 +95,23 @@ pub(crate) struct AivenStore {
     /// Wait before an object that could not be written is written again.
     #[config(key = "kafka.retry.backoff.ms", importance = "low", group = "S3")]
     pub retry_backoff: Option<Duration>,
+    /// Which of AWS's addresses are used.
+    #[config(flatten)]
+    pub addresses: AddressKeys,
 }
 
 /// What is in the objects, and which record goes to which.
 #[derive(Clone, Debug, ConnectorConfig)]
+#[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct AivenFiles {
     /// Names of objects, with their extension: text with `{{topic}}`, `{{partition}}`, `{{start_offset}}`,
     /// `{{timestamp:unit=yyyy}}` and `{{key}}`. Without it, `{{topic}}-{{partition}}-{{start_offset}}` and the compression's
     /// extension.
     #[config(key = "file.name.template", group = "File")]
     pub template: Option<String>,
+    /// Has no effect, as in Aiven's S3 sink: put the prefix into `file.name.template`.
+    #[config(key = "file.prefix.template", importance = "low", group = "File")]
+    pub prefix_template: Option<String>,
     /// Compression of the objects: `none`, `gzip`, `snappy`, `zstd`.
     #[config(key = "file.compression.type", default = "gzip", group = "File")]
     pub compression: Compression,
@@ -219,36 +235,41 @@ pub(super) const KEYS: KeyNames = KeyNames {
 impl AivenStore {
     /// What the keys say.
     pub(crate) fn settings(&self) -> StoreSettings {
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        let source = match (&self.access_key, &self.secret_key) {
-            (Some(access), Some(secret)) if !access.reveal().is_empty() => CredentialSource::Keys(StaticKeys {
-                access_key: access.reveal().to_owned(),
-                secret_key: secret.clone(),
-                session_token: None,
-            }),
-            _ => CredentialSource::Chain,
-        };
-        StoreSettings {
-            keys: KEYS,
-            bucket: self.bucket.clone(),
-            region: self.region.clone(),
-            url: given(&self.url),
-            path_style: true,
-            accelerated: false,
-            source,
-            role: given(&self.role).map(|arn| AssumeRole {
+        let keys = static_keys(self.access_key.as_ref().map_or("", Secret::reveal), self.secret_key.as_ref());
+        let options = Options {
+            endpoint: Endpoint {
+                bucket: self.bucket.clone(),
+                region: self.region.clone(),
+                url: given(self.url.as_deref()),
+                path_style: true,
+                accelerated: false,
+                fips: self.addresses.fips,
+                dual_stack: self.addresses.dual_stack,
+            },
+            credentials: keys.or_else(|| provider_named(self.provider.as_deref()?)).unwrap_or(CredentialSource::Chain),
+            role: given(self.role.as_deref()).map(|arn| AssumeRole {
                 arn,
-                session_name: given(&self.role_session).unwrap_or_else(|| "levada".to_owned()),
+                session_name: given(self.role_session.as_deref()).unwrap_or_else(|| "levada".to_owned()),
                 external_id: self.external_id.clone(),
-                duration: u32::try_from(self.role_seconds).unwrap_or(AIVEN_ROLE_SECONDS),
+                duration: Duration::from_secs(self.role_seconds.unsigned_abs().into()),
             }),
-            sts_endpoint: given(&self.sts_endpoint),
+            sts_endpoint: given(self.sts_endpoint.as_deref()),
             retries: Retries {
                 times: self.retries.max(0) as u32,
                 first_wait: self.backoff,
                 longest_wait: self.longest_backoff,
             },
             proxy: None,
-        }
+            timeout: TIMEOUT,
+        };
+        StoreSettings { keys: KEYS, options }
     }
+}
+
+/// Rejects a credential provider that is unknown. Only validation does so: a stored configuration keeps the default.
+pub(crate) fn unknown_provider(config: &Config) -> Vec<KeyError> {
+    let key = "aws.credentials.provider";
+    let class = config.get(key).filter(|class| !class.is_empty());
+    let error = class.and_then(|class| Some(KeyError::invalid(key, class, &check_provider(class).err()?)));
+    error.into_iter().collect()
 }

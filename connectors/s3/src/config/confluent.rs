@@ -60,12 +60,26 @@ pub(crate) struct ConfluentObjects {
     /// More tags, as `key1:value1,key2:value2`.
     #[config(key = "s3.object.tagging.key.value.pairs", default = "", check = rules::tags, importance = "low", group = "S3")]
     pub tags: Vec<String>,
-    /// Whether requests have an MD5 digest. They have a SHA-256 digest in any case.
+    /// `s3.object.tagging=true`: whether an object whose tags the store rejects is written without them (`ignore`), or the task
+    /// fails (`fail`).
+    #[config(
+        key = "s3.object.behavior.on.tagging.error",
+        default = "ignore",
+        one_of("ignore", "fail", "IGNORE", "FAIL"),
+        importance = "low",
+        group = "S3"
+    )]
+    pub on_tagging_error: String,
+    /// Whether requests always have an MD5 digest. Otherwise they get one if the bucket requires it, as with Object Lock. They
+    /// have a SHA-256 digest in any case.
     #[config(key = "s3.send.digest", default = "false", importance = "low", group = "S3")]
     pub digest: bool,
     /// Whether an object that exists is left as it is and compared, not overwritten.
     #[config(key = "enable.conditional.writes", default = "true", importance = "low", group = "S3")]
     pub conditional: bool,
+    /// Has no effect: the sink knows from its committed offsets which objects exist.
+    #[config(key = "max.files.scan.limit", default = "100", importance = "low", group = "S3")]
+    pub scan_limit: i32,
     /// Compression of JSON and bytes: `none`, `gzip`, `snappy`, `zstd`.
     #[config(key = "s3.compression.type", default = "none", group = "S3")]
     pub compression: Compression,

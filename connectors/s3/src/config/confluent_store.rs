@@ -1,8 +1,10 @@
 //! Keys by which Confluent's sink and source find their bucket.
 
-use super::store::{AIVEN_ROLE_SECONDS, KeyNames, StoreSettings, check_url};
-use crate::store::{AssumeRole, CredentialSource, Retries, StaticKeys};
+use super::store::{
+    AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
+};
 use levada_connector_api::{ConnectorConfig, config::Secret};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy, Retries};
 use std::time::Duration;
 
 /// Where the bucket is and who asks.
@@ -21,14 +23,15 @@ pub(crate) struct ConfluentStore {
     /// Whether requests to `store.url` name the bucket in their path and not in their host.
     #[config(key = "s3.path.style.access.enabled", default = "true", importance = "low", group = "S3")]
     pub path_style: bool,
-    /// Access key id. Without it credentials come from the worker's environment, its web identity or its profile file.
+    /// Access key id. Without it credentials come from the worker's environment, web identity, profile or container.
     #[config(key = "aws.access.key.id", default = "", importance = "high", group = "S3")]
     pub access_key: String,
     /// Secret access key.
     #[config(key = "aws.secret.access.key", importance = "high", group = "S3")]
     pub secret_key: Option<Secret>,
-    /// Where credentials come from: `AwsAssumeRoleCredentialsProvider`, `InstanceProfileCredentialsProvider` (the role of the
-    /// machine), `AnonymousAWSCredentialsProvider`, or the default of keys, environment, web identity and profile file.
+    /// Where credentials come from: `EnvironmentVariableCredentialsProvider`, `WebIdentityTokenFileCredentialsProvider`,
+    /// `ProfileCredentialsProvider`, `ContainerCredentialsProvider`, or by default the first of them that has any. Also
+    /// `AwsAssumeRoleCredentialsProvider`, `InstanceProfileCredentialsProvider` and `AnonymousAWSCredentialsProvider`.
     #[config(
         key = "s3.credentials.provider.class",
         default = "com.amazonaws.auth.DefaultAWSCredentialsProviderChain",
@@ -70,26 +73,9 @@ pub(crate) struct ConfluentStore {
     /// Has no effect: requests are not held back until the store asks for their body.
     #[config(key = "s3.http.send.expect.continue", default = "true", importance = "low", group = "S3")]
     pub expect_continue: bool,
-}
-
-const PROVIDERS: [&str; 6] = [
-    "DefaultAWSCredentialsProviderChain",
-    "DefaultCredentialsProvider",
-    "AwsAssumeRoleCredentialsProvider",
-    "InstanceProfileCredentialsProvider",
-    "AnonymousAWSCredentialsProvider",
-    "AnonymousCredentialsProvider",
-];
-
-fn simple(class: &str) -> &str {
-    class.rsplit(['.', '$']).next().unwrap_or(class).trim()
-}
-
-fn check_provider(class: &str) -> Result<(), String> {
-    if PROVIDERS.contains(&simple(class)) {
-        return Ok(());
-    }
-    Err(format!("Java classes are not run; use one of {}", PROVIDERS.join(", ")))
+    /// Which of AWS's addresses are used.
+    #[config(flatten)]
+    pub addresses: AddressKeys,
 }
 
 /// The names of these keys, for error texts.
@@ -104,43 +90,39 @@ pub(super) const KEYS: KeyNames = KeyNames {
 impl ConfluentStore {
     /// What the keys say.
     pub(crate) fn settings(&self) -> StoreSettings {
-        let keys = self.secret_key.clone().filter(|_| !self.access_key.is_empty());
-        let source = match (simple(&self.provider), keys) {
-            (provider, _) if provider.starts_with("Anonymous") => CredentialSource::Anonymous,
-            ("InstanceProfileCredentialsProvider", _) => CredentialSource::Instance,
-            (_, Some(secret_key)) => CredentialSource::Keys(StaticKeys {
-                access_key: self.access_key.clone(),
-                secret_key,
-                session_token: None,
-            }),
-            (_, None) => CredentialSource::Chain,
+        let credentials = match provider_named(&self.provider).unwrap_or(CredentialSource::Chain) {
+            source @ (CredentialSource::Anonymous | CredentialSource::Instance) => source,
+            source => static_keys(&self.access_key, self.secret_key.as_ref()).unwrap_or(source),
         };
-        let role = (!self.role.is_empty()).then(|| AssumeRole {
-            arn: self.role.clone(),
-            session_name: if self.role_session.is_empty() { "levada".to_owned() } else { self.role_session.clone() },
-            external_id: self.external_id.clone(),
-            duration: AIVEN_ROLE_SECONDS,
-        });
-        let given = |url: &Option<String>| url.clone().filter(|url| !url.is_empty());
-        StoreSettings {
-            keys: KEYS,
-            bucket: self.bucket.clone(),
-            region: self.region.clone(),
-            url: given(&self.url),
-            path_style: self.path_style,
-            accelerated: self.accelerated,
-            source,
-            role,
-            sts_endpoint: given(&self.sts_endpoint),
+        let options = Options {
+            endpoint: Endpoint {
+                bucket: self.bucket.clone(),
+                region: self.region.clone(),
+                url: given(self.url.as_deref()),
+                path_style: self.path_style,
+                accelerated: self.accelerated,
+                fips: self.addresses.fips,
+                dual_stack: self.addresses.dual_stack,
+            },
+            credentials,
+            role: given(Some(&self.role)).map(|arn| AssumeRole {
+                arn,
+                session_name: given(Some(&self.role_session)).unwrap_or_else(|| "levada".to_owned()),
+                external_id: self.external_id.clone(),
+                duration: Duration::from_secs(3600),
+            }),
+            sts_endpoint: given(self.sts_endpoint.as_deref()),
             retries: Retries {
                 times: self.retries.max(0) as u32,
                 first_wait: self.backoff,
                 longest_wait: Duration::from_secs(20),
             },
-            proxy: (!self.proxy.is_empty()).then(|| {
-                let password = self.proxy_password.as_ref().map_or("", Secret::reveal).to_owned();
-                (self.proxy.clone(), self.proxy_user.clone().map(|user| (user, password)))
+            proxy: given(Some(&self.proxy)).map(|url| {
+                let password = self.proxy_password.clone().unwrap_or_else(|| String::new().into());
+                Proxy { url, credentials: self.proxy_user.clone().map(|user| (user, password)) }
             }),
-        }
+            timeout: TIMEOUT,
+        };
+        StoreSettings { keys: KEYS, options }
     }
 }

@@ -9,7 +9,7 @@ mod source;
 mod store;
 mod uploads;
 
-pub(crate) use aiven::AivenSinkConfig;
+pub(crate) use aiven::{AivenSinkConfig, unknown_provider};
 pub(crate) use confluent::ConfluentSinkConfig;
 pub(crate) use confluent_store::ConfluentStore;
 pub(crate) use sink::{Dialect, ObjectSettings, SinkSettings};

@@ -1,8 +1,8 @@
 //! What values must be, beyond their type.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_kit::sink::keys::rules::one_of;
 pub(crate) use levada_connector_kit::sink::keys::rules::simple;
+use levada_s3::CustomerKey;
 
 /// Checks `format.class` of the source.
 pub(crate) fn source_format(class: &str) -> Result<(), String> {
@@ -19,11 +19,7 @@ pub(super) fn storage(class: &str) -> Result<(), String> {
 
 /// Checks `s3.sse.customer.key`.
 pub(crate) fn customer_key(key: &str) -> Result<(), String> {
-    match BASE64_STANDARD.decode(key) {
-        Ok(bytes) if bytes.len() == 32 => Ok(()),
-        _ if key.is_empty() => Ok(()),
-        _ => Err("use 32 bytes in base64".to_owned()),
-    }
+    if key.is_empty() || CustomerKey::parse(key).is_some() { Ok(()) } else { Err("use 32 bytes in base64".to_owned()) }
 }
 
 fn header_text(text: &str, what: &str) -> Result<(), String> {

@@ -4,9 +4,8 @@ use super::{
     AivenSinkConfig, ConfluentSinkConfig,
     aiven::{self, AivenFiles},
     confluent::ConfluentObjects,
-    store::StoreSettings,
+    store::{StoreSettings, given},
 };
-use crate::store::WriteOptions;
 use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, Rule},
@@ -21,6 +20,7 @@ use levada_connector_kit::{
     template::NameTemplate,
 };
 use levada_formats::{Compression, DecimalFormat, Format, JsonOptions, ParquetOptions, avro::AvroOptions};
+use levada_s3::{CustomerKey, WriteOptions};
 use std::{mem, path::PathBuf, time::Duration};
 
 /// Whose keys they are.
@@ -46,10 +46,12 @@ pub(crate) struct SinkSettings {
 /// How objects are written.
 #[derive(Clone, Debug)]
 pub(crate) struct ObjectSettings {
-    /// Headers and the like.
+    /// Encryption, tags and the like.
     pub write: WriteOptions,
     /// Whether objects have tags that say which records are in them.
     pub range_tags: bool,
+    /// Whether an object is written without those tags if the store rejects them.
+    pub ignore_tagging_errors: bool,
     /// Bytes of a part.
     pub part_size: usize,
 }
@@ -94,6 +96,7 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
         objects: ObjectSettings {
             write: write_options(objects),
             range_tags: objects.tagging,
+            ignore_tagging_errors: objects.on_tagging_error.eq_ignore_ascii_case("ignore"),
             part_size: objects.part_size.max(0) as usize,
         },
         files: Settings { retry_backoff: objects.retry_backoff, threads: uploads.threads.max(1) as usize, ..files },
@@ -101,24 +104,17 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
 }
 
 fn write_options(objects: &ConfluentObjects) -> WriteOptions {
-    let mut headers = Vec::new();
-    let mut add = |name: &str, value: &str| {
-        if !value.is_empty() {
-            headers.push((name.to_owned(), value.to_owned()));
-        }
-    };
-    add("x-amz-server-side-encryption", &objects.encryption);
-    if objects.encryption.starts_with("aws:kms") {
-        add("x-amz-server-side-encryption-aws-kms-key-id", &objects.kms_key);
+    let tags = objects.tags.iter().filter_map(|pair| pair.split_once(':'));
+    WriteOptions {
+        encryption: given(Some(&objects.encryption)),
+        kms_key: given(Some(&objects.kms_key)).filter(|_| objects.encryption.starts_with("aws:kms")),
+        customer_key: objects.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
+        acl: given(objects.acl.as_deref()),
+        storage_class: given(objects.storage_class.as_deref()),
+        tags: tags.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect(),
+        only_new: objects.conditional,
+        digest: objects.digest,
     }
-    add("x-amz-acl", objects.acl.as_deref().unwrap_or_default());
-    add("x-amz-storage-class", objects.storage_class.as_deref().unwrap_or_default());
-    let tags: Vec<_> = objects.tags.iter().filter_map(|pair| pair.split_once(':')).collect();
-    let tags: Vec<_> = tags.iter().map(|(key, value)| (key.trim(), value.trim())).collect();
-    add("x-amz-tagging", &crate::store::encoded_query(&tags));
-    let key = objects.customer_key.as_ref().map(|key| key.reveal()).filter(|key| !key.is_empty());
-    let part_headers = key.map(crate::store::customer_key_headers).unwrap_or_default();
-    WriteOptions { headers, part_headers, only_new: objects.conditional, digest: objects.digest }
 }
 
 fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, ConfigErrors> {
@@ -176,11 +172,9 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
     Ok(SinkSettings {
         store: store.settings(),
         objects: ObjectSettings {
-            write: WriteOptions {
-                headers: encryption.map(|name| ("x-amz-server-side-encryption".to_owned(), name)).into_iter().collect(),
-                ..WriteOptions::default()
-            },
+            write: WriteOptions { encryption, ..WriteOptions::default() },
             range_tags: false,
+            ignore_tagging_errors: false,
             part_size: store.part_size.max(0) as usize,
         },
         files: settings.sized(own, config),

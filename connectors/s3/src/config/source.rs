@@ -9,14 +9,18 @@ use super::{
 use crate::source::Selection;
 use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
-    config::{ConfigErrors, KeyError, Rule},
+    config::{ConfigErrors, KeyError, Rule, Secret},
 };
 use levada_formats::{Compression, ReadFormat, text::encoding_named};
 use levada_java::regex::{JavaRegex, Options, PatternList, quote};
+use levada_s3::CustomerKey;
 use std::{sync::Arc, time::Duration};
 
 /// Task configurations say by this key which task they are of.
 pub(crate) const TASK: &str = "levada.task";
+
+/// Limit of `transformer.max.buffer.size`. No broker accepts a larger record.
+const MAX_CHUNK_BYTES: usize = 128 * 1024 * 1024;
 
 /// Keys of `io.confluent.connect.s3.source.S3SourceConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
@@ -43,6 +47,12 @@ pub(super) struct ConfluentSourceConfig {
     /// First directory. In `GENERIC` mode objects of all directories are read where this key is not given.
     #[config(key = "topics.dir", default = "topics", group = "Source")]
     pub topics_dir: String,
+    /// `RESTORE_BACKUP`: the directories to restore, such as `topics/orders/`, or `orders` below `topics.dir`. By default, all.
+    #[config(key = "folders", default = "", importance = "low", group = "Source")]
+    pub folders: Vec<String>,
+    /// The key with which the objects are encrypted: 32 bytes in base64.
+    #[config(key = "s3.sse.customer.key", check = rules::customer_key, importance = "low", group = "Source")]
+    pub customer_key: Option<Secret>,
     /// What stands between directories.
     #[config(key = "directory.delim", default = "/", non_empty, group = "Source")]
     pub directory_delimiter: String,
@@ -58,7 +68,7 @@ pub(super) struct ConfluentSourceConfig {
     /// Most records that are handed over at a time.
     #[config(key = "record.batch.max.size", default = "200", min = 1, group = "Source")]
     pub batch: i32,
-    /// What becomes of objects that can't be read: `fail` or `ignore`.
+    /// What becomes of objects that are damaged or archived: `fail` or `ignore`.
     #[config(
         key = "behavior.on.error",
         default = "fail",
@@ -121,7 +131,7 @@ pub(super) struct AivenSourceConfig {
     #[config(key = "topic", group = "Source")]
     pub topic: Option<String>,
     /// Which objects are read: a regular expression, in which `{{topic}}`, `{{partition}}`, `{{start_offset}}` and
-    /// `{{timestamp}}` stand for themselves.
+    /// `{{timestamp}}` stand for themselves. It must match the whole name, apart from trailing extensions.
     #[config(key = "file.name.template", default = ".*", non_empty, importance = "high", group = "Source")]
     pub template: String,
     /// `bytes`, `jsonl`, `avro` or `parquet`.
@@ -139,12 +149,32 @@ pub(super) struct AivenSourceConfig {
     /// Most records that are handed over at a time.
     #[config(key = "max.poll.records", default = "500", min = 1, importance = "low", group = "Source")]
     pub batch: i32,
-    /// `bytes`: most bytes of a value; longer objects give several.
+    /// `bytes`: most bytes of a value, up to 128 MiB; longer objects give several.
     #[config(key = "transformer.max.buffer.size", default = "4096", min = 1, importance = "low", group = "Source")]
     pub chunk: i32,
     /// Time between two looks for new objects.
     #[config(key = "s3.poll.interval.ms", default = "5000", importance = "low", group = "Source")]
     pub interval: Duration,
+    /// What becomes of objects that are damaged or archived: `fail` or `ignore`. A key of Levada's own.
+    #[config(
+        key = "behavior.on.error",
+        default = "fail",
+        one_of("fail", "ignore", "FAIL", "IGNORE"),
+        group = "Source"
+    )]
+    pub on_error: String,
+    /// Has no effect: a page of a listing has 1,000 objects.
+    #[config(key = "aws.s3.fetch.page.size", default = "10", importance = "low", group = "Source")]
+    pub page_size: i32,
+    /// Has no effect: the offsets say which objects are done.
+    #[config(key = "aws.s3.fetch.buffer.size", default = "1000", importance = "low", group = "Source")]
+    pub fetch_buffer: i32,
+    /// Has no effect: the offsets say which objects are done.
+    #[config(key = "ring.buffer.size", default = "1000", importance = "low", group = "Source")]
+    pub ring_buffer: i32,
+    /// Has no effect: Avro and Parquet objects contain their schemas.
+    #[config(key = "schema.registry.url", importance = "low", group = "Source")]
+    pub registry: Option<String>,
 }
 
 /// What a source does.
@@ -152,8 +182,8 @@ pub(super) struct AivenSourceConfig {
 pub(crate) struct SourceSettings {
     /// Where the bucket is.
     pub store: StoreSettings,
-    /// Headers of requests that read.
-    pub read_headers: Vec<(String, String)>,
+    /// The key with which the objects are encrypted.
+    pub customer_key: Option<CustomerKey>,
     /// What the names of all objects begin with.
     pub prefix: String,
     /// Objects whose names come after this one are read.
@@ -249,7 +279,12 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
     let top = config.topics_dir.trim_end_matches(&config.directory_delimiter);
     let prefix = if top.is_empty() { String::new() } else { format!("{top}{}", config.directory_delimiter) };
     let selection = if restore {
+        let folder = |folder: &String| {
+            let folder = folder.strip_prefix(&prefix).unwrap_or(folder).trim_end_matches(&config.directory_delimiter);
+            if folder.is_empty() { String::new() } else { format!("{folder}{}", config.directory_delimiter) }
+        };
         Selection::Restore {
+            folders: config.folders.iter().map(folder).collect(),
             directory_delimiter: config.directory_delimiter.clone(),
             file_delimiter: config.file_delimiter.clone(),
             extension: extension.to_owned(),
@@ -273,7 +308,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
     };
     Ok(SourceSettings {
         store: config.store.settings(),
-        read_headers: Vec::new(),
+        customer_key: config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
         // The default is the sink's directory, which other objects are not in.
         prefix: if restore || in_directory { prefix } else { String::new() },
         after: String::new(),
@@ -314,11 +349,11 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         "jsonl" => ReadFormat::JsonLines,
         "avro" => ReadFormat::Avro,
         "parquet" => ReadFormat::Parquet,
-        _ => ReadFormat::Chunks(config.chunk.max(1) as usize),
+        _ => ReadFormat::Chunks((config.chunk.max(1) as usize).min(MAX_CHUNK_BYTES)),
     };
     Ok(SourceSettings {
         store: config.store.settings(),
-        read_headers: Vec::new(),
+        customer_key: None,
         prefix: config.store.prefix.clone(),
         after: config.after.clone().unwrap_or_default(),
         selection: Selection::Template { names: Box::new(names), topic: topic.map(Arc::from) },
@@ -329,7 +364,7 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         since: 0,
         interval: config.interval,
         batch: config.batch.max(1) as usize,
-        ignore_errors: false,
+        ignore_errors: config.on_error.eq_ignore_ascii_case("ignore"),
         task: 0,
         tasks: 1,
     })

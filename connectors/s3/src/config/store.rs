@@ -1,15 +1,14 @@
-//! Where a bucket is and who asks, whatever the dialect.
+//! Where a bucket is and how to authenticate, whatever the dialect.
 
-use crate::store::{self, AssumeRole, Client, CredentialSource, Endpoint, Options, Provider, Retries, Sts};
-use std::{
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use levada_connector_api::{ConnectorConfig, config::Secret};
+use levada_connector_kit::sink::keys::rules::simple;
+use levada_s3::{Client, CredentialSource, Options, Retries};
+use std::time::Duration;
 
-/// Seconds that credentials of a role live when nothing says otherwise.
-pub(crate) const AIVEN_ROLE_SECONDS: u32 = 3600;
+/// Longest time without progress of a task's request.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The dialect's names of keys, for error texts.
+/// The dialect's names of keys, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyNames {
     /// Name of the bucket.
@@ -24,59 +23,77 @@ pub(crate) struct KeyNames {
     pub secret_key: &'static str,
 }
 
-/// Where a bucket is and who asks.
+/// Where a bucket is and how to authenticate.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreSettings {
     /// Names of the keys.
     pub keys: KeyNames,
-    /// Bucket.
-    pub bucket: String,
-    /// Region.
-    pub region: String,
-    /// Address of a store other than AWS's.
-    pub url: Option<String>,
-    /// Whether the bucket is named in the path of requests to it.
-    pub path_style: bool,
-    /// Whether AWS's accelerated addresses are used.
-    pub accelerated: bool,
-    /// Where credentials come from.
-    pub source: CredentialSource,
-    /// Role to take on.
-    pub role: Option<AssumeRole>,
-    /// Address of the token service.
-    pub sts_endpoint: Option<String>,
-    /// When requests are sent again.
-    pub retries: Retries,
-    /// Proxy with its user and password.
-    pub proxy: Option<(String, Option<(String, String)>)>,
+    /// The client's settings.
+    pub options: Options,
 }
 
 impl StoreSettings {
-    /// A client, whose waits end when `stop` is set.
-    pub(crate) fn client(&self, stop: Arc<AtomicBool>) -> store::Result<Client> {
-        self.patient_client(stop, Duration::from_secs(60))
+    /// A client for a task.
+    pub(crate) fn client(&self) -> levada_s3::Result<Client> {
+        Client::new(self.options.clone())
     }
 
-    /// A client that gives up after one short try, for somebody who waits for the answer.
-    pub(crate) fn quick_client(&self) -> store::Result<Client> {
-        let retries = Retries { times: 0, ..self.retries };
-        Self { retries, ..self.clone() }.patient_client(Arc::default(), Duration::from_secs(10))
+    /// A client that gives up after one short attempt, for a user who waits.
+    pub(crate) fn quick_client(&self) -> levada_s3::Result<Client> {
+        let retries = Retries { times: 0, ..self.options.retries };
+        Client::new(Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() })
     }
+}
 
-    fn patient_client(&self, stop: Arc<AtomicBool>, patience: Duration) -> store::Result<Client> {
-        let endpoint =
-            Endpoint::new(&self.bucket, &self.region, self.url.as_deref(), self.path_style, self.accelerated)?;
-        let sts = Sts::new(self.sts_endpoint.clone(), &self.region);
-        Client::new(Options {
-            endpoint,
-            region: self.region.clone(),
-            provider: Provider::new(self.source.clone(), self.role.clone(), sts),
-            retries: self.retries,
-            proxy: self.proxy.clone(),
-            patience,
-            stop,
-        })
-    }
+/// Which of AWS's addresses are used, for both dialects.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct AddressKeys {
+    /// Whether AWS's FIPS endpoints are used. Without this key, `AWS_USE_FIPS_ENDPOINT` or the worker's profile decides.
+    #[config(key = "aws.use.fips.endpoint", importance = "low", group = "Levada")]
+    pub fips: Option<bool>,
+    /// Whether AWS's endpoints for IPv4 and IPv6 are used. Without this key, `AWS_USE_DUALSTACK_ENDPOINT` or the worker's
+    /// profile decides.
+    #[config(key = "aws.use.dualstack.endpoint", importance = "low", group = "Levada")]
+    pub dual_stack: Option<bool>,
+}
+
+/// The credential providers of AWS's Java SDKs 1 and 2, and of Confluent.
+const PROVIDERS: [(&str, CredentialSource); 12] = [
+    ("DefaultAWSCredentialsProviderChain", CredentialSource::Chain),
+    ("DefaultCredentialsProvider", CredentialSource::Chain),
+    ("AwsAssumeRoleCredentialsProvider", CredentialSource::Chain),
+    ("EnvironmentVariableCredentialsProvider", CredentialSource::Environment),
+    ("ProfileCredentialsProvider", CredentialSource::Profile),
+    ("WebIdentityTokenCredentialsProvider", CredentialSource::WebIdentity),
+    ("WebIdentityTokenFileCredentialsProvider", CredentialSource::WebIdentity),
+    ("ContainerCredentialsProvider", CredentialSource::Container),
+    ("EC2ContainerCredentialsProviderWrapper", CredentialSource::ContainerOrInstance),
+    ("InstanceProfileCredentialsProvider", CredentialSource::Instance),
+    ("AnonymousAWSCredentialsProvider", CredentialSource::Anonymous),
+    ("AnonymousCredentialsProvider", CredentialSource::Anonymous),
+];
+
+/// The source of credentials that a Java class stands for.
+pub(super) fn provider_named(class: &str) -> Option<CredentialSource> {
+    let class = simple(class);
+    PROVIDERS.into_iter().find_map(|(name, source)| (name == class).then_some(source))
+}
+
+/// Checks the class of a credential provider.
+pub(super) fn check_provider(class: &str) -> Result<(), String> {
+    let names = || PROVIDERS.map(|(name, _)| name).join(", ");
+    provider_named(class).map(drop).ok_or_else(|| format!("Java classes are not run; use one of {}", names()))
+}
+
+/// The keys of the configuration, if it has both.
+pub(super) fn static_keys(access_key: &str, secret_key: Option<&Secret>) -> Option<CredentialSource> {
+    let secret_key = secret_key.filter(|_| !access_key.is_empty())?.clone();
+    Some(CredentialSource::Keys { access_key: access_key.to_owned().into(), secret_key })
+}
+
+/// A value that is set and not empty.
+pub(super) fn given(value: Option<&str>) -> Option<String> {
+    value.filter(|value| !value.is_empty()).map(str::to_owned)
 }
 
 /// Checks the address of a store.
@@ -84,5 +101,18 @@ pub(crate) fn check_url(url: &str) -> Result<(), String> {
     if url.is_empty() {
         return Ok(());
     }
-    Endpoint::new("bucket", "region", Some(url), true, false).map(drop).map_err(|error| error.to_string())
+    levada_s3::check_url(url).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn providers_are_known_by_their_java_classes() {
+        let named = |class| format!("{:?}", provider_named(class));
+        assert_eq!(named("com.amazonaws.auth.profile.ProfileCredentialsProvider"), "Some(Profile)");
+        assert_eq!(named("software.amazon.awssdk.auth.credentials.ContainerCredentialsProvider"), "Some(Container)");
+        assert_eq!(named("com.example.VaultProvider"), "None");
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::object::Bucket;
 use crate::{
-    config::{Dialect, SinkSettings, StoreSettings, TASKS},
+    config::{Dialect, SinkSettings, StoreSettings, TASKS, unknown_provider},
     doctor,
 };
 use levada_connector_api::{
@@ -47,6 +47,9 @@ impl SinkConnector for S3Sink {
         };
         let mut config_def = dialect.config_def();
         config_def.rules.push(Rule::new(move |config| ask(config, doctor::errors)));
+        if dialect == Dialect::Aiven {
+            config_def.rules.push(Rule::new(unknown_provider));
+        }
         config_def.advice.push(Rule::new(move |config| ask(config, doctor::advice)));
         ConnectorInfo {
             class: class.to_owned(),

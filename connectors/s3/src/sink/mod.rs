@@ -1,5 +1,6 @@
 //! The sink: records into objects, exactly once. The task is that of all sinks of files ([`levada_connector_kit::sink`]).
 
+mod attempts;
 mod connector;
 mod object;
 

@@ -1,16 +1,20 @@
 //! Objects on their way: cut into parts, completed, compared with one that is there.
 
+use super::attempts::{Attempts, Cleanup};
 use crate::{
     config::{ObjectSettings, StoreSettings},
     doctor,
-    store::{Client, Completed, Error, ObjectInfo, OpenUpload, Result as StoreResult, TAGS, encoded_query},
 };
 use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_kit::sink::{NameRange, Origin, Output, Patience, Range, Target};
+use levada_s3::{Client, Error, ObjectInfo, OpenUpload, Result as StoreResult, UploadedPart, WriteOptions};
 use std::{
     collections::BTreeSet,
     mem,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -19,7 +23,7 @@ const START_TIME: &str = "connect-start-timestamp";
 const END: &str = "connect-end-offset";
 
 /// Parts that an object may have.
-const MOST_PARTS: u32 = 10_000;
+const MOST_PARTS: i32 = 10_000;
 /// Age at which an upload that is not this task's was surely left behind.
 const STALE_MS: i64 = 600_000;
 
@@ -30,6 +34,9 @@ struct Place {
     client: Client,
     store: StoreSettings,
     settings: ObjectSettings,
+    stop: Arc<AtomicBool>,
+    /// Set once the store has rejected `If-None-Match` as not implemented.
+    lacks_conditional_writes: AtomicBool,
     /// Uploads that were found open and may still be somebody's. They are given up once their object is complete.
     young: Mutex<Vec<OpenUpload>>,
 }
@@ -37,8 +44,8 @@ struct Place {
 impl Bucket {
     /// Of these settings; waits end when `stop` is set.
     pub(super) fn new(store: StoreSettings, settings: ObjectSettings, stop: Arc<AtomicBool>) -> Result<Self> {
-        let client = store.client(stop)?;
-        Ok(Self(Arc::new(Place { client, store, settings, young: Mutex::default() })))
+        let (client, lacks_conditional_writes) = (store.client()?, AtomicBool::new(false));
+        Ok(Self(Arc::new(Place { client, store, settings, stop, lacks_conditional_writes, young: Mutex::default() })))
     }
 }
 
@@ -53,7 +60,7 @@ impl Target for Bucket {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         let prefixes: BTreeSet<_> = names.iter().map(NameRange::prefix).collect();
         for prefix in prefixes {
-            let uploads = match self.0.client.open_uploads(&prefix) {
+            let uploads = match self.0.client.open_uploads(&Cleanup, &prefix) {
                 Ok(uploads) => uploads,
                 Err(error) => return tracing::debug!(%error, "uploads that were left behind are not looked for"),
             };
@@ -76,31 +83,25 @@ struct Object {
     name: String,
     origin: Origin,
     upload: Option<String>,
-    parts: Vec<Completed>,
+    parts: Vec<UploadedPart>,
     sent: u64,
-}
-
-/// Calls the store until it answers, or the task stops.
-fn persist<T>(patience: &Patience<'_>, mut call: impl FnMut() -> StoreResult<T>) -> StoreResult<T> {
-    loop {
-        match call() {
-            Err(error) if error.is_transient() && patience.again(error.to_string()) => {}
-            other => {
-                patience.is_well();
-                return other;
-            }
-        }
-    }
 }
 
 impl Output for Object {
     fn write(&mut self, bytes: &mut Vec<u8>, patience: &Patience<'_>) -> Result<()> {
-        self.send_parts(bytes, patience).map_err(|error| self.place.failed(error))
+        let place = Arc::clone(&self.place);
+        self.send_parts(bytes, &Attempts::new(patience, &place.stop, &place.store)).map_err(|error| place.failed(error))
     }
 
     fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, patience: &Patience<'_>) -> Result<()> {
-        self.complete(last, range, patience).map_err(|error| self.place.failed(error))?;
-        self.place.supersede(&self.name);
+        let place = Arc::clone(&self.place);
+        if let Err(error) = self.complete(last, range, &Attempts::new(patience, &place.stop, &place.store)) {
+            if let Err(error) = self.give_up() {
+                tracing::debug!(%error, key = self.name, "parts of an object that failed are left behind");
+            }
+            return Err(place.failed(error));
+        }
+        place.supersede(&self.name);
         Ok(())
     }
 
@@ -123,7 +124,7 @@ impl Place {
 
     /// One try: a bucket's lifecycle rules remove what is left.
     fn remove(&self, upload: &OpenUpload) {
-        match self.client.abort_upload(&upload.key, &upload.id) {
+        match self.client.abort_upload(&Cleanup, &upload.key, &upload.id) {
             Ok(()) => tracing::info!(key = upload.key, "parts of an object that was never completed are removed"),
             Err(error) => tracing::debug!(%error, "an upload that was left behind stays"),
         }
@@ -140,111 +141,148 @@ impl Place {
 
 impl Object {
     /// Sends the parts that are whole.
-    fn send_parts(&mut self, bytes: &mut Vec<u8>, patience: &Patience<'_>) -> StoreResult<()> {
+    fn send_parts(&mut self, bytes: &mut Vec<u8>, attempts: &Attempts<'_>) -> StoreResult<()> {
         while bytes.len() >= self.part_size() {
             // Parts are cut at the same places whenever they are sent.
             let rest = bytes.split_off(self.part_size());
             let part = mem::replace(bytes, rest);
-            self.send(part.into(), patience)?;
+            self.send(&part.into(), attempts)?;
         }
         Ok(())
     }
 
-    /// Later parts are larger, so that their number suffices for the largest object.
     fn part_size(&self) -> usize {
-        self.place.settings.part_size * (1 + self.parts.len() / 1000)
+        let is_aws = self.place.store.options.endpoint.url.is_none();
+        self.place.settings.part_size * part_growth(self.parts.len(), is_aws)
     }
 
-    fn send(&mut self, part: Bytes, patience: &Patience<'_>) -> StoreResult<()> {
-        let number = self.parts.len() as u32 + 1;
+    fn send(&mut self, part: &Bytes, attempts: &Attempts<'_>) -> StoreResult<()> {
+        let number = self.parts.len() as i32 + 1;
         if number > MOST_PARTS {
             return Err(Error::Config(format!("{} is too large for an object; set flush.size to less", self.name)));
         }
         let Place { client, settings, .. } = &*self.place;
-        let options = &settings.write;
+        let mut options = settings.write.clone();
+        if settings.range_tags {
+            // All tags are set together, once the range is known.
+            options.tags.clear();
+        }
         let id = match &self.upload {
             Some(id) => id.clone(),
             None => {
                 let metadata = self.metadata(None);
-                let id = persist(patience, || client.begin_upload(&self.name, &metadata, options))?;
+                let id = attempts.persist(|| client.begin_upload(attempts, &self.name, &metadata, &options))?;
                 self.upload.insert(id).clone()
             }
         };
         self.sent += part.len() as u64;
-        let sent = persist(patience, || client.upload_part(&self.name, &id, number, part.clone(), options))?;
+        let sent = attempts.persist(|| client.upload_part(attempts, &self.name, &id, number, part, &options))?;
         self.parts.push(sent);
         Ok(())
     }
 
-    fn complete(&mut self, mut last: Vec<u8>, range: Range, patience: &Patience<'_>) -> StoreResult<()> {
-        self.send_parts(&mut last, patience)?;
+    fn complete(&mut self, mut last: Vec<u8>, range: Range, attempts: &Attempts<'_>) -> StoreResult<()> {
+        self.send_parts(&mut last, attempts)?;
         let last = Bytes::from(last);
-        let Some(id) = self.upload.clone() else { return self.put(&last, range, patience) };
+        let Some(id) = self.upload.clone() else { return self.put(&last, range, attempts) };
         if !last.is_empty() {
-            self.send(last, patience)?;
+            self.send(&last, attempts)?;
         }
         let Place { client, settings, .. } = &*self.place;
-        let mut options = settings.write.clone();
-        let complete =
-            |options: &_| persist(patience, || client.complete_upload(&self.name, &id, &self.parts, options));
-        match complete(&options) {
-            Err(error) if error.is_existing() || error.code() == "NoSuchUpload" => {
-                if self.exists(patience, |info| info.size == self.sent)? {
-                    // The object is whole. An error here would keep its offset from ever being committed.
-                    if let Err(error) = self.give_up() {
-                        tracing::warn!(%error, key = self.name, "parts of an object that was there already are left behind");
-                    }
-                } else {
-                    options.only_new = false;
-                    complete(&options)?;
-                }
-            }
+        let same = |info: &ObjectInfo| info.size == self.sent;
+        let complete = |options: &WriteOptions| client.complete_upload(attempts, &self.name, &id, &self.parts, options);
+        let written = match self.write_once(attempts, settings.write.clone(), &same, &complete) {
+            // The response to an earlier attempt may have been lost.
+            Err(Error::UploadLost(_)) if self.exists_if_readable(attempts, &same)? => false,
             other => other?,
+        };
+        // The object is whole. An error here would keep its offset from ever being committed.
+        if !written && let Err(error) = self.give_up() {
+            tracing::warn!(%error, key = self.name, "parts of an object that was there already are left behind");
         }
         if settings.range_tags {
-            let headers = with_range(&settings.write.headers, self.origin.start, range);
-            persist(patience, || client.tag(&self.name, &headers))?;
+            let tags = self.tags(range);
+            match attempts.persist(|| client.tag(attempts, &self.name, &tags)) {
+                Err(error) if self.ignores_tagging_error(&error) => self.warn_untagged(&error),
+                other => other?,
+            }
         }
         Ok(())
     }
 
-    fn put(&self, body: &Bytes, range: Range, patience: &Patience<'_>) -> StoreResult<()> {
+    fn put(&self, body: &Bytes, range: Range, attempts: &Attempts<'_>) -> StoreResult<()> {
         let Place { client, settings, .. } = &*self.place;
-        let mut options = settings.write.clone();
-        if settings.range_tags {
-            options.headers = with_range(&options.headers, self.origin.start, range);
-        }
-        let metadata = self.metadata(Some(range));
-        let put = |options: &_| persist(patience, || client.put(&self.name, body.clone(), &metadata, options));
-        match put(&options) {
-            Err(error) if error.is_existing() => {
-                let end = (range.last + 1).to_string();
-                let same = |info: &ObjectInfo| info.metadata.iter().any(|(name, value)| name == END && *value == end);
-                if self.exists(patience, same)? {
-                    return Ok(());
-                }
-                options.only_new = false;
-                put(&options)
+        let (metadata, end) = (self.metadata(Some(range)), (range.last + 1).to_string());
+        let same = |info: &ObjectInfo| info.metadata.get(END) == Some(&end);
+        let put = |options: &WriteOptions| client.put(attempts, &self.name, body, &metadata, options);
+        let put_with = |tags| self.write_once(attempts, WriteOptions { tags, ..settings.write.clone() }, &same, &put);
+        match put_with(self.tags(range)) {
+            Err(error) if self.ignores_tagging_error(&error) => {
+                put_with(Vec::new()).map(|_| self.warn_untagged(&error))
             }
-            other => other,
+            other => other.map(drop),
         }
+    }
+
+    /// Makes the object visible by `write`, unless writes are conditional and the `same` object exists. Returns whether it wrote.
+    fn write_once(
+        &self,
+        attempts: &Attempts<'_>,
+        mut options: WriteOptions,
+        same: &dyn Fn(&ObjectInfo) -> bool,
+        write: &dyn Fn(&WriteOptions) -> StoreResult<()>,
+    ) -> StoreResult<bool> {
+        let conditional = options.only_new;
+        let lacks_conditional_writes = &self.place.lacks_conditional_writes;
+        if conditional && !lacks_conditional_writes.load(Ordering::Relaxed) {
+            match attempts.persist(|| write(&options)) {
+                Err(error) if error.is_not_implemented() => {}
+                Err(error) if error.is_existing() => {
+                    if self.exists(attempts, same)? {
+                        return Ok(false);
+                    }
+                    options.only_new = false;
+                }
+                other => return other.map(|()| true),
+            }
+        }
+        // Without the store's help, the comparison comes first.
+        let emulated = mem::take(&mut options.only_new);
+        if emulated && self.exists_if_readable(attempts, same)? {
+            return Ok(false);
+        }
+        attempts.persist(|| write(&options))?;
+        // Only now is it certain that the condition, and no other header, was not implemented.
+        if emulated && !lacks_conditional_writes.swap(true, Ordering::Relaxed) {
+            tracing::info!("the store has no conditional writes; each object is looked up before it is written");
+        }
+        Ok(true)
     }
 
     /// Whether the object that is there is this one, written before a crash. One that has other records of the same
     /// beginning, or that says nothing of its records, is to be overwritten.
-    fn exists(&self, patience: &Patience<'_>, same: impl Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
+    fn exists(&self, attempts: &Attempts<'_>, same: &dyn Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
         let Place { client, settings, .. } = &*self.place;
-        let headers = &settings.write.part_headers;
-        let Some(info) = persist(patience, || client.head(&self.name, headers))? else { return Ok(false) };
-        let found = info.metadata.iter().find(|(name, _)| name == START_TIME).map(|(_, value)| value.as_str());
-        match found {
-            None => Ok(false),
-            Some(time) if time == self.origin.start_time.to_string() => Ok(same(&info)),
-            Some(_) => Err(Error::Config(format!(
+        let customer_key = settings.write.customer_key.as_ref();
+        let Some(info) = attempts.persist(|| client.head(attempts, &self.name, customer_key))? else {
+            return Ok(false);
+        };
+        match info.metadata.get(START_TIME) {
+            Some(time) if *time == self.origin.start_time.to_string() => Ok(same(&info)),
+            Some(_) if settings.write.only_new => Err(Error::Config(format!(
                 "{} exists and has records of another topic of that name, or of another connector; set topics.dir to another \
                  directory, or enable.conditional.writes=false to overwrite such objects",
                 self.name
             ))),
+            _ => Ok(false),
+        }
+    }
+
+    /// For an object that may be missing: S3 responds with 403 then, unless the credentials may list the bucket.
+    fn exists_if_readable(&self, attempts: &Attempts<'_>, same: &dyn Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
+        match self.exists(attempts, same) {
+            Err(error) if error.status() == Some(403) => Ok(false),
+            other => other,
         }
     }
 
@@ -255,22 +293,51 @@ impl Object {
         metadata
     }
 
+    /// The configured tags, and those that say which records the object has.
+    fn tags(&self, range: Range) -> Vec<(String, String)> {
+        let mut tags = self.place.settings.write.tags.clone();
+        if self.place.settings.range_tags {
+            let numbers =
+                [("startOffset", self.origin.start), ("endOffset", range.last), ("recordCount", range.count as i64)];
+            tags.extend(numbers.map(|(name, number)| (name.to_owned(), number.to_string())));
+        }
+        tags
+    }
+
+    fn ignores_tagging_error(&self, error: &Error) -> bool {
+        let settings = &self.place.settings;
+        settings.range_tags && settings.ignore_tagging_errors && error.status().is_some() && !error.is_transient()
+    }
+
+    fn warn_untagged(&self, error: &Error) {
+        tracing::warn!(%error, key = self.name, "the object has no tags; s3.object.behavior.on.tagging.error=fail fails the task instead");
+    }
+
     fn give_up(&self) -> StoreResult<()> {
         match &self.upload {
-            Some(id) => self.place.client.abort_upload(&self.name, id),
+            Some(id) => self.place.client.abort_upload(&Cleanup, &self.name, id),
             None => Ok(()),
         }
     }
 }
 
-/// Headers with the tags that say which records an object has.
-fn with_range(headers: &[(String, String)], start: i64, range: Range) -> Vec<(String, String)> {
-    let (start, end, count) = (start.to_string(), range.last.to_string(), range.count.to_string());
-    let tags = encoded_query(&[("startOffset", start.as_str()), ("endOffset", &end), ("recordCount", &count)]);
-    let mut headers = headers.to_vec();
-    match headers.iter_mut().find(|(name, _)| name == TAGS) {
-        Some((_, value)) => *value = format!("{value}&{tags}"),
-        None => headers.push((TAGS.to_owned(), tags)),
+/// The size of the part after `sent` others, in multiples of the configured size. Later parts are larger, so that their number
+/// suffices for large objects. Some other stores require equal parts, so there they grow only when the numbers run out.
+fn part_growth(sent: usize, is_aws: bool) -> usize {
+    match sent {
+        _ if is_aws => 1 + sent / 1000,
+        ..9000 => 1,
+        _ => 10,
     }
-    headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_stores_get_equal_parts_for_as_long_as_possible() {
+        assert_eq!([0, 1000, 8999, 9000].map(|sent| part_growth(sent, false)), [1, 1, 1, 10]);
+        assert_eq!([0, 1000, 8999, 9000].map(|sent| part_growth(sent, true)), [1, 2, 9, 10]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::task::S3SourceTask;
 use crate::{
-    config::{Dialect, SourceSettings, StoreSettings, TASK, TASKS},
+    config::{Dialect, SourceSettings, StoreSettings, TASK, TASKS, unknown_provider},
     doctor,
 };
 use levada_connector_api::{
@@ -46,6 +46,9 @@ impl SourceConnector for S3Source {
         };
         let mut config_def = SourceSettings::config_def(dialect);
         config_def.rules.push(Rule::new(move |config| ask(config, doctor::errors)));
+        if dialect == Dialect::Aiven {
+            config_def.rules.push(Rule::new(unknown_provider));
+        }
         config_def.advice.push(Rule::new(move |config| ask(config, doctor::advice)));
         ConnectorInfo {
             class: class.to_owned(),

@@ -1,14 +1,13 @@
 //! Finds the next objects: a page of the listing at a time, of which the first in order are kept.
 
 use super::{
+    bucket::Bucket,
     lane::{self, Lane, Place},
     selection::{Selected, hash},
 };
-use crate::{
-    config::SourceSettings,
-    store::{Client, Listed},
-};
+use crate::config::SourceSettings;
 use levada_connector_api::{ConnectorError, Result, SourcePartition, SourceTaskContext};
+use levada_s3::{Listed, NextPage};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -33,7 +32,11 @@ pub(super) struct Candidate {
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
     /// What asks for the next page of the listing under way.
-    next: Option<String>,
+    next: Option<NextPage>,
+    /// The first object of the listing under way that is not selected.
+    unmatched: Option<String>,
+    /// Whether the listing under way has an object that is selected.
+    matched: bool,
     /// When the listing under way began, in milliseconds since the epoch.
     began: i64,
     found: BTreeMap<Place, Candidate>,
@@ -49,20 +52,26 @@ impl Discovery {
     pub(super) fn list(
         &mut self,
         settings: &SourceSettings,
-        client: &Client,
+        bucket: &Bucket,
         context: &dyn SourceTaskContext,
     ) -> Result<bool> {
         if self.next.is_none() {
             (self.more, self.began) = (false, now());
+            (self.unmatched, self.matched) = (None, false);
             self.young.clear();
         }
-        let listed = client.list(&settings.prefix, &settings.after, self.next.as_deref(), 1000);
-        let page = listed.map_err(|error| crate::doctor::explained(&settings.store, error))?;
+        let page = self.next.clone().unwrap_or_else(|| NextPage::After(settings.after.clone()));
+        let page = bucket.list(&settings.prefix, &page)?;
         let now = now();
-        for object in page.objects {
-            let Some(selected) = settings.selection.select(&settings.prefix, &object) else { continue };
+        // Empty objects have no records, and most of them stand for directories.
+        for object in page.objects.into_iter().filter(|object| object.size != Some(0)) {
+            let Some(selected) = settings.selection.select(&settings.prefix, &object) else {
+                self.unmatched.get_or_insert(object.key);
+                continue;
+            };
+            self.matched = true;
             let mine = hash(&selected.lane) % settings.tasks == settings.task;
-            if !mine || object.size == 0 || object.modified < settings.since {
+            if !mine || object.modified < settings.since {
                 continue;
             }
             let place = (selected.order, object.key.clone());
@@ -84,6 +93,9 @@ impl Discovery {
         }
         self.next = page.next;
         if self.next.is_none() {
+            // All tasks list the same objects, so one reports.
+            let unmatched = self.unmatched.as_ref().filter(|_| !self.matched && settings.task == 0);
+            bucket.health.set_mismatch(unmatched.map(|key| settings.selection.mismatch(key)));
             let young = &self.young;
             self.found.retain(|place, found| young.get(&found.selected.lane).is_none_or(|first| place < first));
         }
@@ -127,7 +139,7 @@ impl Discovery {
         context: &dyn SourceTaskContext,
     ) -> Result<&mut (Arc<SourcePartition>, Lane)> {
         if !self.lanes.contains_key(name) {
-            let partition = lane::partition(&settings.store.bucket, &settings.prefix, name);
+            let partition = lane::partition(&settings.store.options.endpoint.bucket, &settings.prefix, name);
             let offset = context.offsets(std::slice::from_ref(&partition))?.pop().flatten();
             let lane = offset.map(|offset| Lane::of(&offset)).unwrap_or_default();
             self.lanes.insert(name.to_owned(), (Arc::new(partition), lane));
@@ -153,9 +165,9 @@ mod tests {
 
     #[test]
     fn objects_are_read_in_their_order_whatever_page_they_are_on() {
-        let mut discovery = Discovery { next: Some("page 2".to_owned()), ..Discovery::default() };
+        let mut discovery = Discovery { next: Some(NextPage::Token("page 2".to_owned())), ..Discovery::default() };
         let find = |discovery: &mut Discovery, order: i64, key: &str| {
-            let object = Listed { key: key.to_owned(), size: 1, etag: String::new(), modified: order };
+            let object = Listed { key: key.to_owned(), size: Some(1), etag: String::new(), modified: order };
             let (topic, lane) = ("t".into(), "t-0".to_owned());
             let selected = Selected { topic, partition: Some(0), lane, order, stem: None, tombstones: false };
             discovery.found.insert((order, key.to_owned()), Candidate { object, selected });

@@ -5,8 +5,10 @@
 //! number. A lane is a source partition; its offset says which objects are done and how far the current one is read, and
 //! stays small whatever the bucket holds.
 
+mod bucket;
 mod connector;
 mod discovery;
+mod health;
 mod lane;
 mod reading;
 mod selection;

@@ -1,74 +1,46 @@
 //! One object being read: its values, and the keys, headers and timestamps beside it.
 
-use super::{discovery::Candidate, lane::Current, selection::BESIDE_VALUES};
-use crate::{
-    config::SourceSettings,
-    store::{Client, Error, Listed},
+use super::{
+    bucket::{Bucket, unreadable},
+    discovery::Candidate,
+    lane::Current,
+    selection::BESIDE_VALUES,
 };
+use crate::config::SourceSettings;
 use levada_connector_api::{
     Bytes, ConnectorError, Header, Headers, Result, Schema, SchemaType, SourceRecord, Str, Value,
 };
 use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, detected};
+use levada_s3::{Download, Listed};
 use std::{
     io::{self, Read, Seek, Write},
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// How often reading goes on where the connection broke.
-const RESUMES: u32 = 5;
-
 /// Why an object's bytes ended early. Readers of formats only say that they did.
 type Trouble = Arc<Mutex<Option<ConnectorError>>>;
 
-/// An object from a place on; a broken connection is made anew.
+/// An object's content, for the readers of formats.
 struct ObjectBytes {
     trouble: Trouble,
-    client: Arc<Client>,
-    object: Listed,
-    headers: Vec<(String, String)>,
-    at: u64,
-    answer: Option<Box<dyn Read + Send>>,
-    broken: u32,
+    bucket: Bucket,
+    key: String,
+    download: Download,
+}
+
+impl ObjectBytes {
+    fn next(&mut self, out: &mut [u8]) -> Result<usize> {
+        self.download.read(out).map_err(|error| self.bucket.read_error(&self.key, error))
+    }
 }
 
 impl Read for ObjectBytes {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        self.next(out).map_err(|cause| {
-            let error = unread(&self.object.key, cause);
+        self.next(out).map_err(|error| {
             let cause = io::Error::other(error.to_string());
             *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
             cause
         })
-    }
-}
-
-impl ObjectBytes {
-    fn next(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        loop {
-            if self.at >= self.object.size || out.is_empty() {
-                return Ok(0);
-            }
-            let answer = match &mut self.answer {
-                Some(answer) => answer,
-                None => {
-                    let etag = Some(self.object.etag.as_str()).filter(|etag| !etag.is_empty());
-                    let answer = self.client.get(&self.object.key, self.at, etag, &self.headers);
-                    self.answer.insert(Box::new(answer.map_err(io::Error::other)?))
-                }
-            };
-            match answer.read(out) {
-                Ok(read) if read > 0 => {
-                    self.at += read as u64;
-                    return Ok(read);
-                }
-                Err(cause) if self.broken >= RESUMES => return Err(cause),
-                Ok(_) if self.broken >= RESUMES => return Err(io::ErrorKind::UnexpectedEof.into()),
-                _ => {
-                    self.broken += 1;
-                    self.answer = None;
-                }
-            }
-        }
     }
 }
 
@@ -91,16 +63,14 @@ fn failed(settings: &SourceSettings, key: &str, trouble: &Trouble, error: Format
     if let Some(trouble) = trouble.lock().unwrap_or_else(PoisonError::into_inner).take() {
         return trouble;
     }
-    let text = format!("{key} can't be read: {error}");
-    let mend = "; remove the object, or set behavior.on.error=ignore to leave such objects out";
-    ConnectorError::data(if settings.ignore_errors { text } else { text + mend })
+    unreadable(settings, key, error, "remove")
 }
 
 impl Reading {
     /// Opens an object, in the middle where `known` says so.
     pub(super) fn open(
         settings: &SourceSettings,
-        client: &Arc<Client>,
+        bucket: &Bucket,
         candidate: Candidate,
         known: Option<Current>,
     ) -> Result<Self> {
@@ -114,22 +84,20 @@ impl Reading {
         let known = known.filter(|known| known.place == new.place && known.etag == new.etag);
         let current = known.clone().unwrap_or(new);
         let trouble = Trouble::default();
-        let open = |object: &Listed, at: u64| ObjectBytes {
-            trouble: Arc::clone(&trouble),
-            client: Arc::clone(client),
-            object: object.clone(),
-            headers: settings.read_headers.clone(),
-            at,
-            answer: None,
-            broken: 0,
-        };
         let wrong = |error| failed(settings, &object.key, &trouble, error);
         let begin = |format: &ReadFormat, object: &Listed, at: u64| -> Result<(Box<dyn RecordReader>, bool)> {
-            let bytes = open(object, at);
+            let download = bucket.open(object, at)?;
+            let configured = settings.compression.filter(|_| !download.is_decompressed());
+            let bytes = ObjectBytes {
+                trouble: Arc::clone(&trouble),
+                bucket: bucket.clone(),
+                key: object.key.clone(),
+                download,
+            };
             if *format == ReadFormat::Parquet {
                 return Ok((Box::new(ParquetReader::open(on_disk(bytes)?).map_err(wrong)?), false));
             }
-            let (compression, input) = match (settings.compression, at) {
+            let (compression, input) = match (configured, at) {
                 // The first bytes are not those of the file.
                 (_, 1..) => (Compression::None, Box::new(bytes) as Box<dyn Read + Send>),
                 (Some(known), 0) => (known, Box::new(bytes) as _),
@@ -140,8 +108,7 @@ impl Reading {
         };
         let mut beside = [None, None, None];
         if let Some(stem) = &selected.stem {
-            let listed = client.list(&format!("{stem}."), "", None, 20);
-            for other in listed.map_err(|error| crate::doctor::explained(&settings.store, error))?.objects {
+            for other in bucket.list_few(&format!("{stem}."))? {
                 let behind = other.key.strip_prefix(stem.as_str()).unwrap_or_default().to_owned();
                 let place = BESIDE_VALUES.iter().position(|name| behind.starts_with(name));
                 if let Some(place) = place.and_then(|place| beside.get_mut(place)) {
@@ -232,26 +199,14 @@ fn skip(reader: &mut dyn RecordReader, records: u64) -> levada_formats::Result<(
     Ok(())
 }
 
-/// What a request that failed while an object was read means.
-fn unread(key: &str, cause: io::Error) -> ConnectorError {
-    match cause.downcast::<Error>() {
-        // The listing says what there is now.
-        Ok(error) if matches!(error.status(), Some(404 | 412 | 416)) => {
-            ConnectorError::retriable(format!("{key} was removed or overwritten while it was read"))
-        }
-        Ok(error) => error.into(),
-        Err(cause) => ConnectorError::retriable(format!("{key} can't be read: {cause}")),
-    }
-}
-
 /// Parquet files are read from their end.
 fn on_disk(mut bytes: ObjectBytes) -> Result<std::fs::File> {
-    let key = bytes.object.key.clone();
+    let key = bytes.key.clone();
     let mut file = tempfile::tempfile_in(levada_connector_kit::spill_directory())
         .map_err(|cause| ConnectorError::retriable(format!("there is no room for {key} on disk: {cause}")))?;
     let mut buffer = vec![0; 256 * 1024];
     loop {
-        let read = bytes.read(&mut buffer).map_err(|cause| unread(&key, cause))?;
+        let read = bytes.next(&mut buffer)?;
         let Some(piece) = buffer.get(..read).filter(|piece| !piece.is_empty()) else { break };
         file.write_all(piece)
             .map_err(|cause| ConnectorError::retriable(format!("there is no room for {key} on disk: {cause}")))?;

@@ -1,9 +1,9 @@
 //! Which objects are read, and to which topic they belong.
 
-use crate::store::Listed;
 use levada_java::regex::JavaRegex;
+use levada_s3::Listed;
 use ring::digest::{SHA256, digest};
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 /// Lanes of objects that are of no topic partition.
 const LANES: u64 = 8;
@@ -15,6 +15,8 @@ pub(crate) const BESIDE_VALUES: [&str; 3] = [".keys.", ".headers.", ".timestamps
 pub(crate) enum Selection {
     /// Those that a sink has written to `DIR/TOPIC/ENCODED/TOPIC+PARTITION+OFFSET.EXT`.
     Restore {
+        /// The directories to read, below the prefix and with a trailing delimiter; all if there are none.
+        folders: Vec<String>,
         /// Between directories.
         directory_delimiter: String,
         /// Between the parts of a file's name.
@@ -56,8 +58,11 @@ impl Selection {
     /// What an object is; `None` when it is not to be read. `prefix` is what all keys begin with.
     pub(crate) fn select(&self, prefix: &str, object: &Listed) -> Option<Selected> {
         match self {
-            Self::Restore { directory_delimiter, file_delimiter, extension, tombstones } => {
+            Self::Restore { folders, directory_delimiter, file_delimiter, extension, tombstones } => {
                 let path = object.key.strip_prefix(prefix)?;
+                if !folders.is_empty() && !folders.iter().any(|folder| path.starts_with(folder)) {
+                    return None;
+                }
                 let (topic, rest) = path.split_once(directory_delimiter)?;
                 let (directory, file) = rest.rsplit_once(directory_delimiter).unwrap_or(("", rest));
                 let numbers = file.strip_prefix(topic)?.strip_prefix(file_delimiter)?;
@@ -86,7 +91,7 @@ impl Selection {
                 Some(spread(Arc::clone(topic), None, object))
             }
             Self::Template { names, topic } => {
-                let groups = names.groups(&object.key).ok()??;
+                let groups = without_extensions(&object.key).find_map(|name| names.groups(name).ok()?)?;
                 let group = |name| groups.name(name);
                 let named = group("topic");
                 let topic = topic.clone().or_else(|| named.map(Arc::from))?;
@@ -103,6 +108,26 @@ impl Selection {
             }
         }
     }
+
+    /// The message for a listing of which nothing is selected; `example` is one of its keys.
+    pub(crate) fn mismatch(&self, example: &str) -> String {
+        let fix = match self {
+            Self::Restore { .. } => {
+                "topics.dir, folders, format.class and the delimiters must fit the sink's names; other objects need mode=GENERIC"
+            }
+            Self::Topics(_) => "an expression of topic.regex.list must match the whole key",
+            Self::Template { .. } => "file.name.template must match the whole key after aws.s3.prefix",
+        };
+        format!("none of the listed objects is read, such as {example:?}: {fix}")
+    }
+}
+
+/// The key, and then the key without each further extension, as in `.jsonl.gz`.
+fn without_extensions(key: &str) -> impl Iterator<Item = &str> {
+    iter::successors(Some(key), |key| {
+        key.rsplit_once('.').filter(|(_, last)| !last.contains('/')).map(|(stem, _)| stem)
+    })
+    .take(4)
 }
 
 fn spread(topic: Arc<str>, partition: Option<i32>, object: &Listed) -> Selected {
@@ -127,13 +152,14 @@ mod tests {
     #[test]
     fn objects_of_a_sink_are_known_by_their_names() {
         let restore = Selection::Restore {
+            folders: vec!["a.b/".into(), "t/".into()],
             directory_delimiter: "/".into(),
             file_delimiter: "+".into(),
             extension: ".json".into(),
             tombstones: "tombstone".into(),
         };
         let select = |key: &str| {
-            let object = Listed { key: key.into(), size: 1, etag: String::new(), modified: 5 };
+            let object = Listed { key: key.into(), size: Some(1), etag: String::new(), modified: 5 };
             let found = restore.select("topics/", &object)?;
             Some((found.lane, found.order, found.stem.unwrap(), found.tombstones))
         };
@@ -144,13 +170,28 @@ mod tests {
             assert_eq!(select(&format!("{stem}{other}")), None, "{other}");
         }
         assert_eq!(select("topics/t/readme.json"), None);
+        assert_eq!(select("topics/tt/p/tt+0+0.json"), None, "it is not in a listed folder");
         assert!(select("topics/t/tombstone/t+0+0000000001.keys.avro").unwrap().3);
+    }
+
+    #[test]
+    fn a_template_accepts_trailing_extensions() {
+        let names = JavaRegex::new(r"(?P<topic>[\w.-]+)-(?P<partition>\d+)-(?P<start_offset>\d+)").unwrap();
+        let template = Selection::Template { names: Box::new(names), topic: None };
+        let select = |key: &str| {
+            let object = Listed { key: key.into(), size: Some(1), etag: String::new(), modified: 5 };
+            template.select("", &object).map(|found| (found.lane, found.order))
+        };
+        for key in ["a.b-0-00001", "a.b-0-00001.gz", "a.b-0-00001.avro.gz"] {
+            assert_eq!(select(key), Some(("a.b-0".to_owned(), 1)), "{key}");
+        }
+        assert_eq!(["t-0-1x", "t-0-1.d/readme"].map(select), [None, None]);
     }
 
     #[test]
     fn a_given_topic_wins_over_that_of_the_names() {
         let names = JavaRegex::new(r"^in/(?P<topic>\w+)-(?P<partition>\d+)-(?P<start_offset>\d+)\.jsonl$").unwrap();
-        let object = Listed { key: "in/prod-0-7.jsonl".into(), size: 1, etag: String::new(), modified: 5 };
+        let object = Listed { key: "in/prod-0-7.jsonl".into(), size: Some(1), etag: String::new(), modified: 5 };
         let select = |topic: Option<&str>| {
             let template = Selection::Template { names: Box::new(names.clone()), topic: topic.map(Arc::from) };
             let found = template.select("", &object).unwrap();

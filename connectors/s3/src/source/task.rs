@@ -1,18 +1,12 @@
 //! The source's task.
 
-use super::{discovery::Discovery, lane::Place, reading::Reading};
-use crate::{
-    config::{Dialect, SourceSettings},
-    store::Client,
-};
+use super::{bucket::Bucket, discovery::Discovery, health::Health, lane::Place, reading::Reading};
+use crate::config::{Dialect, SourceSettings};
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, ErrorKind, Problem, Result, SourceBatch, SourceTask, SourceTaskContext,
+    Checkpoint, Config, ConnectorError, ErrorKind, Result, SourceBatch, SourceTask, SourceTaskContext,
 };
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -23,16 +17,13 @@ pub(super) struct S3SourceTask {
 }
 
 struct Running {
-    settings: SourceSettings,
+    settings: Arc<SourceSettings>,
     context: Arc<dyn SourceTaskContext>,
-    client: Arc<Client>,
-    stop: Arc<AtomicBool>,
+    bucket: Bucket,
     discovery: Discovery,
     reading: Option<Reading>,
     /// When the bucket is listed again.
     next_listing: Instant,
-    /// Whether people know of an object that can't be read now.
-    troubled: bool,
 }
 
 impl S3SourceTask {
@@ -44,12 +35,10 @@ impl S3SourceTask {
 
 impl SourceTask for S3SourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
-        let settings = SourceSettings::read(self.dialect, &config)?;
-        let stop = Arc::new(AtomicBool::new(false));
-        let client = Arc::new(settings.store.client(Arc::clone(&stop)).map_err(ConnectorError::from)?);
+        let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
+        let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::default(), Instant::now());
-        self.running =
-            Some(Running { settings, context, client, stop, discovery, reading: None, next_listing, troubled: false });
+        self.running = Some(Running { settings, context, bucket, discovery, reading: None, next_listing });
         Ok(())
     }
 
@@ -57,8 +46,7 @@ impl SourceTask for S3SourceTask {
         let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task has not been started"))?;
         match running.poll(Instant::now() + max_wait) {
             Err(error) if error.kind == ErrorKind::Retriable => {
-                running.context.set_problems(vec![Problem::stalled(error.to_string())]);
-                running.troubled = true;
+                running.bucket.health.set_stall(Some(error.to_string()));
                 running.reading = None;
                 // What was found may have changed, and is found again.
                 running.discovery.forget();
@@ -67,9 +55,7 @@ impl SourceTask for S3SourceTask {
                 Ok(SourceBatch::default())
             }
             Ok(batch) => {
-                if std::mem::take(&mut running.troubled) {
-                    running.context.set_problems(Vec::new());
-                }
+                running.bucket.health.set_stall(None);
                 Ok(batch)
             }
             failed => failed,
@@ -77,9 +63,7 @@ impl SourceTask for S3SourceTask {
     }
 
     fn stop(&mut self) {
-        if let Some(running) = self.running.take() {
-            running.stop.store(true, Ordering::Relaxed);
-        }
+        self.running = None;
     }
 
     fn version(&self) -> String {
@@ -100,7 +84,7 @@ impl Running {
             } else if let Some((place, candidate)) = self.discovery.take() {
                 let (_, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
                 let known = lane.current.clone().filter(|current| current.place == place);
-                match Reading::open(&self.settings, &self.client, candidate.clone(), known) {
+                match Reading::open(&self.settings, &self.bucket, candidate.clone(), known) {
                     Ok(reading) => self.reading = Some(reading),
                     Err(error) if error.kind == ErrorKind::Data && self.settings.ignore_errors => {
                         self.context.warn(&error.to_string());
@@ -115,7 +99,7 @@ impl Running {
                     if self.context.wait(wait) || Instant::now() >= end {
                         return Ok(SourceBatch::default());
                     }
-                } else if self.discovery.list(&self.settings, &self.client, &*self.context)? {
+                } else if self.discovery.list(&self.settings, &self.bucket, &*self.context)? {
                     let soon = self.settings.interval.min(Duration::from_millis(500));
                     let wait = if self.discovery.has_more() { soon } else { self.settings.interval };
                     self.next_listing = Instant::now() + wait;

@@ -40,6 +40,8 @@ fn rules_between_keys_name_the_key_and_the_mend() {
     let found = errors(&*confluent(), &bucket.confluent(&[("store.url", "127.0.0.1:9000")]));
     assert!(found[0].0 == "store.url" && found[0].1.contains("store.url: "), "{found:?}");
     assert!(found[0].1.contains("use http://127.0.0.1:9000"), "{found:?}");
+    let found = errors(&*aiven(), &bucket.aiven(&[("aws.credentials.provider", "com.example.Vault")]));
+    assert!(found[0].0 == "aws.credentials.provider" && found[0].1.contains("ProfileCredentialsProvider"), "{found:?}");
     let found = errors(&*aiven(), &config([("aws.s3.region", "eu-west-1")]));
     assert!(found[0].0 == "aws.s3.bucket.name" && found[0].1.contains("Missing required"), "{found:?}");
 }

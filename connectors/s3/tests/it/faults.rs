@@ -1,6 +1,7 @@
 //! A network and a store that fail in every way they can: each record is written and read once all the same.
 
 use crate::{
+    proxy::{Fault, Proxy},
     sink::{commit_until, partition, start},
     store::{Bucket, aiven, confluent, numbered},
 };
@@ -9,124 +10,6 @@ use levada_connector_api::{
     testkit::{GroupOffsets, Offsets, SourceRun, record},
 };
 use levada_connector_s3::sources;
-use std::{
-    io::{BufRead, BufReader, Read, Write},
-    net::{Shutdown, TcpListener, TcpStream},
-    sync::{Arc, Mutex},
-    thread,
-    time::Duration,
-};
-
-/// What happens to a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
-    None,
-    /// The store refuses with this status and code.
-    Refused(u16, &'static str),
-    /// The connection ends in the middle of the request.
-    Cut,
-    /// The store does what it is asked, and its answer is lost.
-    Lost,
-    /// Half of the answer comes.
-    Half,
-    /// The answer comes late.
-    Late,
-    /// Uploads in the answer are young. The server itself says that each was begun in 2010.
-    Young,
-}
-
-/// Stands before the server of a bucket, on loopback, and asks `script` what becomes of each request: it gets the request's
-/// first line, how many requests came before, and how many of them had the same first line.
-struct Proxy {
-    port: u16,
-    done: Arc<Mutex<Vec<Fault>>>,
-}
-
-impl Proxy {
-    fn new(bucket: &Bucket, script: fn(&str, usize, usize) -> Fault) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (port, server) = (listener.local_addr().unwrap().port(), bucket.port);
-        let (lines, done) = (Arc::new(Mutex::new(Vec::<String>::new())), Arc::new(Mutex::new(Vec::new())));
-        let faults = Arc::clone(&done);
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let (lines, faults) = (Arc::clone(&lines), Arc::clone(&faults));
-                thread::spawn(move || {
-                    // A client that goes away ends its thread.
-                    let _ = serve(&client, server, |line| {
-                        let mut lines = lines.lock().unwrap();
-                        let fault = script(line, lines.len(), lines.iter().filter(|other| *other == line).count());
-                        lines.push(line.to_owned());
-                        faults.lock().unwrap().push(fault);
-                        fault
-                    });
-                    let _ = client.shutdown(Shutdown::Both);
-                });
-            }
-        });
-        Self { port, done }
-    }
-
-    fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
-    }
-
-    fn seen(&self, fault: Fault) -> bool {
-        self.done.lock().unwrap().contains(&fault)
-    }
-}
-
-/// Answers one request.
-fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) -> std::io::Result<()> {
-    let mut reader = BufReader::new(client);
-    let (mut head, mut length) = (String::new(), 0);
-    loop {
-        let start = head.len();
-        if reader.read_line(&mut head)? == 0 {
-            return Ok(());
-        }
-        let line = head[start..].to_lowercase();
-        if let Some(value) = line.strip_prefix("content-length:") {
-            length = value.trim().parse().unwrap();
-        }
-        if line == "\r\n" {
-            break;
-        }
-        if line.starts_with("connection:") {
-            head.truncate(start);
-        }
-    }
-    let fault = decide(head.lines().next().unwrap_or_default());
-    let mut body = vec![0; if fault == Fault::Cut { length / 2 } else { length }];
-    reader.read_exact(&mut body)?;
-    match fault {
-        Fault::Cut => return Ok(()),
-        Fault::Refused(status, code) => {
-            let text = format!("<Error><Code>{code}</Code><Message>refused</Message></Error>");
-            let length = text.len();
-            let answer = format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}");
-            return (&*client).write_all(answer.as_bytes());
-        }
-        _ => {}
-    }
-    let mut store = TcpStream::connect(("127.0.0.1", server))?;
-    store.write_all(format!("{}Connection: close\r\n\r\n", &head[..head.len() - 2]).as_bytes())?;
-    store.write_all(&body)?;
-    let mut answer = Vec::new();
-    store.read_to_end(&mut answer)?;
-    match fault {
-        Fault::Lost => Ok(()),
-        Fault::Half => (&*client).write_all(&answer[..answer.len() * 3 / 4]),
-        Fault::Young => {
-            (&*client).write_all(String::from_utf8_lossy(&answer).replace(">2010-11-10T", ">2999-11-10T").as_bytes())
-        }
-        Fault::Late => {
-            thread::sleep(Duration::from_millis(300));
-            (&*client).write_all(&answer)
-        }
-        _ => (&*client).write_all(&answer),
-    }
-}
 
 #[test]
 fn each_record_is_in_one_object_whatever_fails() {

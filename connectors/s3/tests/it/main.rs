@@ -1,8 +1,10 @@
-//! The connectors on a real S3 server, moto's, on the loopback.
+//! The connectors on a real S3 server, moto's, on the loopback. `scripts/test-seaweedfs.sh` runs them on a second one.
 
 mod acceptance;
 mod exactly_once;
 mod faults;
+mod odd_stores;
+mod proxy;
 mod readme;
 mod sink;
 mod source;

@@ -28,7 +28,7 @@ pub(crate) fn commit_until(run: &mut SinkRun, group: &mut GroupOffsets, offsets:
         if offsets.iter().all(done) {
             return;
         }
-        assert!(Instant::now() < end, "{group:?} is not at {offsets:?}");
+        assert!(Instant::now() < end, "{group:?} is not at {offsets:?}: {:?}", run.context.problems());
         thread::sleep(Duration::from_millis(5));
     }
 }

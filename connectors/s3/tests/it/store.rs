@@ -3,10 +3,11 @@
 use levada_connector_api::{Config, SinkConnector, SinkRecord, Value, testkit};
 use levada_connector_s3::sinks;
 use std::{
+    env,
     io::{Read, Write},
     net::{TcpListener, TcpStream},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{self, Child, Command, Stdio},
     sync::{
         OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -22,6 +23,14 @@ threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0)), daemon=True).st
 from moto.server import main
 main(['-H', '127.0.0.1', '-p', sys.argv[1]])
 ";
+
+/// Names the loopback port of a running server, which is then used instead of moto. It must accept unsigned requests, and those
+/// signed with `key` and `secret`.
+const EXTERNAL_PORT: &str = "LEVADA_TEST_S3_PORT";
+
+/// A signature that moto requires and does not check.
+const UNCHECKED: &str = "Authorization: AWS4-HMAC-SHA256 \
+    Credential=key/20200101/us-east-1/s3/aws4_request,SignedHeaders=host,Signature=0\r\n";
 
 struct Server {
     port: u16,
@@ -59,9 +68,15 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub(crate) fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let bucket = Self { name: format!("bucket-{}", COUNT.fetch_add(1, Ordering::Relaxed)), port: server().port };
+        let port = env::var(EXTERNAL_PORT).map_or_else(|_| server().port, |port| port.parse().unwrap());
+        let bucket = Self { name: format!("bucket-{}-{}", process::id(), COUNT.fetch_add(1, Ordering::Relaxed)), port };
         assert_eq!(bucket.request("PUT", "", b"").0, 200);
         bucket
+    }
+
+    /// A bucket without a server, for a proxy that responds by itself.
+    pub(crate) fn unserved() -> Self {
+        Self { name: "bucket".to_owned(), port: 0 }
     }
 
     /// Address of the server.
@@ -69,12 +84,12 @@ impl Bucket {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Sends a request with a signature that moto does not check.
+    /// Sends a request past the client under test.
     pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        let signature = if env::var_os(EXTERNAL_PORT).is_some() { "" } else { UNCHECKED };
         let head = format!(
-            "{method} /{}{path} HTTP/1.0\r\nHost: 127.0.0.1:{}\r\nAuthorization: AWS4-HMAC-SHA256 \
-             Credential=key/20200101/us-east-1/s3/aws4_request,SignedHeaders=host,Signature=0\r\nContent-Length: {}\r\n\r\n",
+            "{method} /{}{path} HTTP/1.0\r\nHost: 127.0.0.1:{}\r\n{signature}Content-Length: {}\r\n\r\n",
             self.name,
             self.port,
             body.len()

@@ -1,6 +1,6 @@
 //! The TLS configuration: trusts the system's CAs and the certificates in `AWS_CA_BUNDLE`.
 
-use super::{Error, Result};
+use crate::{Error, Result};
 use levada_tls::{ServerVerification, TrustStore, client_config};
 use rustls::{
     ClientConfig,
@@ -9,7 +9,7 @@ use rustls::{
 use std::{env, sync::OnceLock};
 
 /// The process's one configuration; certificates are read once.
-pub(super) fn config() -> Result<ClientConfig> {
+pub(crate) fn config() -> Result<ClientConfig> {
     static KNOWN: OnceLock<ClientConfig> = OnceLock::new();
     if let Some(known) = KNOWN.get() {
         return Ok(known.clone());

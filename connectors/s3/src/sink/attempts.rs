@@ -1,0 +1,55 @@
+//! How long the sink waits for the store, and what the connector's health says meanwhile.
+
+use crate::{config::StoreSettings, doctor};
+use levada_connector_kit::sink::Patience;
+use levada_s3::{Observer, Result};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// For requests that write an object: they are repeated until the task stops.
+pub(super) struct Attempts<'a> {
+    patience: &'a Patience<'a>,
+    stop: &'a AtomicBool,
+    store: &'a StoreSettings,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn new(patience: &'a Patience<'a>, stop: &'a AtomicBool, store: &'a StoreSettings) -> Self {
+        Self { patience, stop, store }
+    }
+
+    /// Calls the store until it succeeds, fails permanently, or the task stops.
+    pub(super) fn persist<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
+        loop {
+            match call() {
+                Err(error) if error.is_transient() && self.patience.again(doctor::with_fix(self.store, &error)) => {}
+                other => {
+                    self.patience.is_well();
+                    return other;
+                }
+            }
+        }
+    }
+}
+
+impl Observer for Attempts<'_> {
+    fn stalled(&self, message: &str) {
+        self.patience.stalled(message.to_owned());
+    }
+
+    fn resumed(&self) {
+        self.patience.is_well();
+    }
+
+    fn cancelled(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+}
+
+/// For requests that only remove leftovers: one attempt of a few seconds, so that they never hold up a write.
+pub(super) struct Cleanup;
+
+impl Observer for Cleanup {
+    fn cancelled(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,105 @@
+//! Lists objects, a page at a time.
+
+use crate::{Client, Error, Observer, Result, client::Request, exchange::Expect};
+use aws_sdk_s3::{operation::list_objects_v2::ListObjectsV2Output, primitives::DateTime};
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Key.
+    pub key: String,
+    /// Stored size in bytes, if the store gives it. A download may be longer.
+    pub size: Option<u64>,
+    /// Changes with the content.
+    pub etag: String,
+    /// When the object was written, in milliseconds since the epoch.
+    pub modified: i64,
+}
+
+/// Where a page of a listing begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NextPage {
+    /// After this key; at the first object if it is empty.
+    After(String),
+    /// At the store's continuation token.
+    Token(String),
+}
+
+/// A page of a listing.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// Objects in the order of their keys.
+    pub objects: Vec<Listed>,
+    /// The next page; `None` at the end.
+    pub next: Option<NextPage>,
+}
+
+impl Client {
+    /// A page of at most `max_keys` objects whose keys begin with `prefix`.
+    pub fn list(&self, observer: &dyn Observer, prefix: &str, page: &NextPage, max_keys: i32) -> Result<Listing> {
+        let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
+        let response =
+            self.send(observer, &Request::new(&operation, None, Expect::Document("ListBucketResult")), |attach| {
+                let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
+                let list = list.set_prefix((!prefix.is_empty()).then(|| prefix.to_owned()));
+                let list = match page {
+                    NextPage::After(key) if key.is_empty() => list,
+                    NextPage::After(key) => list.start_after(key),
+                    NextPage::Token(token) => list.continuation_token(token),
+                };
+                list.customize().interceptor(attach).send()
+            })?;
+        listing(&operation, page, response.output)
+    }
+
+    /// Checks that the bucket exists and may be listed.
+    pub fn check(&self, observer: &dyn Observer) -> Result<()> {
+        self.list(observer, "", &NextPage::After(String::new()), 1).map(drop)
+    }
+}
+
+fn listing(operation: &str, page: &NextPage, output: ListObjectsV2Output) -> Result<Listing> {
+    let invalid = |reason| Error::invalid_response(operation, reason);
+    let mut objects = Vec::new();
+    for object in output.contents.into_iter().flatten() {
+        objects.push(Listed {
+            key: object.key.filter(|key| !key.is_empty()).ok_or_else(|| invalid("an object has no key"))?,
+            size: object.size.and_then(|size| u64::try_from(size).ok()),
+            etag: object.e_tag.unwrap_or_default().trim().to_owned(),
+            modified: epoch_millis(object.last_modified).unwrap_or(0),
+        });
+    }
+    let token = output.next_continuation_token.as_deref().map(str::trim).filter(|token| !token.is_empty());
+    let next = match (token, output.is_truncated, objects.last()) {
+        (Some(token), ..) => Some(NextPage::Token(token.to_owned())),
+        (None, Some(true), Some(last)) => Some(NextPage::After(last.key.clone())),
+        (None, Some(true), None) => return Err(invalid("the listing is truncated, and has no continuation token")),
+        (None, ..) => None,
+    };
+    if next.as_ref() == Some(page) {
+        return Err(invalid("the store returns the same page again; it must support ListObjectsV2"));
+    }
+    Ok(Listing { objects, next })
+}
+
+pub(crate) fn epoch_millis(time: Option<DateTime>) -> Option<i64> {
+    time?.to_millis().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aws_sdk_s3::types::Object;
+
+    #[test]
+    fn a_truncated_page_without_a_token_is_not_the_end() {
+        let next = |after: &str, keys: &[&str]| {
+            let objects = keys.iter().map(|key| Object::builder().key(*key).build()).collect();
+            let output = ListObjectsV2Output::builder().is_truncated(true).set_contents(Some(objects)).build();
+            listing("listing", &NextPage::After(after.to_owned()), output).map(|listing| listing.next)
+        };
+        assert_eq!(next("", &["a", "b"]).unwrap(), Some(NextPage::After("b".to_owned())));
+        assert!(next("b", &["a", "b"]).unwrap_err().to_string().contains("same page"));
+        assert!(next("", &[]).unwrap_err().to_string().contains("no continuation token"));
+    }
+}
