@@ -11,23 +11,27 @@ mod bytes_format;
 mod compression;
 mod csv;
 pub mod csv_read;
+pub mod embedded_json;
 mod encoder;
 mod error;
 mod json;
 pub mod json_value;
+pub mod limits;
+mod native_type;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod read;
 pub mod text;
-mod typing;
+pub mod typing;
 
 pub use compression::Compression;
 pub(crate) use compression::Compressor;
 pub use csv::CsvOptions;
 pub(crate) use encoder::FormatWriter;
-pub use encoder::{FileEncoder, Format};
+pub use encoder::{FileEncoder, Format, implied_schema};
 pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
+pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
 pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader};
 pub use read::{Datum, ReadFormat, RecordReader, detected, value_of};
