@@ -45,7 +45,7 @@ test: ## everything CI runs: linters, Rust tests, packages, foreign clients agai
 	@$(PART) "clippy and build of all targets" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Rust tests" scripts/rust-tests.sh workspace
 	@$(PART) packages scripts/package.sh
-	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15
+	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15 --numprocesses 2 --dist loadfile
 	@$(PART) --end
 
 test-long: ## more seeds, more kill -9 rounds, a second S3 server, and the public Rust API against the last release

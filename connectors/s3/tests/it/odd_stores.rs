@@ -139,9 +139,9 @@ fn start_source(config: Config, offsets: &Offsets) -> SourceRun {
 #[test]
 fn a_decompressed_object_is_read_whole_although_ranges_are_ignored() {
     static ROWS: LazyLock<String> = LazyLock::new(|| (0..1000).map(|row| row.to_string() + "\n").collect());
-    let proxy = Proxy::by_head(&Bucket::unserved(), |head, _| match head.contains("list-type") {
-        true => listing(&["rows.json"], ""),
-        false => Fault::Respond("x-goog-stored-content-encoding: gzip\r\nExpires: 0\r\n", &ROWS),
+    let proxy = Proxy::by_head(&Bucket::unserved(), |head, _| {
+        let headers = "x-goog-stored-content-encoding: gzip\r\nExpires: 0\r\n";
+        if head.contains("list-type") { listing(&["rows.json"], "") } else { Fault::Respond(headers, &ROWS) }
     });
     let (offsets, mut values) = (Offsets::default(), Vec::new());
     for _ in 0..2 {
