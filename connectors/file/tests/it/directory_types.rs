@@ -143,6 +143,24 @@ fn records_without_key_or_headers_are_stored_and_restored() {
 }
 
 #[test]
+fn a_tombstone_needs_no_time_field() {
+    let keys = [
+        ("behavior.on.null.values", "write"),
+        ("store.kafka.keys", "true"),
+        ("partitioner.class", "DailyPartitioner"),
+        ("timestamp.extractor", "RecordField"),
+        ("timestamp.field", "day"),
+    ];
+    let mut records = orders([1, 1, 1]);
+    records[0] = SinkRecord { key: Value::Int64(1), ..record("t", 0, 0, Value::Null) };
+    let (files, errors) = write(&keys, &records);
+    let names: Vec<_> = files.iter().map(|(name, _)| name.as_str()).collect();
+    let day = "topics/t/year=2024/month=02/day=29/t+0+0000000001";
+    let tombstone = "topics/t/tombstone/t+0+0000000000.keys.avro";
+    assert_eq!(names, [tombstone, &format!("{day}.json"), &format!("{day}.keys.avro")], "{errors:?}");
+}
+
+#[test]
 fn every_parquet_codec_is_readable() {
     for codec in ["none", "gzip", "snappy", "zstd", "lz4", "brotli"] {
         let (files, _) = write(&[("format.class", "ParquetFormat"), ("parquet.codec", codec)], &orders([1, 1, 1]));

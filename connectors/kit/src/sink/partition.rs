@@ -176,10 +176,11 @@ impl Partition {
         self.reach(offset);
         self.base.get_or_insert(offset);
         let clock = self.clock_of(offset, now);
-        let mut placed = self.layout.place(&record, clock)?;
-        if let Some(path) = tombstone {
-            placed.path = path.into();
-        }
+        let placed = match (self.layout.place(&record, clock), tombstone) {
+            // A null value has no field to take a time from.
+            (placed, Some(path)) => Placed { path: path.into(), time: placed.ok().and_then(|placed| placed.time) },
+            (placed, None) => placed?,
+        };
         if self.plan.is_empty() && self.closes(&settings.rotation, &placed) {
             self.close_open(offset);
         }
@@ -223,8 +224,9 @@ impl Partition {
         let open = &mut self.open;
         let offset = record.offset;
         if open.records == 0 {
-            (open.start, open.began, open.first_time) = (offset, now, placed.time);
+            (open.start, open.began) = (offset, now);
         }
+        open.first_time = open.first_time.or(placed.time);
         if self.layout.uses_clock() && open.path.as_ref() != Some(&placed.path) && !tombstones {
             open.clock.push((offset, clock));
         }
