@@ -10,6 +10,8 @@ pub enum TypingRule {
     None,
     /// A file with a JSON Schema.
     File(String),
+    /// A file with a JSON Schema, which also validates each value.
+    ValidatedFile(String),
     /// The records.
     Infer,
 }
@@ -24,12 +26,23 @@ impl TypingRule {
         }
     }
 
+    /// Applies `schemaless.schema.validate`, which matters only with a file.
+    pub fn validating(self, validate: bool) -> Self {
+        match self {
+            Self::File(file) if validate => Self::ValidatedFile(file),
+            other => other,
+        }
+    }
+
     /// What gives values a schema, if anything does.
     pub fn typing(&self) -> Result<Option<Typing>, ConfigErrors> {
         match self {
             Self::None => Ok(None),
             Self::Infer => Ok(Some(Typing::inferred())),
-            Self::File(file) => Typing::of_file(file)
+            Self::File(file) | Self::ValidatedFile(file) => Typing::of_file(file)
+                .and_then(|typing| {
+                    typing.validating(matches!(self, Self::ValidatedFile(_))).map_err(|error| error.to_string())
+                })
                 .map(Some)
                 .map_err(|reason| ConfigErrors(vec![KeyError::invalid("schemaless.schema.file", file, &reason)])),
         }

@@ -161,6 +161,20 @@ fn a_tombstone_needs_no_time_field() {
 }
 
 #[test]
+fn a_schema_file_validates_on_request() {
+    let home = World::new();
+    home.write("schema.json", r#"{"type":"object","properties":{"n":{"type":"integer","minimum":1}}}"#);
+    let file = home.text("schema.json");
+    let row = |n| record("t", 0, n, Value::Map(vec![(Value::string("n"), Value::Int64(n))]));
+    for (validate, rejected) in [("false", 0), ("true", 1)] {
+        let keys = [("schemaless.schema.file", &*file), ("schemaless.schema.validate", validate), ("flush.size", "1")];
+        let (files, errors) = write(&keys, &[row(0), row(1)]);
+        assert_eq!((files.len(), errors.len()), (2 - rejected, rejected));
+        assert!(errors.iter().all(|error| error.contains("minimum")), "{errors:?}");
+    }
+}
+
+#[test]
 fn every_parquet_codec_is_readable() {
     for codec in ["none", "gzip", "snappy", "zstd", "lz4", "brotli"] {
         let (files, _) = write(&[("format.class", "ParquetFormat"), ("parquet.codec", codec)], &orders([1, 1, 1]));

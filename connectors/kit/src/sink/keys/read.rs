@@ -137,7 +137,7 @@ impl Settings {
         self.spill = own.spill.max(0) as u64 / tasks as u64;
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(crate::spill_directory, PathBuf::from);
-        self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer);
+        self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer).validating(own.validate_schema);
         self.native_types = own.native_types.then_some(NativeTypes { decimal_scale: own.decimal_scale });
         // Several row groups must fit at the same time.
         for kind in &mut self.kinds {
