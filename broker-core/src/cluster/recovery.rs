@@ -45,7 +45,7 @@ pub enum RecoveryError {
     NoMetadata(i32),
     /// No recovery is needed.
     #[error(
-        "the cluster still has a majority, according to the node at {0}. Start this node as usual, or stop the other nodes first"
+        "the cluster needs no recovery: the node at {0} has a majority. To recover this node anyway, stop the other nodes first"
     )]
     HasQuorum(String),
     /// Another node was recovered first.
