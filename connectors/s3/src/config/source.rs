@@ -11,7 +11,7 @@ use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule, Secret},
 };
-use levada_formats::{Compression, ReadFormat, text::encoding_named};
+use levada_formats::{Compression, ReadFormat, ReadLimits, text::encoding_named};
 use levada_java::regex::{JavaRegex, Options, PatternList, quote};
 use levada_s3::CustomerKey;
 use std::{sync::Arc, time::Duration};
@@ -115,6 +115,16 @@ pub(super) struct ConfluentSourceConfig {
         group = "Source"
     )]
     pub json_schemas: String,
+    /// Largest line, row or document after decompression. An object with a larger one counts as damaged.
+    #[config(
+        key = "max.record.bytes",
+        default = "16777216",
+        min = 1024,
+        max = 268435456,
+        importance = "low",
+        group = "Source"
+    )]
+    pub max_record_bytes: i32,
 }
 
 /// Keys of `io.aiven.kafka.connect.s3.source.S3SourceConnector`.
@@ -175,6 +185,16 @@ pub(super) struct AivenSourceConfig {
     /// Has no effect: Avro and Parquet objects contain their schemas.
     #[config(key = "schema.registry.url", importance = "low", group = "Source")]
     pub registry: Option<String>,
+    /// Largest line, row or document after decompression. An object with a larger one counts as damaged.
+    #[config(
+        key = "max.record.bytes",
+        default = "16777216",
+        min = 1024,
+        max = 268435456,
+        importance = "low",
+        group = "Source"
+    )]
+    pub max_record_bytes: i32,
 }
 
 /// What a source does.
@@ -192,6 +212,8 @@ pub(crate) struct SourceSettings {
     pub selection: Selection,
     /// What is in them.
     pub format: ReadFormat,
+    /// Bounds its records.
+    pub limits: ReadLimits,
     /// Their compression, where it is known.
     pub compression: Option<Compression>,
     /// What stands behind values that are bytes.
@@ -318,6 +340,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         separator,
         since: if restore { 0 } else { config.since },
         interval: config.interval,
+        limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,
         ignore_errors: config.on_error.eq_ignore_ascii_case("ignore"),
         object_as_key: false,
@@ -363,6 +386,7 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         separator: Bytes::from_static(b"\n"),
         since: 0,
         interval: config.interval,
+        limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,
         ignore_errors: config.on_error.eq_ignore_ascii_case("ignore"),
         task: 0,

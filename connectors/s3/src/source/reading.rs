@@ -9,7 +9,7 @@ use super::{
 use crate::config::SourceSettings;
 use levada_connector_api::{Bytes, ConnectorError, Result, Schema, SchemaType, SourceRecord, Value};
 use levada_connector_kit::sink::{restored_headers, restored_key};
-use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, detected};
+use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, Unsigned64, detected};
 use levada_s3::{Download, Listed};
 use std::{
     io::{self, Read, Seek, Write},
@@ -94,7 +94,8 @@ impl Reading {
                 download,
             };
             if *format == ReadFormat::Parquet {
-                return Ok((Box::new(ParquetReader::open(on_disk(bytes)?).map_err(wrong)?), false));
+                let reader = ParquetReader::open_with(on_disk(bytes)?, settings.limits, Unsigned64::Narrowest);
+                return Ok((Box::new(reader.map_err(wrong)?), false));
             }
             let (compression, input) = match (configured, at) {
                 // The first bytes are not those of the file.
@@ -102,7 +103,7 @@ impl Reading {
                 (Some(known), 0) => (known, Box::new(bytes) as _),
                 (None, 0) => detected(Box::new(bytes)).map_err(|cause| wrong(FormatError::file(cause.to_string())))?,
             };
-            let reader = format.reader(input, Some(compression)).map_err(wrong)?;
+            let reader = format.reader_with(input, Some(compression), settings.limits).map_err(wrong)?;
             Ok((reader, compression == Compression::None))
         };
         let mut beside = [None, None, None];

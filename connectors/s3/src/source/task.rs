@@ -5,10 +5,14 @@ use crate::config::{Dialect, SourceSettings};
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, ErrorKind, Result, SourceBatch, SourceTask, SourceTaskContext,
 };
+use levada_formats::ValueSize;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+
+/// Memory of records after which a batch ends (invariant 9).
+const BATCH_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads the objects of its lanes.
 pub(super) struct S3SourceTask {
@@ -115,10 +119,15 @@ impl Running {
     fn read(&mut self, mut reading: Reading) -> Result<Option<SourceBatch>> {
         let mut batch = SourceBatch::default();
         let lane = reading.candidate.selected.lane.clone();
-        let mut broken = false;
-        while batch.records.len() < self.settings.batch {
+        let (mut broken, mut bytes) = (false, 0);
+        while batch.records.len() < self.settings.batch && bytes < BATCH_BYTES {
             match reading.next(&self.settings) {
-                Ok(Some(record)) => batch.records.push(record),
+                Ok(Some(record)) => {
+                    bytes += size_of_val(&record)
+                        + ValueSize::of(&record.key).memory()
+                        + ValueSize::of(&record.value).memory();
+                    batch.records.push(record);
+                }
                 Ok(None) => {
                     let end = self.finished(&lane, reading.current.place)?;
                     let after = batch.records.len();
