@@ -15,12 +15,14 @@ pub mod embedded_json;
 mod encoder;
 mod error;
 mod json;
+pub mod json_read;
 pub mod json_value;
 pub mod limits;
 mod native_type;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod read;
+mod read_limits;
 pub mod text;
 pub mod typing;
 
@@ -33,6 +35,7 @@ pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
-pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader};
-pub use read::{Datum, ReadFormat, RecordReader, detected, value_of};
+pub use parquet::{ParquetCodec, ParquetOptions, ParquetReader, Unsigned64};
+pub use read::{Datum, ReadFormat, RecordReader, XZ_MEMORY_KIB, detected, value_of};
+pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize};
 pub use typing::Typing;
