@@ -63,6 +63,9 @@ pub(crate) struct OwnConfig {
     /// A file with a JSON Schema, by which values without a schema get one: rows of plain JSON.
     #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Levada")]
     pub schema_file: Option<String>,
+    /// Whether each value is validated against `schemaless.schema.file` first. An invalid record follows `errors.tolerance`.
+    #[config(key = "schemaless.schema.validate", default = "false", importance = "low", group = "Levada")]
+    pub validate_schema: bool,
     /// Whether values without a schema get one that is inferred from the topic's records.
     #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
     pub infer: bool,

@@ -319,7 +319,8 @@ impl Settings {
             widen: given.own.widen,
             rounding: given.own.rounding,
             defer: given.own.defer,
-            typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer),
+            typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
+                .validating(given.own.validate_schema),
         })
     }
 }
