@@ -47,7 +47,8 @@ class Pipelines:
             sink.touch()
             cluster.create(f"lines-{number}")
             api.create(f"source-{number}", connect.levada_source(source, f"lines-{number}"))
-            api.create(f"sink-{number}", connect.file_sink(sink, f"lines-{number}", **{"tasks.max": "2"}))
+            # Unbuffered: under steady input the sink would write only at a commit, once a minute.
+            api.create(f"sink-{number}", connect.file_sink(sink, f"lines-{number}", **{"tasks.max": "2", "buffer.bytes": "1"}))
         self.thread = threading.Thread(target=self._run, daemon=True)
         self.thread.start()
 
