@@ -11,7 +11,7 @@ seconds=${2:-120}
 RUSTC_WRAPPER=$PWD/fuzz/instrument.sh cargo build --quiet --manifest-path fuzz/Cargo.toml --target-dir "$out"
 fuzzer=$out/debug/levada-fuzz
 
-if [ "${1:-all}" = all ]; then mapfile -t targets < <(env -u FUZZ_TARGET "$fuzzer"); else targets=("$1"); fi
+if [ "${1:-all}" = all ]; then mapfile -t targets < <(env -u FUZZ_TARGET "$fuzzer" 2>/dev/null); else targets=("$1"); fi
 failed=0
 for target in "${targets[@]}"; do
   mkdir -p "$out/corpus/$target" "$out/failures"
@@ -21,7 +21,7 @@ for target in "${targets[@]}"; do
   else
     failed=1
     echo "FAILED $target:"
-    grep -v '^#[0-9]' "$out/$target.log" | tail -25 | cut -c1-300
+    grep -A1 -E 'panicked|SUMMARY|Test unit written' "$out/$target.log" | cut -c1-300 || tail -20 "$out/$target.log"
   fi
 done
 exit $failed

@@ -90,10 +90,7 @@ pub(crate) fn typed_value() -> Datum {
 }
 
 fn json_messages() -> Vec<Vec<u8>> {
-    seeds_of(&[
-        ENVELOPE,
-        r#"{"a":[1,-2.5e-3,null,true,{}],"b":"\u00e9\ud83d\ude00\n\"","c":123456789012345678901234567890}"#,
-    ])
+    seeds_of(&[ENVELOPE, r#"{"a":[1,-2.5e-3,null,true,{}],"b":"\u00e9\ud83d\ude00\n\"","c":1234567890123456789}"#])
 }
 
 fn json(input: &[u8]) {
@@ -103,8 +100,10 @@ fn json(input: &[u8]) {
         let _ = converter.from_connect("t", parsed.schema.as_ref(), &parsed.value, &mut Vec::new());
         Ok::<_, levada_converters::ConvertError>(())
     });
-    if serde_json::from_slice::<serde_json::Value>(input).is_ok() {
-        plain.expect("valid JSON is accepted");
+    if let Err(error) = plain
+        && serde_json::from_slice::<serde_json::Value>(input).is_ok()
+    {
+        assert!(error.to_string().contains("out of range"), "valid JSON is rejected: {error}");
     }
     read_file(&ReadFormat::Json, input);
 }

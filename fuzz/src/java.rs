@@ -2,6 +2,7 @@
 
 use crate::{Target, seeds_of};
 use levada_java::{
+    java_time::TimePattern,
     regex::{JavaRegex, quote},
     simple_date::{SimpleDate, StrictDate},
 };
@@ -48,4 +49,5 @@ fn date(input: &[u8]) {
         }
     }
     let _ = StrictDate::parse_pattern(pattern).map(|format| format.parse(text, NOW_MS));
+    let _ = TimePattern::parse_pattern(pattern).map(|format| format.parse(text));
 }
