@@ -261,12 +261,12 @@ def test_records_are_found_opened_and_written(view, rest, unique):
     expect(rows).to_have_count(3)
     page.get_by_label("Live").check()
     page.get_by_role("button", name="Write a record").click()
-    page.get_by_label("Value", exact=True).fill("written by hand")
+    page.get_by_label("Value", exact=True).fill("=written by hand")
     page.get_by_role("dialog").get_by_role("button", name="Write").click()
     expect(rows.first).to_contain_text("written by hand")
     with page.expect_download() as saved:
         page.get_by_role("button", name="CSV").click()
-    assert "written by hand" in pathlib.Path(saved.value.path()).read_text()
+    assert "'=written by hand" in pathlib.Path(saved.value.path()).read_text(), "a spreadsheet must not run it as a formula"
     view.check()
 
 

@@ -1,7 +1,7 @@
 //! The node's own files, and the keys of built-in connectors and converters that could name one (invariant 12).
 
 use super::{crash_loop, group, jaas_file::file_of_connect, security};
-use crate::config::{Settings, keys};
+use crate::config::{Key, List, Settings, USUAL_FILE, keys};
 use levada_connect::{
     config_provider::{Reader, SystemReader},
     plugin::{Origin, Plugin},
@@ -9,7 +9,7 @@ use levada_connect::{
 };
 use levada_connector_api::{Config, config::KeyError};
 use levada_connector_kit::local_files::{self, FilePolicy};
-use levada_env::Env;
+use levada_env::{Env, disk::FileKind};
 use levada_rest::auth::UsersFile;
 use percent_encoding::percent_decode_str;
 use std::{
@@ -45,14 +45,15 @@ pub(super) struct NodeFiles {
 
 impl NodeFiles {
     pub(super) fn new(env: &Env, settings: &Settings) -> Self {
-        let paths =
-            |key| -> Vec<PathBuf> { settings.get::<crate::config::List>(key).iter().map(PathBuf::from).collect() };
+        let paths = |key: Key<List>| -> Vec<PathBuf> { settings.get(key).iter().map(PathBuf::from).collect() };
         let mut protected = state(env, settings);
-        protected.extend(settings.files().iter().map(PathBuf::from));
+        // `--config /dev/null` must not take that device from sinks.
+        let is_device = |path: &PathBuf| env.disk.metadata(path).is_ok_and(|metadata| metadata.kind == FileKind::Other);
+        protected.extend(settings.files().iter().map(PathBuf::from).filter(|path| !is_device(path)));
         protected.extend(security::jaas_file(settings).map(PathBuf::from));
         protected.extend(levada_env::process::current_program());
         // The next start would read it, even if this one did not.
-        protected.push(crate::config::USUAL_FILE.into());
+        protected.push(USUAL_FILE.into());
         let tls = FilePolicy {
             protected,
             library_directories: paths(keys::worker::PLUGIN_PATH),

@@ -54,6 +54,13 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
         assert_rejected(&rest, config, "the node's own files").await;
     }
 
+    // A link that a pattern finds later is not followed.
+    let found = home.path().join("found");
+    fs::create_dir(&found).unwrap();
+    symlink(data.join("log/join-secret"), found.join("a")).unwrap();
+    post(&rest, "pattern", json!({ "connector.class": "FileSource", "topic": "t", "path": found.join("*") })).await;
+    wait_for(&rest, "/v1/connectors/pattern/health", "the node's own files").await;
+
     // Other paths below the data directory work, and a pattern skips the worker's topics.
     let (input, output) = (data.join("in.txt"), data.join("out.txt"));
     fs::write(&input, "line\n").unwrap();

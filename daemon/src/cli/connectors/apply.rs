@@ -11,6 +11,7 @@ use levada_rest::{
     parse_config,
     v1::{ConnectorHealth, FindingList},
 };
+use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::io::{self, IsTerminal, Read, Write};
@@ -156,7 +157,7 @@ async fn check(rest: &Rest, config: &RawConfig) -> Result<(), CliError> {
     }
     match error_count {
         0 => Ok(()),
-        count => Err(CliError::config(format!("{count} errors; nothing would be saved"))),
+        count => Err(CliError::config(format!("{}; nothing would be saved", counted(count, "error", "errors")))),
     }
 }
 
