@@ -197,10 +197,13 @@ impl Builder {
         let mask = self.masks.of(schema, table, &column.name, length.and_then(|length| usize::try_from(length).ok()));
         let texts = |mask: &Mask| field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_));
         let mask = mask.filter(texts);
+        // A NOT NULL column is never null, although `make_addable` may have made its field optional: the row of a delete
+        // event must still fit a sink's NOT NULL column.
+        let absent = missing(&Schema { optional: !known.is_some_and(|known| known.not_null), ..field.clone() });
         let plan = ColumnPlan {
-            missing: missing(&field),
+            missing: absent.clone(),
             marked: mask.is_none() && is_telling(&codec.placeholder),
-            placeholder: if codec.placeholder.is_null() { missing(&field) } else { codec.placeholder },
+            placeholder: if codec.placeholder.is_null() { absent } else { codec.placeholder },
             decode: codec.decode,
             extra: in_key && (!in_value || mask.is_some()),
             mask,
