@@ -2,7 +2,7 @@
 
 use super::{
     check,
-    config::{Dialect, Settings, native_types_advice, unsupported},
+    config::{Dialect, Settings, native_types_advice, rounding_advice, unsupported},
     offsets,
     task::PostgresSinkTask,
 };
@@ -39,6 +39,7 @@ impl SinkConnector for PostgresSink {
         let mut config_def = super::config::config_def(dialect);
         config_def.rules.push(Rule::new(move |config| unsupported(dialect, config)));
         config_def.advice.push(Rule::new(move |config| native_types_advice(dialect, config)));
+        config_def.advice.push(Rule::new(rounding_advice));
         config_def.rules.push(Rule::new(move |config| check::check(dialect, config)));
         config_def.advice.push(Rule::new(move |config| check::advice(dialect, config)));
         ConnectorInfo {

@@ -14,6 +14,6 @@ pub(crate) use confluent::ConfluentConfig;
 pub(crate) use debezium::DebeziumConfig;
 pub(crate) use levada_connector_kit::jdbc::Dialect;
 pub(crate) use own::{NestedValues, OwnConfig};
-pub(crate) use rules::{ignored, native_types_advice, unsupported};
+pub(crate) use rules::{ignored, native_types_advice, rounding_advice, unsupported};
 pub(super) use settings::Settings;
 pub(crate) use settings::{InsertMode, PkMode, config_def};

@@ -85,6 +85,25 @@ pub(crate) fn native_types_advice(dialect: Dialect, config: &Config) -> Vec<KeyE
     vec![KeyError { key: "native.types".to_owned(), message: message.to_owned() }]
 }
 
+/// Whether the sink rounds although `rounding.allowed` is not set. Without a dead letter queue, `errors.tolerance=all` would
+/// discard the whole record, which is worse than a rounded value.
+pub(super) fn rounds_by_default(config: &Config) -> bool {
+    let value = |key: &str| config.get(key).map_or("", |value| value.trim());
+    value("rounding.allowed").is_empty()
+        && value("errors.tolerance").eq_ignore_ascii_case("all")
+        && value("errors.deadletterqueue.topic.name").is_empty()
+}
+
+/// Reports that the sink rounds although `rounding.allowed` is not set.
+pub(crate) fn rounding_advice(config: &Config) -> Vec<KeyError> {
+    if !rounds_by_default(config) {
+        return Vec::new();
+    }
+    let message = "with errors.tolerance=all and no dead letter queue, a value with more precision than its column is rounded, \
+                   because rejecting it would discard the record; set errors.deadletterqueue.topic.name or rounding.allowed";
+    vec![KeyError { key: "rounding.allowed".to_owned(), message: message.to_owned() }]
+}
+
 fn limited(known: &ConfigDef, config: &Config, refused: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
     LIMITS.iter().filter(move |limit| limit.2 == refused).filter_map(move |(key, fine, _, reason)| {
         let value = config.get(*key)?.trim();

@@ -185,11 +185,13 @@ impl Settings {
 
     /// Of a configuration in `dialect`.
     pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self> {
-        match dialect {
+        let mut settings = match dialect {
             Dialect::Debezium => Self::debezium(DebeziumConfig::parse(config)?),
             Dialect::Confluent => Self::confluent(ConfluentConfig::parse(config)?),
             Dialect::Aiven => Self::aiven(AivenConfig::parse(config)?),
-        }
+        }?;
+        settings.rounding |= super::rules::rounds_by_default(config);
+        Ok(settings)
     }
 
     fn debezium(config: DebeziumConfig) -> Result<Self> {
