@@ -93,7 +93,13 @@ impl SinkSettings {
 fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettings, ConfigErrors> {
     let ConfluentSinkConfig { store, objects, content, layout, own, uploads } = parsed;
     let packing = Packing { compression: objects.compression, level: (objects.level >= 0).then_some(objects.level) };
-    let files = keys::settings(content, layout, own, packing, config)?;
+    let mut files = keys::settings(content, layout, own, packing, config)?;
+    if let Layout::Directories { topics_dir, directory_delimiter, .. } = &mut files.layout
+        && directory_delimiter.as_str() == "/"
+    {
+        let resolved = resolve_dots(&format!("{topics_dir}/"));
+        resolved.strip_suffix('/').unwrap_or_default().clone_into(topics_dir);
+    }
     Ok(SinkSettings {
         store: store.settings(),
         objects: ObjectSettings {
@@ -104,6 +110,19 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
         },
         files: Settings { retry_backoff: objects.retry_backoff, threads: uploads.threads.max(1) as usize, ..files },
     })
+}
+
+/// Resolves the directories `.` and `..` of a configured path, as a URL does. Those that come from records are escaped instead.
+fn resolve_dots(path: &str) -> String {
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split_inclusive('/') {
+        match part {
+            "./" => {}
+            "../" if parts.last().is_some_and(|last| *last != "../") => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    parts.concat()
 }
 
 fn write_options(objects: &ConfluentObjects) -> WriteOptions {
@@ -134,8 +153,8 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
     let extension = mem::take(&mut kind.extension);
     let default = format!("{{{{topic}}}}-{{{{partition}}}}-{{{{start_offset}}}}{extension}");
     let text = files.template.clone().filter(|template| !template.is_empty()).unwrap_or(default);
-    let prefix = errors.take("aws.s3.prefix", NameTemplate::parse(&store.prefix));
-    let template = errors.take("file.name.template", NameTemplate::parse(&text));
+    let prefix = errors.take("aws.s3.prefix", NameTemplate::parse(&resolve_dots(&store.prefix)));
+    let template = errors.take("file.name.template", NameTemplate::parse(&resolve_dots(&text)));
     let template = prefix.zip(template).map(|(prefix, template)| prefix.join(template));
     if let Some(template) = &template
         && !template.has_key()
@@ -212,4 +231,18 @@ fn aiven_kind(files: &AivenFiles) -> FileKind {
     let middle = if matches!(format, Format::Avro(_)) { ".avro" } else { "" };
     let extension = format!("{middle}{}", files.compression.extension());
     FileKind { extension, format, compression, level: Option::None, content }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::resolve_dots;
+
+    #[test]
+    fn dots_in_a_configured_path_are_resolved() {
+        for (path, expected) in
+            [("./", ""), ("./x/", "x/"), ("x/../y/", "y/"), ("../x/", "../x/"), ("/a//.b", "/a//.b")]
+        {
+            assert_eq!(resolve_dots(path), expected);
+        }
+    }
 }
