@@ -99,3 +99,24 @@ def test_a_later_record_matters_in_a_compacted_topic_but_not_in_a_stream_of_even
     found = levada.wait_for(dry_run, 60, "both records are in the queue")
     assert (found["sent"], found["superseded"]) == (sent, 2 - sent)
     worker.delete(name)
+
+
+def test_a_truncate_event_supersedes_earlier_events_and_is_superseded_by_later_ones(rest, unique, scratch):
+    worker, name = connect.Connect(rest), unique("truncate")
+    assert worker.call("POST", "/v1/topics", {"name": name, "partitions": 1}).status == 201
+    insert, truncate = (json.dumps({"op": op, "source": {}, "after": None}) for op in "ct")
+    records = [{"key": "a", "value": insert}, {"value": truncate}, {"key": "b", "value": insert}]
+    assert worker.call("POST", f"/v1/topics/{name}/records", {"records": records}).status == 200
+    # The converter rejects all three, because they have no schema.
+    worker.create(name, connect.file_sink(scratch / name, name, **{
+        "value.converter": connect.JSON, "value.converter.schemas.enable": "true", "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": f"{name}-dead", "errors.deadletterqueue.topic.replication.factor": "1",
+        "errors.deadletterqueue.context.headers.enable": "true"}))
+
+    def dry_run():
+        found = worker.call("POST", f"/v1/connectors/{name}/dead-letters/resend", {"all": True, "dry_run": True}).body
+        return found if found.get("letters") == 3 else None
+
+    found = levada.wait_for(dry_run, 60, "all records are in the queue")
+    assert (found["sent"], found["superseded"]) == (1, 2)
+    worker.delete(name)

@@ -46,6 +46,16 @@ pub(super) fn value_key_id(topic: &str, value: &Value, fields: &[String]) -> Opt
     (!key.is_empty()).then(|| digest(topic, 2, Value::Array(key).to_string().as_bytes()))
 }
 
+/// The id under which a topic's truncate events are indexed. Each supersedes all earlier change events.
+pub(super) fn truncate_id(topic: &str) -> KeyId {
+    digest(topic, 3, &[])
+}
+
+/// The id under which all of a topic's records are indexed. Each supersedes an earlier truncate event.
+pub(super) fn any_record_id(topic: &str) -> KeyId {
+    digest(topic, 4, &[])
+}
+
 /// The content of Connect's JSON envelope, or the value itself if it has none.
 pub(super) fn payload(value: &Value) -> &Value {
     match value.as_object() {

@@ -42,11 +42,11 @@ impl KeyOrder {
     }
 }
 
-/// A dead letter record that has a key.
+/// A dead letter record that has a key or is a change event.
 struct Candidate {
     topic: String,
-    /// By the record key, and by the sink's primary key.
-    keys: [Option<KeyId>; 2],
+    /// By the record key, by the sink's primary key, and by the whole table.
+    keys: [Option<KeyId>; 3],
     position: Position,
     is_delete: bool,
 }
@@ -100,8 +100,13 @@ impl Superseded {
         let key = key.filter(|_| by_value.is_none() || operation.is_some());
         let in_registry = key.as_ref().is_some_and(|key| self.format.schema(&topic, key).is_some());
         let id = if in_registry { key_index::registry_key_id } else { key_index::key_id };
-        let keys = [key.map(|key| id(&topic, &key)), by_value];
-        if keys == [None, None] {
+        let by_table = match operation {
+            Some("t") => Some(key_index::any_record_id(&topic)),
+            Some(_) => Some(key_index::truncate_id(&topic)),
+            None => None,
+        };
+        let keys = [key.map(|key| id(&topic, &key)), by_value, by_table];
+        if keys.iter().all(Option::is_none) {
             return;
         }
         keys.iter().flatten().for_each(|key| self.index.watch(*key));
@@ -164,15 +169,22 @@ impl LogAdmin {
             for (partition, start, end) in self.queue(topic).await? {
                 scan.bounds.insert(partition, (start, end));
                 let from = scan.next.get(&partition).map_or(start, |next| start.max(*next));
-                let has_registry_keys = scan.has_registry_keys;
+                let (has_registry_keys, is_cdc) = (scan.has_registry_keys, scan.is_cdc);
+                let (any_record, truncate) = (key_index::any_record_id(topic), key_index::truncate_id(topic));
                 let each = |record: Record| {
                     let position = Position { place: Some((partition, record.offset)), timestamp: record.timestamp };
                     let key = record.key.as_deref();
-                    let value = (!value_key.is_empty()).then(|| format.json(topic, record.value.as_ref())).flatten();
+                    // A truncate event has no key.
+                    let needs_value = !value_key.is_empty() || (is_cdc && key.is_none());
+                    let value = needs_value.then(|| format.json(topic, record.value.as_ref())).flatten();
+                    let operation = value.as_ref().and_then(|value| key_index::operation(key_index::payload(value)));
+                    let truncates = operation == Some("t");
                     let keys = [
                         key.map(|key| key_index::key_id(topic, key)),
                         key.filter(|_| has_registry_keys).map(|key| key_index::registry_key_id(topic, key)),
                         value.and_then(|value| key_index::value_key_id(topic, &value, value_key)),
+                        truncates.then_some(truncate),
+                        Some(any_record),
                     ];
                     keys.iter().flatten().for_each(|key| index.observe(key, position, record.value.is_none()));
                     !is_stopped()
