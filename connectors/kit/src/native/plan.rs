@@ -10,6 +10,7 @@ use levada_formats::{DecimalFormat, NESTED_JSON, NativeType, TimeUnit, is_json, 
 use std::sync::Arc;
 
 const JSON: &str = "io.debezium.data.Json";
+const UUID: &str = "io.debezium.data.Uuid";
 const PRECISION: &str = "connect.decimal.precision";
 /// Deeper schemas are rejected, because planning and conversion recurse (invariant 9). No writer accepts them either.
 const MAX_DEPTH: u32 = 128;
@@ -115,8 +116,8 @@ impl Planner {
 
     fn string(self, schema: &Schema) -> Option<(Schema, Step)> {
         let name = schema.name.as_deref();
-        let is_uuid = name == Some("io.debezium.data.Uuid")
-            || schema.parameters.get(AVRO_LOGICAL_TYPE).is_some_and(|logical| logical == "uuid");
+        let is_uuid =
+            name == Some(UUID) || schema.parameters.get(AVRO_LOGICAL_TYPE).is_some_and(|logical| logical == "uuid");
         match self.target {
             Target::Text if name == Some(JSON) => Some((nested_json(), Step::Keep)),
             Target::Parquet if name == Some(JSON) => Some((nested_json(), Step::Json)),
@@ -189,6 +190,10 @@ impl Plan {
             }
             (Step::Uuid, Value::String(text)) if text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() => {
                 value.clone()
+            }
+            // A delete event has this zero value for a NOT NULL column that is not in the replica identity.
+            (Step::Uuid, Value::String(text)) if text.is_empty() && self.schema.name.as_deref() == Some(UUID) => {
+                Value::string("00000000-0000-0000-0000-000000000000")
             }
             (Step::Uuid, _) => return Err(Unfit::InvalidUuid.into()),
             (Step::Array(plan), Value::Array(items)) => {

@@ -179,3 +179,12 @@ fn json_is_nested_on_one_line_and_anything_else_is_quoted() {
     let (_, placeholder) = convert(Target::Parquet, &schema, Value::string("__unavailable")).unwrap();
     assert_eq!(placeholder, Value::string("\"__unavailable\""));
 }
+
+#[test]
+fn the_empty_uuid_of_a_delete_event_is_the_nil_uuid() {
+    let schema = debezium(SchemaType::String, "data.Uuid");
+    for target in [Target::Parquet, Target::Avro] {
+        let (_, value) = convert(target, &schema, Value::string("")).unwrap();
+        assert_eq!(value, Value::string("00000000-0000-0000-0000-000000000000"));
+    }
+}
