@@ -39,8 +39,8 @@ def generate(bootstrap, lines):
     assert producer.flush(120) == 0
 
 
-def run(who, command, bootstrap, brokers, guarantee, lines):
-    settings = [f"state.dir={fresh('streams-state')}", f"processing.guarantee={guarantee}"]
+def run(who, command, bootstrap, brokers, guarantee, lines, *more):
+    settings = [f"state.dir={fresh('streams-state')}", f"processing.guarantee={guarantee}", *more]
     before = cpu_seconds(*brokers)
     with open(fresh("streams-log") / "application.log", "wb") as log:
         process = subprocess.Popen([*command, str(lines), bootstrap, *settings], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
@@ -64,6 +64,15 @@ def main(options):
             try:
                 generate(home.bootstrap, options.lines_of_words)
                 run("levada-streams", [os.environ.get("STREAMS_BENCH", str(ROOT / "target/release/streams-bench"))], home.bootstrap, [home.pid], guarantee, options.lines_of_words)
+            finally:
+                home.stop()
+        for enabled in ("true", "false"):
+            home = daemon(f"streams-{number}")
+            try:
+                generate(home.bootstrap, options.lines_of_words)
+                command = ["env", "WINDOWS=1", os.environ.get("STREAMS_BENCH", str(ROOT / "target/release/streams-bench"))]
+                run(f"levada-streams, windows, watermark.enabled={enabled}", command, home.bootstrap, [home.pid], "exactly_once_v2",
+                    options.lines_of_words, f"watermark.enabled={enabled}")
             finally:
                 home.stop()
     if not options.peer:

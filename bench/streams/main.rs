@@ -1,11 +1,13 @@
 //! What `make bench` measures beside Kafka Streams: counts the words of lines, and joins each line with the row of its user.
 //! `bench/peers/streams/StreamsBench.java` does the same.
 //!
+//! With `WINDOWS=1` in the environment the words are counted per second, so that watermarks are needed.
+//!
 //! `streams-bench LINES SERVERS KEY=VALUE...` prints the seconds from the first line to the last result, and then waits for the end of its
 //! input, so that CPU time and memory can be read.
 
 use levada_env::{Instant, thread::block_for};
-use levada_streams::{KafkaStreams, State, StreamsBuilder, StreamsConfig, Topology, TopologyError};
+use levada_streams::{KafkaStreams, State, StreamsBuilder, StreamsConfig, TimeWindows, Topology, TopologyError};
 use std::{
     error::Error,
     io::{Read, Write},
@@ -38,20 +40,19 @@ fn topology(progress: &Arc<Progress>) -> Result<Topology, TopologyError> {
             joined.joined.fetch_add(1, Relaxed);
         })
         .to("st-joined");
-    lines
-        .flat_map_values(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>())
-        .named("words")
-        .group_by(|_, word| word.clone())
-        .aggregate(
-            || 0,
-            move |_, _, count: i64| {
-                counted.words.fetch_add(1, Relaxed);
-                count + 1
-            },
-            "counts",
-        )
-        .to_stream()
-        .to("st-counts");
+    let words = lines.flat_map_values(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    let words = words.named("words").group_by(|_, word| word.clone());
+    let add = move |_: &String, _: &String, count: i64| {
+        counted.words.fetch_add(1, Relaxed);
+        count + 1
+    };
+    if std::env::var_os("WINDOWS").is_some() {
+        // No record is late, with or without watermarks, so both do the same work.
+        let second = TimeWindows::of_size_and_grace(Duration::from_secs(1), Duration::from_secs(3600));
+        words.windowed_by(second).aggregate(|| 0, add, "counts").to_stream().to("st-counts");
+    } else {
+        words.aggregate(|| 0, add, "counts").to_stream().to("st-counts");
+    }
     builder.build()
 }
 

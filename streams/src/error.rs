@@ -146,6 +146,11 @@ impl ProcessError {
     pub fn failure(&self) -> &Failure {
         &self.failure
     }
+
+    /// The same error, but no error handler may skip it.
+    pub(crate) fn fatal(self) -> Self {
+        Self { is_fatal: true, ..self }
+    }
 }
 
 impl From<Failure> for ProcessError {

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | read, transform, join and aggregate topics | [`StreamsBuilder`], [`KStream`], [`KTable`] |
 //! | choose the format of keys and values | [`Serde`], [`Json`] |
+//! | read and write the topics of connectors | [`Consumed::cdc`], [`Format`] |
 //! | find sequences of records | [`Pattern`] |
 //! | write an operator with stores and timers | [`Processor`] |
 //! | test without a broker | [`TopologyTestDriver`] |
@@ -16,6 +17,7 @@
 mod driver;
 mod dsl;
 mod error;
+mod format;
 mod headers;
 mod operator;
 mod pattern;
@@ -35,6 +37,9 @@ pub use dsl::{
     TimeWindowedCogroupedKStream, TimeWindowedKStream, Unread,
 };
 pub use error::{Failure, ProcessError, TopologyError};
+pub use format::{ChangeEvent, Format, Operation};
+#[cfg(feature = "registry")]
+pub use format::{RegistrySchema, SchemaRegistry};
 pub use headers::Headers;
 pub use pattern::{AfterMatch, Match, Pattern, Times};
 pub use processor::{

@@ -3,6 +3,7 @@
 use super::{
     Consumed, GlobalKTable, KStream, KTable, Materialized, Place, consumed,
     place::SharedBuilder,
+    repartition::{TopicNames, through_topic},
     view::{Before, OldValues, View},
 };
 use crate::{
@@ -45,17 +46,17 @@ impl StreamsBuilder {
     /// Reads topics as a stream of records. Keys or values that may be null need an `Option` type.
     pub fn stream<K: Nullable, V: Nullable>(&self, topics: impl Into<Consumed>) -> KStream<K, V> {
         let consumed = topics.into();
-        let types = consumed::types::<K, V>();
+        let types = consumed::types::<K, V>(&consumed.formats);
         let name = self.shared.borrow_mut().name(consumed.name.as_deref(), "KSTREAM-SOURCE-");
         let known = self.shared.borrow_mut().existing_source(&consumed.topics, types);
         let node = known.unwrap_or_else(|| {
             let mut builder = self.shared.borrow_mut();
-            let make = source::<K, V>(consumed.extractor.clone());
+            let make = source::<K, V>(consumed.extractor.clone(), consumed.formats.clone());
             let node = builder.add(&name, Body::Source { topics: consumed.topics.clone(), make }, &[]);
             builder.reads(node, &consumed.topics, types);
             node
         });
-        KStream::new(Place::source(&self.shared, node, &name), false)
+        KStream::new(Place::source(&self.shared, node, &name), consumed.formats.key.is_some())
     }
 
     /// Reads a topic as a table: a record replaces the earlier one with its key, a null value deletes it.
@@ -69,7 +70,12 @@ impl StreamsBuilder {
         let mut spec = store.spec(store.table_name(&self.shared, &format!("{}-", first_topic(&consumed))), kind);
         // A store that nobody named is kept only if an operator looks into it.
         spec.active = store.is_named();
-        let place = self.table_input::<K, V>(&consumed);
+        let mut place = self.table_input::<K, V>(&consumed);
+        if consumed.formats.key.is_some() {
+            let names = TopicNames::next(&place, &spec.name);
+            place = through_topic::<Option<K>, Option<V>>(&place, &names, None, None);
+            place.builder().repartitioned_tables.insert(place.node);
+        }
         let id = self.shared.borrow_mut().add_store(spec);
         let old = OldValues::new(Before::Source(id));
         let name = self.shared.borrow_mut().name(consumed.name.as_deref(), "KTABLE-SOURCE-");
@@ -104,9 +110,9 @@ impl StreamsBuilder {
             builder.fail(TopologyError::Unsupported("a table reads exactly one topic".to_owned()));
         }
         let name = builder.name_part(consumed.name.as_deref(), "-source", "KSTREAM-SOURCE-");
-        let make = source::<Option<K>, Option<V>>(consumed.extractor.clone());
+        let make = source::<Option<K>, Option<V>>(consumed.extractor.clone(), consumed.formats.clone());
         let node = builder.add(&name, Body::Source { topics: consumed.topics.clone(), make }, &[]);
-        builder.reads(node, &consumed.topics, consumed::types::<K, V>());
+        builder.reads(node, &consumed.topics, consumed::types::<K, V>(&consumed.formats));
         drop(builder);
         Place::source(&self.shared, node, &name)
     }

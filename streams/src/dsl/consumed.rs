@@ -1,12 +1,13 @@
 //! What a source reads, and how.
 
 use crate::{
+    format::{Format, Formats},
     headers::Headers,
     serde::{Nullable, Serde},
     task::Raw,
     topology::Topics,
 };
-use std::{fmt, sync::Arc};
+use std::{any::TypeId, fmt, sync::Arc};
 
 /// A record before its key and value are read, for a timestamp extractor.
 #[derive(Clone, Copy, Debug)]
@@ -50,17 +51,52 @@ pub struct Consumed {
     pub(crate) topics: Topics,
     pub(crate) name: Option<String>,
     pub(crate) extractor: Option<Extractor>,
+    pub(crate) formats: Formats,
 }
 
 impl Consumed {
     /// One topic.
     pub fn topic(name: &str) -> Self {
-        Self { topics: Topics::List(vec![name.into()]), name: None, extractor: None }
+        Self { topics: Topics::List(vec![name.into()]), name: None, extractor: None, formats: Formats::default() }
     }
 
     /// All topics whose whole name matches a regular expression.
     pub fn pattern(expression: &str) -> Self {
-        Self { topics: Topics::Pattern(expression.into()), name: None, extractor: None }
+        Self { topics: Topics::Pattern(expression.into()), name: None, extractor: None, formats: Formats::default() }
+    }
+
+    /// The topic of a CDC source, as the rows of its table: each change event is read as the row after it, and a deletion as null. The format is
+    /// [`Format::connect_json`] unless [`Consumed::with_format`] names another.
+    ///
+    /// ```
+    /// # use levada_streams::{Consumed, Json, StreamsBuilder};
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize)] struct Key { id: i64 }
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize)] struct Customer { name: String }
+    /// # let builder = StreamsBuilder::new();
+    /// let customers = builder.table::<Json<Key>, Json<Customer>>(Consumed::cdc("shop.public.customers"), "customers");
+    /// ```
+    pub fn cdc(topic: &str) -> Self {
+        let mut consumed = Self::topic(topic).with_format(Format::connect_json());
+        consumed.formats.rows = true;
+        consumed
+    }
+
+    /// Reads keys and values in a connector's format, as [`crate::Json`] types.
+    pub fn with_format(self, format: Format) -> Self {
+        self.with_key_format(format.clone()).with_value_format(format)
+    }
+
+    /// Reads keys in a connector's format. The connector chose partitions by other bytes than those of the key's type, so a table, and a stream
+    /// before a join or an aggregation, are repartitioned.
+    pub fn with_key_format(mut self, format: Format) -> Self {
+        self.formats.key = Some(format);
+        self
+    }
+
+    /// Reads values in a connector's format.
+    pub fn with_value_format(mut self, format: Format) -> Self {
+        self.formats.value = Some(format);
+        self
     }
 
     /// Names the source.
@@ -89,14 +125,14 @@ impl From<String> for Consumed {
 impl<const N: usize> From<[&str; N]> for Consumed {
     fn from(topics: [&str; N]) -> Self {
         let topics = Topics::List(topics.into_iter().map(Arc::from).collect());
-        Self { topics, name: None, extractor: None }
+        Self { topics, name: None, extractor: None, formats: Formats::default() }
     }
 }
 
 impl From<Vec<String>> for Consumed {
     fn from(topics: Vec<String>) -> Self {
         let topics = Topics::List(topics.into_iter().map(Arc::from).collect());
-        Self { topics, name: None, extractor: None }
+        Self { topics, name: None, extractor: None, formats: Formats::default() }
     }
 }
 
@@ -112,6 +148,10 @@ pub(crate) fn time_of(extractor: Option<&Extractor>, raw: Raw<'_>, partition_tim
 }
 
 /// What kind of records a source makes; two sources of one topic must agree.
-pub(crate) fn types<K: Nullable, V: Nullable>() -> std::any::TypeId {
-    std::any::TypeId::of::<(K, V)>()
+pub(crate) fn types<K: Nullable, V: Nullable>(formats: &Formats) -> TypeId {
+    match formats {
+        Formats { rows: true, .. } => TypeId::of::<(K, V, Format, Format)>(),
+        _ if formats.is_plain() => TypeId::of::<(K, V)>(),
+        _ => TypeId::of::<(K, V, Format)>(),
+    }
 }

@@ -5,6 +5,7 @@ use super::{
     view::{Before, OldValues, View},
 };
 use crate::{
+    format::Formats,
     operator::{
         foreign_key::{Answer, Subscription, answer, notify, receive, resolve, subscribe},
         sink::{Partitioner, sink},
@@ -114,10 +115,12 @@ fn bridge<K: Nullable, V: Nullable>(
     builder.add_repartition_topic(topic, None);
     let topic: Arc<str> = topic.into();
     let parents: Vec<_> = parents.iter().map(|place| place.node).collect();
+    let is_hashed = partitioner.is_none();
     let make = sink::<K, V>(None, partitioner);
     builder.add(sink_name, Body::Sink { topic: SinkTopic::Topic(topic.clone()), make }, &parents);
-    let make = source::<K, V>(None);
+    let make = source::<K, V>(None, Formats::default());
     let node = builder.add(source_name, Body::Source { topics: Topics::List(vec![topic]), make }, &[]);
+    builder.hashed_sources.extend(is_hashed.then_some(node));
     drop(builder);
     Place { sources: Rc::new(BTreeSet::from([node])), ..first.at(node, source_name) }
 }

@@ -5,6 +5,7 @@ use super::{
     view::{Before, OldValues, View},
 };
 use crate::{
+    format::Formats,
     operator::{
         aggregate::Fold,
         change::Change,
@@ -106,8 +107,9 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         let topic: Arc<str> = topic.into();
         let make = sink::<K, Change<V>>(None, None);
         builder.add(sink_name, Body::Sink { topic: SinkTopic::Topic(topic.clone()), make }, &[self.place.node]);
-        let make = source::<K, Change<V>>(None);
+        let make = source::<K, Change<V>>(None, Formats::default());
         let node = builder.add(source_name, Body::Source { topics: Topics::List(vec![topic]), make }, &[]);
+        builder.hashed_sources.insert(node);
         drop(builder);
         let place = Place { sources: Rc::new(BTreeSet::from([node])), ..self.place.at(node, source_name) };
         *self.repartitioned.borrow_mut() = Some(place.clone());

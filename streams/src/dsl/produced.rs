@@ -1,18 +1,34 @@
 //! Where `to` writes, and into which partition.
 
-use crate::operator::sink::Partitioner;
+use crate::{
+    format::{Format, Formats},
+    operator::sink::Partitioner,
+};
 use std::{fmt, sync::Arc};
 
 /// A topic for results. A name is enough: `stream.to("totals")`.
 pub struct Produced<K, V> {
     pub(crate) topic: Arc<str>,
     pub(crate) partitioner: Option<Partitioner<K, V>>,
+    pub(crate) formats: Formats,
 }
 
 impl<K, V> Produced<K, V> {
     /// A topic; records go to the partition of their key, as with Kafka's own producer.
     pub fn topic(name: &str) -> Self {
-        Self { topic: name.into(), partitioner: None }
+        Self { topic: name.into(), partitioner: None, formats: Formats::default() }
+    }
+
+    /// Writes [`crate::Json`] keys in the format of a sink's `key.converter`.
+    pub fn with_key_format(mut self, format: Format) -> Self {
+        self.formats.key = Some(format);
+        self
+    }
+
+    /// Writes [`crate::Json`] values in the format of a sink's `value.converter`.
+    pub fn with_value_format(mut self, format: Format) -> Self {
+        self.formats.value = Some(format);
+        self
     }
 
     /// Chooses the partition by key and value; `None` for the usual one.

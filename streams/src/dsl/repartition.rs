@@ -2,6 +2,7 @@
 
 use super::{KStream, Place};
 use crate::{
+    format::Formats,
     operator::{
         sink::{Partitioner, sink},
         source::source,
@@ -139,10 +140,12 @@ pub(super) fn through_topic<K: Nullable, V: Nullable>(
     let mut builder = place.builder();
     builder.add_repartition_topic(&names.topic, partitions);
     let topic: Arc<str> = names.topic.as_str().into();
+    let is_hashed = partitioner.is_none();
     let make = sink::<K, V>(None, partitioner);
     let sink = builder.add(&names.sink, Body::Sink { topic: SinkTopic::Topic(topic.clone()), make }, &[filter.node]);
-    let (topics, make) = (Topics::List(vec![topic]), source::<K, V>(None));
+    let (topics, make) = (Topics::List(vec![topic]), source::<K, V>(None, Formats::default()));
     let source = builder.add(&names.source, Body::Source { topics, make }, &[]);
+    builder.hashed_sources.extend(is_hashed.then_some(source));
     builder.bridge(sink, source, keeps_nulls);
     drop(builder);
     Place { sources: Rc::new(BTreeSet::from([source])), ..place.at(source, &names.source) }

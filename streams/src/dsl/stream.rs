@@ -4,7 +4,7 @@ use super::{BranchedKStream, KGroupedStream, Place, Produced};
 use crate::{
     error::ProcessError,
     operator::{
-        sink::{TopicOf, sink},
+        sink::{TopicOf, formatting_sink, sink},
         stateless::{pass_through, stateless},
     },
     serde::Nullable,
@@ -190,7 +190,11 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
     /// Writes the records to a topic. The stream ends here, and can be read again from the topic.
     pub fn to(&self, topic: impl Into<Produced<K, V>>) {
         let produced = topic.into();
-        let make = sink::<K, V>(None, produced.partitioner);
+        let make = if produced.formats.is_plain() {
+            sink::<K, V>(None, produced.partitioner)
+        } else {
+            formatting_sink::<K, V>(produced.topic.clone(), produced.formats, produced.partitioner)
+        };
         self.add_sink(SinkTopic::Topic(produced.topic), make);
     }
 

@@ -160,8 +160,11 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         let join = stream_table_join::<K, V, _, _, _>(view, |key, _| key.value().map(Cow::Borrowed), is_left, join);
         let prefix = if is_left { "KSTREAM-LEFTJOIN-" } else { "KSTREAM-JOIN-" };
         let name = self.place.builder().name(named.as_deref(), prefix);
-        let place = if let Some(grace) = self.place.next_grace {
-            if !is_versioned {
+        // Rows that are on their way through a repartition topic must arrive before the records that are later than they.
+        let awaits_table =
+            table.place.sources.iter().any(|source| self.place.builder().repartitioned_tables.contains(source));
+        let place = if let Some(grace) = self.place.next_grace.or(awaits_table.then_some(0)) {
+            if !is_versioned && self.place.next_grace.is_some() {
                 let mistake = format!(
                     "`{name}` can't let records wait: the table needs a history (`Materialized::with_history`)"
                 );
@@ -171,7 +174,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             let buffer = self.place.builder().add_store(spec);
             let place = stream.place.add_named(&name, grace_join::<K, V>(join, grace, buffer));
             place.connect([buffer]);
-            place.uses_time([], true);
+            let readers = awaits_table.then_some(table.place.node).into_iter().collect();
+            place.builder().add_timed(Timed { nodes: vec![place.node], readers, delays: true, ..Timed::default() });
             place
         } else {
             stream.place.add_named(&name, stateless(join))

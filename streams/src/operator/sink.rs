@@ -2,7 +2,9 @@
 
 use crate::{
     error::ProcessError,
-    serde::Nullable,
+    format::{Format, FormatError, Formats},
+    operator::stateless::stateless,
+    serde::{Nullable, SerdeError},
     task::{Context, Operator, Row},
     topology::Make,
 };
@@ -36,5 +38,37 @@ pub(crate) fn sink<K: Nullable, V: Nullable>(
     Arc::new(move || {
         let (topic_of, partitioner) = (topic_of.clone(), partitioner.clone());
         Box::new(Sink::<K, V> { topic_of, partitioner, types: PhantomData })
+    })
+}
+
+/// A sink that converts keys or values to a connector's format.
+pub(crate) fn formatting_sink<K: Nullable, V: Nullable>(
+    topic: Arc<str>,
+    formats: Formats,
+    partitioner: Option<Partitioner<K, V>>,
+) -> Make<dyn Operator> {
+    stateless(move |ctx, row| {
+        let (key, value) = (row.key::<K>(ctx)?, row.value::<V>(ctx)?);
+        let partition = partitioner.as_ref().and_then(|partitioner| partitioner(key, value));
+        let key = converted(ctx, key, formats.key.as_ref(), (&topic, "key"))?;
+        let value = converted(ctx, value, formats.value.as_ref(), (&topic, "value"))?;
+        ctx.send(None, partition, (&key, &value), row.timestamp, row.headers)
+    })
+}
+
+fn converted<T: Nullable>(
+    ctx: Context<'_>,
+    item: &T,
+    format: Option<&Format>,
+    (topic, part): (&str, &str),
+) -> Result<Option<Vec<u8>>, ProcessError> {
+    let mut bytes = Vec::new();
+    if !item.to_record(&mut bytes).map_err(|cause| ctx.serialize_error(cause))? {
+        return Ok(None);
+    }
+    let Some(format) = format else { return Ok(Some(bytes)) };
+    format.write(topic, part, &bytes).map(Some).map_err(|error| match error {
+        FormatError::Invalid(cause) => ctx.serialize_error(SerdeError::new::<T>(cause)),
+        FormatError::Fatal(_) => ctx.user_error(Box::new(error)).fatal(),
     })
 }

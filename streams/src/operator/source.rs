@@ -3,32 +3,105 @@
 use crate::{
     dsl::{Extractor, time_of},
     error::{Failure, ProcessError},
+    format::{FormatError, Formats},
     serde::{Nullable, SerdeError, with_window_end},
     task::{Context, Raw, Row, Source, catch_panic},
     topology::Make,
 };
-use std::{marker::PhantomData, sync::Arc};
+use levada_client::producer::partitioner::partition_of;
+use std::{borrow::Cow, cell::RefCell, marker::PhantomData, sync::Arc};
 
 struct TopicSource<K, V> {
     extractor: Option<Extractor>,
+    formats: Formats,
+    /// A fatal error while a timestamp was extracted. The record's time is wrong then, so the task must not continue.
+    failure: RefCell<Option<FormatError>>,
+    /// For the key, where its partition is checked.
+    buffer: RefCell<Vec<u8>>,
     types: PhantomData<fn() -> (K, V)>,
+}
+
+/// A record of a joined topic is not where the records of the other side with its key are sent.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the record at {topic}-{partition}@{offset} has a key that belongs in partition {expected}, so the join would miss it. Its producer encodes or \
+     partitions keys differently. For a connector's topic, read it with `Consumed::cdc` or `Consumed::with_format`; otherwise use `global_table`, or \
+     `stream(..).repartition(..)` before `to_table` or the join. `check.key.partitions=false` turns this check off"
+)]
+struct Misplaced {
+    topic: Arc<str>,
+    partition: i32,
+    offset: i64,
+    expected: i32,
+}
+
+impl<K: Nullable, V: Nullable> TopicSource<K, V> {
+    fn forward(&self, ctx: Context<'_>, raw: Raw<'_>) -> Result<(), ProcessError> {
+        let key = with_window_end(decode::<K>(ctx, "key", raw.key)?, ctx.envelope().window_end);
+        if let Some(partitions) = ctx.checked_partitions() {
+            self.check_partition(ctx, &key, partitions)?;
+        }
+        let value = decode::<V>(ctx, "value", raw.value)?;
+        ctx.forward(Row::new(&key, &value, raw.timestamp, raw.headers))
+    }
+
+    fn check_partition(&self, ctx: Context<'_>, key: &K, partitions: i32) -> Result<(), ProcessError> {
+        let mut bytes = self.buffer.borrow_mut();
+        bytes.clear();
+        let has_key = key.to_record(&mut bytes).map_err(|cause| ctx.serialize_error(cause))?;
+        let expected = partition_of(&bytes, partitions);
+        if !has_key || expected == ctx.partition() {
+            return Ok(());
+        }
+        let (topic, partition, offset) = origin(ctx);
+        Err(ctx.user_error(Box::new(Misplaced { topic, partition, offset, expected })).fatal())
+    }
+
+    /// The key or value as JSON; `None` if it is null or can't be converted.
+    fn for_timestamp<'a>(&self, converted: Result<Option<Cow<'a, [u8]>>, FormatError>) -> Option<Cow<'a, [u8]>> {
+        if let Err(error @ FormatError::Fatal(_)) = &converted {
+            self.failure.replace(Some(error.clone()));
+        }
+        converted.ok().flatten()
+    }
 }
 
 impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
     fn timestamp(&self, raw: Raw<'_>, partition_time: i64) -> i64 {
-        time_of(self.extractor.as_ref(), raw, partition_time)
+        if self.extractor.is_none() || self.formats.is_plain() {
+            return time_of(self.extractor.as_ref(), raw, partition_time);
+        }
+        if self.failure.borrow().is_some() {
+            return 0;
+        }
+        let key = self.for_timestamp(self.formats.read_key(raw.key));
+        let value = self.for_timestamp(self.formats.read_value(raw.value));
+        if self.failure.borrow().is_some() {
+            return 0;
+        }
+        time_of(self.extractor.as_ref(), Raw { key: key.as_deref(), value: value.as_deref(), ..raw }, partition_time)
     }
 
     fn read(&self, ctx: Context<'_>, raw: Raw<'_>) -> Result<(), ProcessError> {
-        let key = with_window_end(decode::<K>(ctx, "key", raw.key)?, ctx.envelope().window_end);
-        let value = decode::<V>(ctx, "value", raw.value)?;
-        ctx.forward(Row::new(&key, &value, raw.timestamp, raw.headers))
+        if self.formats.is_plain() {
+            return self.forward(ctx, raw);
+        }
+        if let Some(error) = self.failure.borrow().clone() {
+            return Err(unconverted::<V>(ctx, "value", error));
+        }
+        let key = self.formats.read_key(raw.key).map_err(|error| unconverted::<K>(ctx, "key", error))?;
+        let value = self.formats.read_value(raw.value).map_err(|error| unconverted::<V>(ctx, "value", error))?;
+        self.forward(ctx, Raw { key: key.as_deref(), value: value.as_deref(), ..raw })
     }
 }
 
 /// A source of records with keys `K` and values `V`.
-pub(crate) fn source<K: Nullable, V: Nullable>(extractor: Option<Extractor>) -> Make<dyn Source> {
-    Arc::new(move || Box::new(TopicSource::<K, V> { extractor: extractor.clone(), types: PhantomData }))
+pub(crate) fn source<K: Nullable, V: Nullable>(extractor: Option<Extractor>, formats: Formats) -> Make<dyn Source> {
+    Arc::new(move || {
+        let (extractor, formats) = (extractor.clone(), formats.clone());
+        let (failure, buffer) = Default::default();
+        Box::new(TopicSource::<K, V> { extractor, formats, failure, buffer, types: PhantomData })
+    })
 }
 
 fn decode<T: Nullable>(ctx: Context<'_>, part: &'static str, bytes: Option<&[u8]>) -> Result<T, ProcessError> {
@@ -37,8 +110,19 @@ fn decode<T: Nullable>(ctx: Context<'_>, part: &'static str, bytes: Option<&[u8]
 }
 
 #[cold]
+fn unconverted<T>(ctx: Context<'_>, part: &'static str, error: FormatError) -> ProcessError {
+    match error {
+        FormatError::Invalid(cause) => unreadable(ctx, part, SerdeError::new::<T>(cause)),
+        FormatError::Fatal(_) => ctx.user_error(Box::new(error)).fatal(),
+    }
+}
+
+#[cold]
 fn unreadable(ctx: Context<'_>, part: &'static str, cause: SerdeError) -> ProcessError {
-    let (topic, partition, offset) =
-        ctx.origin().map_or_else(|| ("unknown".into(), -1, -1), |at| (at.topic, at.partition, at.offset));
+    let (topic, partition, offset) = origin(ctx);
     Failure::Deserialize { part, topic, partition, offset, cause }.into()
+}
+
+fn origin(ctx: Context<'_>) -> (Arc<str>, i32, i64) {
+    ctx.origin().map_or_else(|| ("unknown".into(), -1, -1), |at| (at.topic, at.partition, at.offset))
 }

@@ -43,6 +43,7 @@ pub enum ConfigError {
 /// | `state.memory.bytes` | 268435456 | memory for all stores on disk together; not in Kafka Streams |
 /// | `auto.offset.reset` | `earliest` | |
 /// | `max.task.idle.ms` | 0 | how long a task waits for a partition that has no records |
+/// | `check.key.partitions` | `true` | stop at a record whose key does not hash to its partition, if its topic is joined with a repartitioned one |
 /// | `watermark.enabled` | `true` | stream time behind a repartition topic is the minimum over the upstream tasks; `false` takes the largest timestamp, as Kafka Streams does |
 /// | `watermark.interval.ms` | 500 | how often upstream tasks commit their progress, and instances read it |
 /// | `watermark.idle.ms` | 1000 | an upstream task at the end of its input no longer holds the watermark back once its time has not advanced for this long |
@@ -75,6 +76,7 @@ pub struct StreamsConfig {
     pub(crate) state_memory: u64,
     pub(crate) starts_at_end: bool,
     pub(crate) idle: Option<Duration>,
+    pub(crate) checks_key_partitions: bool,
     pub(crate) has_watermarks: bool,
     pub(crate) watermark_interval: Duration,
     pub(crate) watermark_idle: Duration,
@@ -127,6 +129,7 @@ impl StreamsConfig {
             state_memory: 256 << 20,
             starts_at_end: false,
             idle: Some(Duration::ZERO),
+            checks_key_partitions: true,
             has_watermarks: true,
             watermark_interval: Duration::from_millis(500),
             watermark_idle: Duration::from_secs(1),
@@ -322,6 +325,9 @@ impl StreamsConfig {
                 }
             }
             "max.task.idle.ms" => self.idle = if value == "-1" { None } else { Some(millis(value)?) },
+            "check.key.partitions" => {
+                self.checks_key_partitions = value.parse().map_err(|_| "use `true` or `false`")?;
+            }
             "watermark.enabled" => self.has_watermarks = value.parse().map_err(|_| "use `true` or `false`")?,
             "watermark.interval.ms" => self.watermark_interval = Duration::from_millis(number(value, 1)? as u64),
             "watermark.idle.ms" => self.watermark_idle = millis(value)?,

@@ -36,6 +36,8 @@ pub(crate) struct Plan {
     pub repartition: Counts,
     /// Tasks of each sub-topology.
     pub tasks: Vec<i32>,
+    /// Partitions of the topics of [`Topology::hashed_inputs`].
+    pub hashed_inputs: BTreeMap<NodeId, i32>,
 }
 
 /// Topics that the node reads.
@@ -69,7 +71,9 @@ pub(crate) fn plan(topology: &Topology, external: &Counts) -> Result<Plan, PlanE
         let Some((topic, count)) = uneven(topology, external, &counts)? else {
             let tasks = (0..topology.sub_topologies.len()).map(|group| tasks(topology, group, &counts)).collect();
             let repartition = topology.repartition_topics.keys().map(|topic| (topic.clone(), counts[topic])).collect();
-            return Ok(Plan { repartition, tasks });
+            let partitions = |node: &NodeId| Some((*node, *external.get(listed(topology, *node).next()?)?));
+            let hashed_inputs = topology.hashed_inputs.iter().filter_map(partitions).collect();
+            return Ok(Plan { repartition, tasks, hashed_inputs });
         };
         fixed.insert(topic, count);
     }
@@ -181,7 +185,10 @@ mod tests {
         words.named("words").group_by(|_, word| word.clone()).count("counts").to_stream().to("out");
         let topology = builder.build().unwrap();
         let found = plan(&topology, &counts(&[("a", 2), ("b", 5)])).unwrap();
-        assert_eq!(found, Plan { repartition: counts(&[("words-repartition", 5)]), tasks: vec![5, 5] });
+        assert_eq!(
+            found,
+            Plan { repartition: counts(&[("words-repartition", 5)]), tasks: vec![5, 5], ..Plan::default() }
+        );
         assert_eq!(plan(&topology, &counts(&[("a", 2)])), Err(PlanError::MissingTopic("b".to_owned())));
     }
 
@@ -193,7 +200,8 @@ mod tests {
         let turned = left.select_key(|_, value| value.clone());
         turned.named("j").join(&right, |a, b| format!("{a}{b}"), windows).to("out");
         let found = plan(&builder.build().unwrap(), &counts(&[("a", 2), ("b", 5)])).unwrap();
-        assert_eq!(found, Plan { repartition: counts(&[("j-left-repartition", 5)]), tasks: vec![2, 5] });
+        assert_eq!((found.repartition, found.tasks), (counts(&[("j-left-repartition", 5)]), vec![2, 5]));
+        assert_eq!(found.hashed_inputs.into_values().collect::<Vec<_>>(), [5]);
 
         left.named("k").join(&right, |a, b| format!("{a}{b}"), windows).to("out");
         let error = plan(&builder.build().unwrap(), &counts(&[("a", 2), ("b", 5)])).unwrap_err();

@@ -38,6 +38,9 @@ impl StreamThread {
         let nodes = &topology.sub_topologies[id.0].nodes;
         let mut task = Task::new(topology, nodes, stores, id.1, self.shared.config.policy.clone())
             .with_timing(&self.shared.watermarks.timing);
+        if self.shared.config.checks_key_partitions {
+            task.check_key_partitions(&self.shared.plan.hashed_inputs);
+        }
         // What was restored is kept, so that the next start needs not read it again.
         task.commit_stores(&changelogs)?;
         // Only now: what processors write when they start belongs to the next commit.

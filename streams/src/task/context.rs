@@ -268,6 +268,11 @@ impl<'t> Context<'t> {
         sent.map_err(|cause| self.serialize_error(cause))
     }
 
+    /// The partitions of this source's topic, if its keys must hash to the task's.
+    pub(crate) fn checked_partitions(self) -> Option<i32> {
+        self.graph.node(self.node).ok()?.checked_partitions
+    }
+
     /// Starts a timer of this node and gives its number. The interval is in ms.
     pub(crate) fn schedule(self, interval: i64, clock: PunctuationType) -> usize {
         self.graph.timers.borrow_mut().start(self.node, clock, interval, self.now())

@@ -30,6 +30,8 @@ pub(super) struct Node {
     pub work: Work,
     /// Whether it is the source or sink of a repartition topic.
     is_repartition: bool,
+    /// For a source whose keys must hash to their partition: the partitions of its topic.
+    pub checked_partitions: Option<i32>,
     /// Records that came to this node.
     processed: Cell<u64>,
     /// Present if the node takes part in watermarks.
@@ -120,6 +122,7 @@ impl Graph {
                 children,
                 work,
                 is_repartition,
+                checked_partitions: None,
                 processed: Cell::new(0),
                 time: None,
                 late_topic: spec.late_topic.clone(),

@@ -40,6 +40,15 @@ impl Task {
         self
     }
 
+    /// Makes these sources check that each key hashes to the task's partition, among so many.
+    pub(crate) fn check_key_partitions(&mut self, sources: &BTreeMap<NodeId, i32>) {
+        for (source, partitions) in sources {
+            if let Some(Some(node)) = self.graph.nodes.get_mut(*source) {
+                node.checked_partitions = Some(*partitions).filter(|partitions| *partitions > 1);
+            }
+        }
+    }
+
     /// Advances stream time to the watermarks. Returns false if there is more to do: send the outputs, and call again.
     pub(crate) fn advance(&mut self, watermarks: &BTreeMap<ClockId, i64>, now: i64) -> Result<bool, ProcessError> {
         self.graph.now.set(now);

@@ -32,6 +32,10 @@ pub(crate) struct GraphBuilder {
     /// Joins that have a result for null keys.
     takes_null_keys: HashSet<NodeId>,
     timed: Vec<Timed>,
+    /// Sources of repartition topics whose partitions are chosen by the default partitioner.
+    pub hashed_sources: HashSet<NodeId>,
+    /// Sources of the repartition topics through which `table` reads a connector's keys.
+    pub repartitioned_tables: HashSet<NodeId>,
     error: Option<TopologyError>,
 }
 
@@ -200,7 +204,12 @@ impl GraphBuilder {
             node.stores.retain(|store| self.stores[*store].active);
         }
         let sub_topologies = groups::sub_topologies(&nodes, &self.stores);
+        let hashed =
+            self.copartitioned.iter().filter(|sources| sources.iter().any(|node| self.hashed_sources.contains(node)));
+        let hashed_inputs =
+            hashed.flatten().copied().filter(|node| !nodes[*node].body.reads_any(&self.repartition_topics)).collect();
         Ok(Topology {
+            hashed_inputs,
             nodes,
             stores: self.stores.clone(),
             sub_topologies,

@@ -33,6 +33,8 @@ pub struct Topology {
     pub(crate) sub_topologies: Vec<SubTopology>,
     /// Sources whose topics must have equally many partitions.
     pub(crate) copartitioned: Vec<Vec<NodeId>>,
+    /// Sources of input topics that are joined with a repartition topic, so their keys must be in the partitions that they hash to.
+    pub(crate) hashed_inputs: Vec<NodeId>,
     /// Topics between sub-topologies, without the application's id, and their partitions where the application says so.
     pub(crate) repartition_topics: BTreeMap<String, Option<i32>>,
     pub(crate) timed: Vec<Timed>,

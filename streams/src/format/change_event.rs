@@ -1,0 +1,73 @@
+//! Debezium's change events.
+
+use super::FormatError;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// A change of a row, as a CDC source writes it. Read it as `Option<Json<ChangeEvent<Row>>>` with a [`crate::Format`]; a tombstone follows
+/// each deletion.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChangeEvent<T> {
+    /// What happened.
+    pub op: Operation,
+    /// The row before. It is JSON because, without `REPLICA IDENTITY FULL`, it lacks all but the key.
+    #[serde(default)]
+    pub before: serde_json::Value,
+    /// The row after; `None` for a deletion.
+    pub after: Option<T>,
+    /// The database, table, transaction and time of the change.
+    pub source: serde_json::Value,
+    /// When the connector read it, in ms since 1970.
+    pub ts_ms: Option<i64>,
+}
+
+/// The `op` of a [`ChangeEvent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Operation {
+    /// A row was inserted.
+    #[serde(rename = "c")]
+    Create,
+    /// A snapshot has read a row.
+    #[serde(rename = "r")]
+    Read,
+    /// A row was updated.
+    #[serde(rename = "u")]
+    Update,
+    /// A row was deleted.
+    #[serde(rename = "d")]
+    Delete,
+    /// The table was truncated.
+    #[serde(rename = "t")]
+    Truncate,
+}
+
+#[derive(Deserialize)]
+struct Change<'a> {
+    op: Operation,
+    #[serde(borrow)]
+    after: Option<&'a RawValue>,
+}
+
+/// What a CDC source writes for a large value that an update did not change.
+const UNAVAILABLE: &str = "\"__debezium_unavailable_value\"";
+
+/// The row that an event leaves; `None` for a deletion.
+pub(super) fn row_after(event: &[u8]) -> Result<Option<&[u8]>, FormatError> {
+    let other = |error| {
+        FormatError::Invalid(format!(
+            "it is not a change event ({error}); read flattened rows with `Consumed::topic(..).with_format(..)`"
+        ))
+    };
+    match serde_json::from_slice(event).map_err(other)? {
+        Change { op: Operation::Delete, .. } => Ok(None),
+        Change { after: Some(row), .. } if row.get().contains(UNAVAILABLE) => Err(FormatError::invalid(
+            "the update lacks a large column that it did not change; set REPLICA IDENTITY FULL on the table, or exclude the column",
+        )),
+        Change { after: Some(row), .. } => Ok(Some(row.get().as_bytes())),
+        Change { op, .. } => {
+            Err(FormatError::Invalid(format!("a change event of the kind {op:?} has no row for a table")))
+        }
+    }
+}
