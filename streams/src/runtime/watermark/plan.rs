@@ -117,6 +117,12 @@ impl<'a> Planner<'a> {
 
     fn sources(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
         let mut sources = self.ancestors(nodes);
+        // A join that waits for a table releases records by that table's time too. Backwards, so that joins upstream of the table count.
+        for timed in self.topology.timed.iter().rev().filter(|timed| timed.delays) {
+            if timed.nodes.iter().any(|node| sources.contains(node)) {
+                sources.extend(self.ancestors(&timed.readers));
+            }
+        }
         sources.retain(|node| matches!(self.topology.nodes[*node].body, Body::Source { .. }));
         sources
     }

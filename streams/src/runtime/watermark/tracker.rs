@@ -171,7 +171,7 @@ impl Tracker {
 mod tests {
     use super::{super::snapshot::Commit, *};
     use crate::{
-        KStream, StreamsBuilder, TimeWindows,
+        Consumed, KStream, StreamsBuilder, TimeWindows,
         runtime::plan::{Counts, plan},
         task::{watermark_name, written_name},
     };
@@ -293,6 +293,24 @@ mod tests {
             task.after(1);
         }
         assert_eq!(task.after(0), 900);
+    }
+
+    #[test]
+    fn a_task_whose_join_waits_for_a_table_is_not_idle() {
+        let mut task = Downstream::new(2, |builder| {
+            let rows = builder.table::<String, String>(Consumed::cdc("rows"), "rows");
+            builder.stream::<String, String>("in").join_table(&rows, |value, _| value.clone()).repartition("a")
+        });
+        let join = |task: &mut Downstream, partition: i32, written: i64, watermark: i64| {
+            task.commit(("rows", partition), 5, "rows", 50, -1);
+            task.commit(("rows-repartition", partition), 5, "a", written, watermark);
+            task.commit(("in", partition), 5, "a", written, watermark);
+        };
+        join(&mut task, 0, 900, 900);
+        join(&mut task, 1, -1, -1);
+        assert_eq!(task.after(20), -1, "the records of the second task are still in its buffer");
+        join(&mut task, 1, 100, 900);
+        assert_eq!(task.after(20), 900);
     }
 
     #[test]
