@@ -38,11 +38,14 @@ struct Misplaced {
 impl<K: Nullable, V: Nullable> TopicSource<K, V> {
     fn forward(&self, ctx: Context<'_>, raw: Raw<'_>) -> Result<(), ProcessError> {
         let key = with_window_end(decode::<K>(ctx, "key", raw.key)?, ctx.envelope().window_end);
-        if let Some(partitions) = ctx.checked_partitions() {
-            self.check_partition(ctx, &key, partitions)?;
-        }
         let value = decode::<V>(ctx, "value", raw.value)?;
-        ctx.forward(Row::new(&key, &value, raw.timestamp, raw.headers))
+        let accesses = ctx.store_accesses();
+        ctx.forward(Row::new(&key, &value, raw.timestamp, raw.headers))?;
+        // A record that reached no store, such as a heartbeat that was filtered out, is in no join and may be in any partition.
+        match ctx.checked_partitions() {
+            Some(partitions) if ctx.store_accesses() != accesses => self.check_partition(ctx, &key, partitions),
+            _ => Ok(()),
+        }
     }
 
     fn check_partition(&self, ctx: Context<'_>, key: &K, partitions: i32) -> Result<(), ProcessError> {

@@ -219,11 +219,17 @@ impl<'t> Context<'t> {
         !matches!(self.graph.stores.get(id), None | Some(StoreSlot::Absent))
     }
 
+    /// How often the task's operators have read or written a store.
+    pub(crate) fn store_accesses(self) -> u64 {
+        self.graph.store_accesses.get()
+    }
+
     pub(crate) fn read_store<R>(
         self,
         id: StoreId,
         work: impl FnOnce(&StateStore) -> Result<R, StoreError>,
     ) -> Result<R, ProcessError> {
+        self.graph.store_accesses.set(self.store_accesses() + 1);
         let result = match self.graph.stores.get(id) {
             Some(StoreSlot::Own(store)) => work(&store.borrow()),
             Some(StoreSlot::Global(store)) => work(&store.read()),
@@ -237,6 +243,7 @@ impl<'t> Context<'t> {
         id: StoreId,
         work: impl FnOnce(&mut StateStore, &mut Outputs) -> Result<R, StoreError>,
     ) -> Result<R, ProcessError> {
+        self.graph.store_accesses.set(self.store_accesses() + 1);
         let result = match self.graph.stores.get(id) {
             Some(StoreSlot::Own(store)) => work(&mut store.borrow_mut(), &mut self.graph.outputs.borrow_mut()),
             Some(StoreSlot::Global(store)) if self.graph.is_global => {

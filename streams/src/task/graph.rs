@@ -86,6 +86,8 @@ pub(crate) struct Graph {
     pub(super) stream_time: Cell<i64>,
     /// `dropped-records-total`.
     pub(super) dropped: Cell<u64>,
+    /// How often operators have read or written a store.
+    pub(super) store_accesses: Cell<u64>,
     pub(super) policy: ErrorPolicy,
     /// Whether this task maintains the global tables.
     pub(super) is_global: bool,
@@ -141,6 +143,7 @@ impl Graph {
             now: Cell::new(0),
             stream_time: Cell::new(-1),
             dropped: Cell::new(0),
+            store_accesses: Cell::new(0),
             policy,
             is_global: topology
                 .sub_topologies

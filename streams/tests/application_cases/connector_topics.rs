@@ -77,3 +77,15 @@ fn a_table_whose_keys_do_not_hash_to_their_partitions_stops_the_application() {
     let error = streams.close().unwrap_err().to_string();
     assert!(error.contains("belongs in partition") && error.contains("global_table"), "{error}");
 }
+
+#[test]
+fn misplaced_records_that_are_filtered_out_stop_nothing() {
+    let world = world();
+    write(&world, "customers", 1000, (0..40).map(|id| (format!("{{\"id\": {id}}}"), json!("heartbeat"))));
+    let builder = StreamsBuilder::new();
+    let input = builder.stream::<Json<Value>, Json<Value>>("customers");
+    input.to("joined");
+    let streams = start(&world, &builder, &input.filter(|_, row| row.is_object()).to_table("customers"));
+    wait_until("all heartbeats are processed", || world.records("joined").len() >= 40);
+    streams.close().unwrap();
+}
