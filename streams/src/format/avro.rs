@@ -35,8 +35,6 @@ impl Avro {
             Schema::parse_str_with_list(&simplified(schema)?, references).map_err(FormatError::invalid)?;
         let mut named = HashMap::new();
         references.iter().chain([&schema]).for_each(|schema| collect_named(schema, &mut named));
-        // The library resolves a list in order, and references were found from the top down.
-        let references = references.into_iter().rev().collect();
         Ok(Self { schema, references, named, defaults })
     }
 

@@ -3,7 +3,12 @@
 use super::{FormatError, avro::Avro, protobuf::Protobuf, registry_client::RegistryClient};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
-use std::{borrow::Cow, collections::HashMap, fmt, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+    fmt,
+    sync::Arc,
+};
 
 /// Most schemas that one schema may refer to, directly or not.
 const MAX_REFERENCES: usize = 1000;
@@ -117,21 +122,27 @@ impl SchemaRegistry {
         Ok(codec)
     }
 
-    /// The name and text of every schema that `schema` refers to.
+    /// The name and text of every schema that `schema` refers to, each after those that it refers to itself: Avro resolves them in order.
     fn references(&self, schema: &Value, serialized: bool) -> Result<Vec<(String, String)>, FormatError> {
-        let listed = |schema: &Value| schema["references"].as_array().cloned().unwrap_or_default();
-        let (mut found, mut open) = (Vec::<(String, String)>::new(), listed(schema));
-        while let Some(reference) = open.pop() {
+        let listed = |schema: &Value| -> Vec<(Value, Option<String>)> {
+            schema["references"].as_array().into_iter().flatten().map(|reference| (reference.clone(), None)).collect()
+        };
+        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::new(), listed(schema));
+        while let Some((reference, fetched)) = open.pop() {
             let member = |name: &str| reference[name].as_str().unwrap_or_default();
-            if found.iter().any(|(name, _)| name == member("name")) {
+            if let Some(fetched) = fetched {
+                found.push((member("name").to_owned(), fetched));
                 continue;
             }
-            if found.len() >= MAX_REFERENCES {
+            if !seen.insert(member("name").to_owned()) {
+                continue;
+            }
+            if seen.len() > MAX_REFERENCES {
                 return Err(FormatError::Fatal(format!("a schema refers to more than {MAX_REFERENCES} others")));
             }
             let path = ["subjects", member("subject"), "versions", &reference["version"].to_string()];
             let used = self.0.client.call(&path, serialized, None)?;
-            found.push((member("name").to_owned(), text(&used).to_owned()));
+            open.push((reference.clone(), Some(text(&used).to_owned())));
             open.extend(listed(&used));
         }
         Ok(found)
