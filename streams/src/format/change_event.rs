@@ -1,6 +1,7 @@
 //! Debezium's change events.
 
 use super::FormatError;
+use crate::headers::Headers;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -50,8 +51,25 @@ struct Change<'a> {
     after: Option<&'a RawValue>,
 }
 
-/// What a CDC source writes for a large value that an update did not change.
-const UNAVAILABLE: &str = "\"__debezium_unavailable_value\"";
+/// What a CDC source writes for a large value that an update did not change: as a string, as bytes, and as an array of integers.
+const UNAVAILABLE: [&str; 3] = [
+    "\"__debezium_unavailable_value\"",
+    "\"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==\"",
+    "[95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,105,108,97,98,108,101,95,118,97,108,117,101]",
+];
+/// Levada's sources set this header if such a value has a type that can't hold the placeholder, and so reads as null or empty.
+const UNAVAILABLE_HEADER: &str = "__levada.unavailable";
+
+fn incomplete() -> FormatError {
+    FormatError::invalid(
+        "the update lacks a large column that it did not change; set REPLICA IDENTITY FULL on the table, or exclude the column",
+    )
+}
+
+/// Rejects an event whose headers say that its row lacks values.
+pub(super) fn check_complete(headers: &Headers) -> Result<(), FormatError> {
+    if headers.last(UNAVAILABLE_HEADER).is_some() { Err(incomplete()) } else { Ok(()) }
+}
 
 /// The row that an event leaves; `None` for a deletion.
 pub(super) fn row_after(event: &[u8]) -> Result<Option<&[u8]>, FormatError> {
@@ -62,12 +80,29 @@ pub(super) fn row_after(event: &[u8]) -> Result<Option<&[u8]>, FormatError> {
     };
     match serde_json::from_slice(event).map_err(other)? {
         Change { op: Operation::Delete, .. } => Ok(None),
-        Change { after: Some(row), .. } if row.get().contains(UNAVAILABLE) => Err(FormatError::invalid(
-            "the update lacks a large column that it did not change; set REPLICA IDENTITY FULL on the table, or exclude the column",
-        )),
+        Change { after: Some(row), .. } if UNAVAILABLE.iter().any(|text| row.get().contains(*text)) => {
+            Err(incomplete())
+        }
         Change { after: Some(row), .. } => Ok(Some(row.get().as_bytes())),
         Change { op, .. } => {
             Err(FormatError::Invalid(format!("a change event of the kind {op:?} has no row for a table")))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::{Engine, prelude::BASE64_STANDARD};
+    use serde_json::json;
+
+    #[test]
+    fn an_unavailable_value_of_any_type_is_an_error() {
+        let text = "__debezium_unavailable_value";
+        for value in [json!(text), json!(BASE64_STANDARD.encode(text)), json!(text.as_bytes())] {
+            let event = json!({"op": "u", "after": {"large": value}}).to_string();
+            assert_eq!(row_after(event.as_bytes()), Err(incomplete()));
+        }
+        assert_eq!(check_complete(&Headers::new().with(UNAVAILABLE_HEADER, "[\"large\"]")), Err(incomplete()));
     }
 }

@@ -3,6 +3,7 @@
 #[cfg(feature = "registry")]
 use super::{RegistrySchema, SchemaRegistry};
 use super::{change_event, connect_json};
+use crate::headers::Headers;
 use std::{borrow::Cow, sync::Arc};
 
 /// How a connector's converter has written keys or values, or how a sink's converter will read them. Use it with [`crate::Json`] types, in
@@ -105,9 +106,13 @@ impl Formats {
         read(self.key.as_ref(), bytes)
     }
 
-    pub(crate) fn read_value<'a>(&self, bytes: Option<&'a [u8]>) -> Part<'a> {
+    pub(crate) fn read_value<'a>(&self, bytes: Option<&'a [u8]>, headers: &Headers) -> Part<'a> {
         match read(self.value.as_ref(), bytes)? {
-            Some(event) if self.rows => Ok(change_event::row_after(&event)?.map(|row| Cow::Owned(row.to_vec()))),
+            Some(event) if self.rows => {
+                let Some(row) = change_event::row_after(&event)? else { return Ok(None) };
+                change_event::check_complete(headers)?;
+                Ok(Some(Cow::Owned(row.to_vec())))
+            }
             value => Ok(value),
         }
     }

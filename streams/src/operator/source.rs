@@ -78,7 +78,7 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
             return 0;
         }
         let key = self.for_timestamp(self.formats.read_key(raw.key));
-        let value = self.for_timestamp(self.formats.read_value(raw.value));
+        let value = self.for_timestamp(self.formats.read_value(raw.value, raw.headers));
         if self.failure.borrow().is_some() {
             return 0;
         }
@@ -93,7 +93,8 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
             return Err(unconverted::<V>(ctx, "value", error));
         }
         let key = self.formats.read_key(raw.key).map_err(|error| unconverted::<K>(ctx, "key", error))?;
-        let value = self.formats.read_value(raw.value).map_err(|error| unconverted::<V>(ctx, "value", error))?;
+        let value =
+            self.formats.read_value(raw.value, raw.headers).map_err(|error| unconverted::<V>(ctx, "value", error))?;
         self.forward(ctx, Raw { key: key.as_deref(), value: value.as_deref(), ..raw })
     }
 }
