@@ -30,6 +30,8 @@ pub(super) struct Node {
     pub work: Work,
     /// Whether it is the source or sink of a repartition topic.
     is_repartition: bool,
+    /// For a source whose keys must hash to their partition: the partitions of its topic.
+    pub checked_partitions: Option<i32>,
     /// Records that came to this node.
     processed: Cell<u64>,
     /// Present if the node takes part in watermarks.
@@ -84,6 +86,8 @@ pub(crate) struct Graph {
     pub(super) stream_time: Cell<i64>,
     /// `dropped-records-total`.
     pub(super) dropped: Cell<u64>,
+    /// How often operators have read or written a store.
+    pub(super) store_accesses: Cell<u64>,
     pub(super) policy: ErrorPolicy,
     /// Whether this task maintains the global tables.
     pub(super) is_global: bool,
@@ -120,6 +124,7 @@ impl Graph {
                 children,
                 work,
                 is_repartition,
+                checked_partitions: None,
                 processed: Cell::new(0),
                 time: None,
                 late_topic: spec.late_topic.clone(),
@@ -138,6 +143,7 @@ impl Graph {
             now: Cell::new(0),
             stream_time: Cell::new(-1),
             dropped: Cell::new(0),
+            store_accesses: Cell::new(0),
             policy,
             is_global: topology
                 .sub_topologies
