@@ -26,6 +26,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_rest", "levada_daemon::rest"),
     ("levada_rest::admin", "levada_daemon::admin"),
     ("levada_rest::auth", "levada_daemon::rest::login"),
+    ("levada_s3", "levada_connector_s3::store"),
     ("levada_telemetry", "levada_daemon::telemetry"),
     ("levada_transforms", "levada_daemon::connect::transform"),
 ];
