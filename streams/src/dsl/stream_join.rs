@@ -14,7 +14,10 @@ use crate::{
     topology::{Body, StoreKind, StoreSpec, Timed},
     window::JoinWindows,
 };
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
+
+/// How far a record may be behind the watermark and still join the row of its own time in a connector's table.
+const JOIN_HISTORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Which records have a result without a partner.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -152,6 +155,15 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
     ) -> KStream<K, R> {
         self.place.is_with(&table.place);
         let named = self.place.next_name.clone();
+        // Rows that are on their way through a repartition topic must arrive before the records that are later than they.
+        let awaits_table =
+            table.place.sources.iter().any(|source| self.place.builder().repartitioned_tables.contains(source));
+        // The table changes while a record waits, so the join keeps a history unless the table has one.
+        let history = (awaits_table && table.view.get_at.is_none()).then(|| {
+            let store = named.as_deref().map(|name| Materialized::named(&format!("{name}-history")));
+            table.to_stream().to_table(store.unwrap_or_default().with_history(JOIN_HISTORY))
+        });
+        let table = history.as_ref().unwrap_or(table);
         let stream = self.for_join(named.as_deref());
         let sources = stream.place.copartitioned_with(&table.place);
         let view = table.look_up();
@@ -160,11 +172,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         let join = stream_table_join::<K, V, _, _, _>(view, |key, _| key.value().map(Cow::Borrowed), is_left, join);
         let prefix = if is_left { "KSTREAM-LEFTJOIN-" } else { "KSTREAM-JOIN-" };
         let name = self.place.builder().name(named.as_deref(), prefix);
-        // Rows that are on their way through a repartition topic must arrive before the records that are later than they.
-        let awaits_table =
-            table.place.sources.iter().any(|source| self.place.builder().repartitioned_tables.contains(source));
         let place = if let Some(grace) = self.place.next_grace.or(awaits_table.then_some(0)) {
-            if !is_versioned && self.place.next_grace.is_some() {
+            if !is_versioned {
                 let mistake = format!(
                     "`{name}` can't let records wait: the table needs a history (`Materialized::with_history`)"
                 );

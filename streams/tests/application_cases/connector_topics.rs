@@ -51,6 +51,13 @@ fn every_order_finds_its_customer_in_a_cdc_topic() {
         [event(7, "d", Value::Null), event(8, "u", json!({"name": "renamed"}))].into_iter(),
     );
     write(&world, "orders", 2000, (0..400).map(|id| (id.to_string(), json!(id))));
+    // Changes after the orders do not affect them.
+    write(
+        &world,
+        "customers",
+        3000,
+        (100..200).map(|id| event(id, ["d", "u"][id as usize % 2], json!({"name": "later"}))),
+    );
     let builder = StreamsBuilder::new();
     let streams = start(&world, &builder, &builder.table(Consumed::cdc("customers"), "customers"));
     wait_until("all orders are joined", || world.records("joined").len() >= 400);
