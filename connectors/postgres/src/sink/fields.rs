@@ -2,7 +2,7 @@
 
 use super::{
     config::{Dialect, Settings},
-    domain::MAX_PRECISION,
+    encode::domain::MAX_PRECISION,
     encode::{ColumnType, DEBEZIUM_TIME, Encode, Encoding, INSTANTS, LISTED_TIME, is_nested},
 };
 use crate::net::literal;

@@ -14,7 +14,6 @@ mod config;
 mod connector;
 mod culprit;
 mod deferred;
-mod domain;
 mod encode;
 mod event;
 mod failure;
@@ -31,7 +30,6 @@ mod steps;
 mod task;
 mod transaction;
 mod typing;
-mod version;
 mod write;
 
 pub(crate) use connector::PostgresSink;

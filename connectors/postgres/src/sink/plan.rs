@@ -2,7 +2,7 @@
 
 use super::{
     config::Settings,
-    domain::{Domain, MAX_PRECISION},
+    encode::domain::{Domain, MAX_PRECISION},
     encode::{ColumnType, Encode},
     event,
     field_selection::{FieldSelection, Source, wanted},

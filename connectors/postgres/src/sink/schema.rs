@@ -1,11 +1,12 @@
 //! Tables as the server has them, and what is done to them: created, extended by columns, widened, never narrowed.
 
+pub(super) mod version;
+
 use super::{
     encode::ColumnType,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
     naming::TableName,
     session::Session,
-    version::{Versions, version_sql},
 };
 use crate::{
     error::{Error, Result},
@@ -13,6 +14,7 @@ use crate::{
 };
 use std::sync::Arc;
 use tokio_postgres::SimpleQueryRow;
+use version::{Versions, version_sql};
 
 /// A column.
 #[derive(Clone, Debug)]

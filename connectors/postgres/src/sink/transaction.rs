@@ -9,9 +9,9 @@ use super::{
     failure::{Treatment, treatment},
     offsets::Ledger,
     plan::{PlanError, Plans},
+    schema::version::Versions,
     session::Session,
     steps::{How, Job, Planned, Step, run, steps},
-    version::Versions,
     write::{Stages, Writer},
 };
 use crate::error::Error;

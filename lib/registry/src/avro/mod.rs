@@ -4,11 +4,11 @@
 
 mod compatible;
 mod defaults;
+mod model;
 mod parse;
 #[cfg(test)]
 mod tests;
-mod types;
 
 pub(crate) use compatible::problems;
+pub use model::{Attributes, Definition, Field, Kind, Named, Schema, Type};
 pub(crate) use parse::Printed;
-pub use types::{Attributes, Definition, Field, Kind, Named, Schema, Type};

@@ -1,11 +1,10 @@
 //! Rejects values that PostgreSQL would round or truncate without an error when it stores them in their column.
 
-use super::{ColumnType, EncodeError};
-use crate::{
-    datatype::interval_precision,
-    sink::domain::{Domain, MICROS},
-    table::length_and_scale,
+use super::{
+    ColumnType, EncodeError,
+    domain::{Domain, MICROS},
 };
+use crate::{datatype::interval_precision, table::length_and_scale};
 use levada_connector_api::Schema;
 
 /// What the text of a value must satisfy. A text that the server rejects anyway passes.

@@ -3,6 +3,7 @@
 //! How is worked out once for a field and its column ([`Encode::of`]); a value then costs one pass.
 
 mod choose;
+pub(super) mod domain;
 mod exact;
 mod nested;
 mod number;

@@ -3,7 +3,8 @@
 //! A write holds a lock that excludes `ALTER TABLE` until its transaction ends. So a comparison after the writes and before
 //! the commit is free of races: if it passes, every value was cast to the type that its column has.
 
-use super::{failure::ends_session, schema::Table, session::Session};
+use super::Table;
+use crate::sink::{failure::ends_session, session::Session};
 use crate::{
     error::{Error, Result},
     net::literal,
@@ -11,7 +12,7 @@ use crate::{
 use std::sync::Arc;
 
 /// SQL for the version of the table whose OID is `relation`. Every change to a column replaces its row in `pg_attribute`.
-pub(super) fn version_sql(relation: &str) -> String {
+pub(in crate::sink) fn version_sql(relation: &str) -> String {
     format!(
         "(SELECT min(v.attrelid::int8) || ' ' || count(*) || ' ' || sum(v.xmin::text::int8) FROM pg_catalog.pg_attribute v \
          WHERE v.attrelid = {relation})"
@@ -20,11 +21,11 @@ pub(super) fn version_sql(relation: &str) -> String {
 
 /// The table descriptions that a transaction relies on.
 #[derive(Debug, Default)]
-pub(super) struct Versions(Vec<Arc<Table>>);
+pub(in crate::sink) struct Versions(Vec<Arc<Table>>);
 
 impl Versions {
     /// Fails if two descriptions of one table differ: the table was altered while the batch was planned.
-    pub(super) fn of<'a>(tables: impl IntoIterator<Item = &'a Arc<Table>>) -> Result<Self> {
+    pub(in crate::sink) fn of<'a>(tables: impl IntoIterator<Item = &'a Arc<Table>>) -> Result<Self> {
         let mut distinct: Vec<Arc<Table>> = Vec::new();
         for table in tables {
             match distinct.iter().rfind(|known| known.oid == table.oid) {
@@ -47,7 +48,7 @@ impl Versions {
     }
 
     /// `sql`, preceded by a statement that aborts the transaction if a table was altered. This saves a round trip.
-    pub(super) fn guarded(&self, sql: &str) -> String {
+    pub(in crate::sink) fn guarded(&self, sql: &str) -> String {
         if self.0.is_empty() {
             return sql.to_owned();
         }
@@ -56,7 +57,7 @@ impl Versions {
     }
 
     /// Fails with [`Error::Altered`] if a table was altered.
-    pub(super) async fn verify(&self, session: &Session) -> Result<()> {
+    pub(in crate::sink) async fn verify(&self, session: &Session) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
@@ -67,7 +68,7 @@ impl Versions {
     }
 
     /// Rolls back the transaction that failed with `error`, and returns the cause: an altered table, or else `error`.
-    pub(super) async fn roll_back(&self, session: &Session, error: Error) -> Error {
+    pub(in crate::sink) async fn roll_back(&self, session: &Session, error: Error) -> Error {
         if ends_session(&error) {
             return error;
         }

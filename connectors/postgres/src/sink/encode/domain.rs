@@ -2,18 +2,18 @@
 //!
 //! Comparing the two decides whether values need a check against rounding, and to which type `widen.columns` alters a column.
 
-use super::encode::{ColumnType, DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
+use super::{ColumnType, DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
 use crate::table::length_and_scale;
 use levada_connector_api::{Schema, SchemaType, logical};
 
 /// Greatest precision that a `numeric` column can declare.
-pub(super) const MAX_PRECISION: i32 = 1000;
+pub(in crate::sink) const MAX_PRECISION: i32 = 1000;
 /// Digits of a second that PostgreSQL stores.
-pub(super) const MICROS: i32 = 6;
+pub(in crate::sink) const MICROS: i32 = 6;
 
 /// A set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Domain {
+pub(in crate::sink) enum Domain {
     /// Integers of this many bytes.
     Integer(u8),
     Real,
@@ -37,7 +37,7 @@ const ANY_NUMERIC: Domain = Domain::Numeric { whole: None, scale: None };
 
 impl Domain {
     /// Of a column that is not an array.
-    pub(super) fn of_column(column: &ColumnType) -> Self {
+    pub(in crate::sink) fn of_column(column: &ColumnType) -> Self {
         let (length, scale) = length_and_scale(&column.name, column.modifier);
         match column.name.as_str() {
             "int2" => Self::Integer(2),
@@ -56,7 +56,7 @@ impl Domain {
     }
 
     /// Of a field that is not an array.
-    pub(super) fn of_field(schema: &Schema) -> Self {
+    pub(in crate::sink) fn of_field(schema: &Schema) -> Self {
         let number = |name: &str| schema.parameters.get(name).and_then(|text| text.parse::<i32>().ok());
         let is_among = |names: &[(&str, _)], name: &str| names.iter().any(|(known, _)| *known == name);
         match (schema.name.as_deref().unwrap_or_default(), schema.kind) {
@@ -100,7 +100,7 @@ impl Domain {
 
     /// The type to which a column of this domain must be altered to hold `field` too. `None` if it holds it already, or if no
     /// conversion keeps every stored value.
-    pub(super) fn widened(self, field: Self) -> Option<String> {
+    pub(in crate::sink) fn widened(self, field: Self) -> Option<String> {
         let both = |a: Option<i32>, b: Option<i32>| a.zip(b).map(|(a, b)| a.max(b));
         let wider = match (self, field) {
             (Self::Integer(own), Self::Integer(other)) => Self::Integer(own.max(other)),
