@@ -2,6 +2,7 @@
 
 use super::{JsonNode, keywords, resolve};
 use crate::SchemaError;
+use serde_json::Value as Json;
 use std::collections::HashMap;
 
 const MAX_DEPTH: usize = 256;
@@ -9,12 +10,57 @@ const MAX_DEPTH: usize = 256;
 const MAX_SCHEMAS: usize = 1_000_000;
 /// Schemas that apply to one value inside each other.
 const MAX_CHAIN: usize = 64;
+/// Steps to find out why a value is invalid. A step stands for at most one error with a short pointer.
+const MAX_EXPLANATION_STEPS: usize = 200_000;
+/// Bytes of a JSON pointer that count as one more step.
+const POINTER_BYTES_PER_STEP: usize = 256;
+/// Keywords whose schemas apply to the same value rather than to a part of it.
+const IN_PLACE: [&str; 9] =
+    ["allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
 
 /// Checks the limits, and returns the longest chain of schemas that apply to one value.
 pub(super) fn check(root: JsonNode) -> Result<usize, SchemaError> {
     let mut extent = Extent::default();
     extent.size(root, 0)?;
     std::mem::take(&mut extent.reached).into_iter().try_fold(1, |longest, node| Ok(extent.chain(node, 0)?.max(longest)))
+}
+
+/// Whether the errors of an invalid value are few enough to collect.
+///
+/// The validator memoizes whether a value is valid, but builds the errors of every branch of a union. With a recursive union their
+/// number is exponential in the depth of the value. This follows every branch too, and so overestimates them.
+pub(super) fn is_explainable(root: JsonNode<'_>, value: &Json) -> bool {
+    let (mut pending, mut steps) = (vec![(root, value, 0_usize)], 0);
+    while let Some((node, value, pointer_bytes)) = pending.pop() {
+        steps += (1 + node.list("required").len()) * (1 + pointer_bytes / POINTER_BYTES_PER_STEP);
+        let below = |name: &str| pointer_bytes + name.len() + 1;
+        for (keyword, json) in keywords::subschemas(node.json) {
+            match keyword {
+                "$defs" | "definitions" | "properties" => steps += 1,
+                _ if IN_PLACE.contains(&keyword) => pending.push((node.at(json), value, pointer_bytes)),
+                _ => pending.extend(parts(value).map(|(name, part)| (node.at(json), part, below(name)))),
+            }
+            if steps + pending.len() > MAX_EXPLANATION_STEPS {
+                return false;
+            }
+        }
+        for (name, inner) in node.named("properties") {
+            pending.extend(value.get(name).map(|part| (inner, part, below(name))));
+        }
+        let targets =
+            [node.target().ok().flatten(), node.resolved("$dynamicRef"), node.get("$recursiveRef").map(|_| root)];
+        pending.extend(targets.into_iter().flatten().map(|target| (target, value, pointer_bytes)));
+        if steps + pending.len() > MAX_EXPLANATION_STEPS {
+            return false;
+        }
+    }
+    true
+}
+
+/// The members of an object with their names, or the items of an array without.
+fn parts(value: &Json) -> impl Iterator<Item = (&str, &Json)> {
+    let members = value.as_object().into_iter().flatten().map(|(name, part)| (name.as_str(), part));
+    members.chain(value.as_array().into_iter().flatten().map(|part| ("", part)))
 }
 
 #[derive(Default)]
@@ -64,8 +110,6 @@ impl<'a> Extent<'a> {
 
 /// The schemas that `node` applies, and for each whether it applies to the same value rather than to a part of it.
 fn applied(node: JsonNode<'_>) -> Vec<(bool, JsonNode<'_>)> {
-    const IN_PLACE: [&str; 9] =
-        ["allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
     let inner = keywords::subschemas(node.json).filter(|(keyword, _)| !matches!(*keyword, "$defs" | "definitions"));
     let inner = inner.map(|(keyword, json)| (IN_PLACE.contains(&keyword), node.at(json)));
     let targets = [node.target().ok().flatten(), node.resolved("$dynamicRef")];

@@ -122,3 +122,13 @@ fn a_validator_is_bounded_through_references() {
     assert_eq!(validator.validate(&nested(33)), Err(Violation::TooDeep(32)));
     assert!(matches!(validator.validate(&nested(32)), Err(Violation::Keyword { .. })));
 }
+
+#[test]
+fn a_recursive_union_rejects_a_deep_value_in_bounded_steps() {
+    let list = |most: usize| json!({"type": "array", "items": {"$ref": "#"}, "maxItems": most});
+    let validator = parse(&json!({"anyOf": [list(8), list(9)]})).validator().unwrap();
+    let nested = |levels: usize, leaf: Json| (0..levels).fold(leaf, |inner, _| json!([inner]));
+    assert_eq!(validator.validate(&nested(60, json!([]))), Ok(()));
+    assert_eq!(validator.validate(&nested(60, json!(1))), Err(Violation::Unexplained));
+    assert!(matches!(validator.validate(&nested(3, json!(1))), Err(Violation::Keyword { .. })));
+}

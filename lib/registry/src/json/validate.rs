@@ -15,6 +15,7 @@ const SHOWN_CHARACTERS: usize = 200;
 #[derive(Debug)]
 pub struct JsonValidator {
     validator: Validator,
+    schema: Box<JsonSchema>,
     max_value_depth: usize,
 }
 
@@ -34,6 +35,9 @@ pub enum Violation {
     /// The value has more than this many levels.
     #[error("the value is nested deeper than {0} levels, which is too deep to validate against its JSON Schema")]
     TooDeep(usize),
+    /// The value is invalid, and finding the keyword would take too many steps.
+    #[error("the value violates its JSON Schema, and is too large or too deeply nested to report where")]
+    Unexplained,
 }
 
 impl JsonSchema {
@@ -44,7 +48,7 @@ impl JsonSchema {
         let registry = resolve::registry(&sources).map_err(|cause| SchemaError::Invalid(cause.to_string()))?;
         let options = jsonschema::options().offline().with_draft(resolve::draft_of(root)).with_registry(&registry);
         let validator = options.build(root).map_err(|error| invalid_schema(&error))?;
-        Ok(JsonValidator { validator, max_value_depth })
+        Ok(JsonValidator { validator, schema: Box::new(self.clone()), max_value_depth })
     }
 
     /// Checks the schema against the meta-schema of its draft.
@@ -62,6 +66,9 @@ impl JsonValidator {
         }
         if self.validator.is_valid(value) {
             return Ok(());
+        }
+        if !extent::is_explainable(self.schema.root(), value) {
+            return Err(Violation::Unexplained);
         }
         self.validator.validate(value).map_err(|error| {
             let error = closest(&error);
