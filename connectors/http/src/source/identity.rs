@@ -86,6 +86,10 @@ impl UrlSecrets {
         looks_like_token(value) || !self.written.contains(value)
     }
 
+    fn is_secret_parameter(&self, name: &str, value: &str) -> bool {
+        !value.is_empty() && (is_credential_name(name) || self.is_secret(value))
+    }
+
     fn hide(&self, at: &str) -> Option<String> {
         let (url, configured) = self.both(at)?;
         let mut own = configured.path().split('/');
@@ -93,7 +97,7 @@ impl UrlSecrets {
         let path: Vec<&str> = url.path().split('/').map(segment).collect();
         let pair = |(name, value, raw): (String, String, &str)| {
             let is_own = parameters(configured).any(|(own_name, own_value, _)| own_name == name && own_value == value);
-            if is_own && !value.is_empty() && (is_credential_name(&name) || self.is_secret(&value)) {
+            if is_own && self.is_secret_parameter(&name, &value) {
                 format!("{}={HIDDEN}", raw.split('=').next().unwrap_or_default())
             } else {
                 raw.to_owned()
@@ -109,11 +113,15 @@ impl UrlSecrets {
         let mut own = configured.path().split('/');
         let path: Vec<&str> =
             url.path().split('/').map(|segment| own.next().filter(|_| segment == HIDDEN).unwrap_or(segment)).collect();
+        // A name may repeat, so each configured parameter is used once, in order. Those that `hide` replaces come first.
+        let mut unused: Vec<_> = parameters(configured).collect();
+        unused.sort_by_key(|(name, value, _)| !self.is_secret_parameter(name, value));
         let pair = |(name, value, raw): (String, String, &str)| {
             if value != HIDDEN {
                 return Some(raw.to_owned());
             }
-            parameters(configured).find(|(own_name, ..)| *own_name == name).map(|(.., raw)| raw.to_owned())
+            let index = unused.iter().position(|(own_name, ..)| *own_name == name)?;
+            Some(unused.remove(index).2.to_owned())
         };
         let query = parameters(&url).filter_map(pair).collect::<Vec<_>>().join("&");
         // With the configured host and user: a config provider may have changed them.
@@ -215,5 +223,14 @@ mod tests {
         let offset = of("old").offset(&Position { at, ..Position::default() });
         assert_eq!(offset["offset"], "https://h/[hidden]/list?n=5&c=[hidden]&page_token=a%20b");
         assert_eq!(of("new").position(&offset).at.unwrap(), "https://u:new@h/new/list?n=5&c=new&page_token=a%20b");
+    }
+
+    #[test]
+    fn a_repeated_parameter_keeps_each_of_its_values() {
+        let url = "https://h/list?tag=plain&tag=a%3Ab&tag=c%3Ad";
+        let secrets = UrlSecrets::new(url.parse().ok(), url.to_owned());
+        let at = Some(format!("{url}&page=2"));
+        let offset = secrets.offset(&Position { at: at.clone(), ..Position::default() });
+        assert_eq!(secrets.position(&offset).at, at);
     }
 }
