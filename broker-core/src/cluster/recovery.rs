@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use levada_env::Env;
-use levada_env::time::Duration;
+use levada_env::net::TcpStream;
+use levada_env::time::{Duration, timeout};
 use rustls::ClientConfig;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -18,6 +19,7 @@ use super::calls::{NodeAnswer, NodeRequest};
 use super::generation::{FormerNodes, lift_fence};
 use super::identity::{Identity, IdentityError};
 use super::links::Links;
+use super::node::OTHER_RELEASE;
 use super::secret::{JoinSecret, node_credentials};
 use crate::log::{LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
 use crate::quorum::cluster::take_over_all;
@@ -48,6 +50,12 @@ pub enum RecoveryError {
         "the cluster needs no recovery: the node at {0} has a majority. To recover this node anyway, stop the other nodes first"
     )]
     HasQuorum(String),
+    /// A node runs that can neither report its quorum nor be fenced.
+    #[error("the node at {0} runs another release, and may have a majority: stop it first")]
+    OtherRelease(String),
+    /// A node may run, and cannot be asked without TLS.
+    #[error("the node at {0} uses TLS, and may have a majority: run the command with this node's configuration")]
+    NeedsTls(String),
     /// Another node was recovered first.
     #[error("the cluster was already recovered. Move this data directory aside, and start with --join {0}")]
     AlreadyRecovered(String),
@@ -74,6 +82,8 @@ pub struct RecoveryReport {
     pub node_id: i32,
     /// Id and address of each node that is removed and fenced.
     pub removed_nodes: Vec<(i32, String)>,
+    /// Addresses of nodes that accept connections but cannot be asked. The cluster may still run there.
+    pub unverified_addresses: BTreeSet<String>,
     /// The number of partitions.
     pub partitions: usize,
     /// Partitions that are known to be incomplete here.
@@ -114,6 +124,7 @@ pub struct Recovery {
     identity: Identity,
     logs: Arc<LogManager>,
     survivor: Survivor,
+    unverified_addresses: BTreeSet<String>,
 }
 
 impl Recovery {
@@ -128,7 +139,9 @@ impl Recovery {
             let identity = identity.ok_or_else(|| RecoveryError::NotAMember(log_dir.clone()))?;
             let logs = open_logs(&env, &log_dir, &identity).await?;
             match inspect(&env, &log_dir, &identity, tls).await {
-                Ok(survivor) => Ok(Self { env, log_dir, identity, logs, survivor }),
+                Ok((survivor, unverified_addresses)) => {
+                    Ok(Self { env, log_dir, identity, logs, survivor, unverified_addresses })
+                }
                 Err(error) => {
                     logs.shutdown().await;
                     Err(error)
@@ -165,6 +178,7 @@ impl Recovery {
             cluster_id: self.identity.place.cluster_id.clone(),
             node_id: me,
             removed_nodes: other_nodes(&image, me),
+            unverified_addresses: self.unverified_addresses.clone(),
             partitions: image.partition_count(),
             at_risk,
             unknown_topics: on_disk.filter(|name| name != METADATA_TOPIC && image.topic(name).is_none()).collect(),
@@ -224,37 +238,52 @@ async fn open_logs(env: &Env, log_dir: &Path, identity: &Identity) -> Result<Arc
     })
 }
 
-/// Reads the metadata, and asks the nodes in it whether a recovery is needed.
+/// Reads the metadata, and asks the nodes in it whether a recovery is needed. Also returns [`RecoveryReport::unverified_addresses`].
 async fn inspect(
     env: &Env,
     log_dir: &Path,
     identity: &Identity,
     tls: Option<Arc<ClientConfig>>,
-) -> Result<Survivor, RecoveryError> {
+) -> Result<(Survivor, BTreeSet<String>), RecoveryError> {
     let survivor = Survivor::open(env, &log_dir.join(RAFT_DIR)).await?;
     let (image, me) = (survivor.image(), identity.place.broker_id);
     if !image.brokers.contains_key(&me) {
         return Err(RecoveryError::NoMetadata(me));
     }
     let links = Links::new("levada-recover", JoinSecret::read(env, log_dir)?.map(node_credentials));
+    let has_tls = tls.is_some();
     links.set_tls(tls);
     links.set_cluster(&identity.place.cluster_id, &identity.generation);
     let mut calls = JoinSet::new();
     // This node's own address too: the directory may be a backup of a node that runs.
-    for address in image.brokers.values().filter_map(|broker| Some(broker.endpoints.first()?.address())) {
-        let links = links.clone();
-        calls.spawn(async move { (links.ask(&address, NodeRequest::CommittedHistory, TIMEOUT).await, address) });
+    for endpoint in image.brokers.values().filter_map(|broker| broker.endpoints.first()) {
+        // The metadata has only the listener's name, not its protocol.
+        let lacks_tls = !has_tls && endpoint.name.ends_with("SSL");
+        calls.spawn(check_node(links.clone(), endpoint.address(), lacks_tls));
     }
-    while let Some(response) = calls.join_next().await {
-        match response {
-            Ok((Ok(NodeAnswer::CommittedHistory(theirs)), address)) if theirs.has_quorum => {
-                return Err(RecoveryError::HasQuorum(address));
-            }
-            Ok((Ok(NodeAnswer::Superseded), address)) => return Err(RecoveryError::AlreadyRecovered(address)),
-            _ => {}
+    let mut unverified = BTreeSet::new();
+    while let Some(checked) = calls.join_next().await {
+        unverified.extend(checked.map_err(io::Error::other)??);
+    }
+    Ok((survivor, unverified))
+}
+
+/// Fails if the node at `address` rules a recovery out. Returns the address if it accepts connections but cannot be asked, which is no
+/// error: a proxy in front of a lost node does that too.
+async fn check_node(links: Links, address: String, lacks_tls: bool) -> Result<Option<String>, RecoveryError> {
+    let response = links.ask(&address, NodeRequest::CommittedHistory, TIMEOUT).await;
+    match response {
+        Ok(NodeAnswer::CommittedHistory(theirs)) if theirs.has_quorum => Err(RecoveryError::HasQuorum(address)),
+        Ok(NodeAnswer::Superseded) => Err(RecoveryError::AlreadyRecovered(address)),
+        Ok(NodeAnswer::Refused { reason, .. }) if reason.contains(OTHER_RELEASE) => {
+            Err(RecoveryError::OtherRelease(address))
+        }
+        Ok(_) => Ok(None),
+        Err(_) => {
+            let listens = matches!(timeout(TIMEOUT, TcpStream::connect(&address)).await, Ok(Ok(_)));
+            if listens && lacks_tls { Err(RecoveryError::NeedsTls(address)) } else { Ok(listens.then_some(address)) }
         }
     }
-    Ok(survivor)
 }
 
 fn other_nodes(image: &MetadataImage, me: i32) -> Vec<(i32, String)> {

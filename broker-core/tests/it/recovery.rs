@@ -112,6 +112,17 @@ async fn an_old_node_learns_of_the_recovery_before_it_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_node_that_cannot_be_asked_is_reported() {
+    let one = first().await;
+    let (survivor, _) = stop(joined(&one).await).await;
+    std::fs::write(survivor.path().join("join-secret"), "from-before-a-rotation\n").unwrap();
+    let recovery = Recovery::prepare(Env::real(), survivor.path().to_owned(), None).await.unwrap();
+    assert!(recovery.report().unverified_addresses.contains(&one.broker.listeners()[0].address()));
+    recovery.cancel().await;
+    stop(one).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_step_of_a_rotation_accepts_exactly_its_secrets() {
     const OLD: &str = "the-old-secret-0123456789";
     const NEW: &str = "the-new-secret-0123456789";

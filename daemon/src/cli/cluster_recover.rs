@@ -54,7 +54,15 @@ fn confirm() -> Result<(), CliError> {
 }
 
 fn render(report: &RecoveryReport) -> String {
-    let RecoveryReport { cluster_id, node_id, removed_nodes, partitions, at_risk, unknown_topics } = report;
+    let RecoveryReport {
+        cluster_id,
+        node_id,
+        removed_nodes,
+        unverified_addresses,
+        partitions,
+        at_risk,
+        unknown_topics,
+    } = report;
     // Writing to a String can't fail.
     let mut text = format!(
         "Node {node_id} becomes the only node of cluster {cluster_id}, and leads all {partitions} partition(s).\n"
@@ -82,6 +90,13 @@ fn render(report: &RecoveryReport) -> String {
     }
     if at_risk.is_empty() {
         text.push_str("\nEvery partition has a replica here that was in sync, as far as this node knows.\n");
+    }
+    for address in unverified_addresses {
+        let _ = writeln!(
+            text,
+            "\nWARNING: {address} accepts connections but cannot be asked; check the TLS configuration and the join secret. \
+             If the cluster still runs there, do not recover."
+        );
     }
     text
 }
