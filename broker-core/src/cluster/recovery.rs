@@ -153,7 +153,9 @@ impl Recovery {
     /// What [`Self::commit`] would do.
     pub fn report(&self) -> RecoveryReport {
         let (image, me) = (self.survivor.image(), self.identity.place.broker_id);
-        let damaged: BTreeSet<_> = incomplete_replicas(&self.logs).into_iter().collect();
+        let mut damaged: BTreeSet<_> = incomplete_replicas(&self.logs).into_iter().collect();
+        // A directory that is gone counts as a loss only once a broker has recreated its log.
+        damaged.extend(self.logs.absent(|_, _| true).iter().map(|name| (name.topic().clone(), name.partition())));
         let mut at_risk = Vec::new();
         for topic in image.topics() {
             for (state, partition) in topic.partitions.iter().zip(0..) {
