@@ -127,10 +127,13 @@ fn resolve_dots(path: &str) -> String {
 
 fn write_options(objects: &ConfluentObjects) -> WriteOptions {
     let tags = objects.tags.iter().filter_map(|pair| pair.split_once(':'));
+    let customer_key = objects.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal()));
+    // Confluent's sink selects SSE-C by `AES256` and a key. S3 rejects a request that names both kinds of encryption.
+    let is_customer_algorithm = customer_key.is_some() && objects.encryption.eq_ignore_ascii_case("AES256");
     WriteOptions {
-        encryption: given(Some(&objects.encryption)),
+        encryption: given(Some(&objects.encryption)).filter(|_| !is_customer_algorithm),
         kms_key: given(Some(&objects.kms_key)).filter(|_| objects.encryption.starts_with("aws:kms")),
-        customer_key: objects.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
+        customer_key,
         acl: given(objects.acl.as_deref()),
         storage_class: given(objects.storage_class.as_deref()),
         tags: tags.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect(),

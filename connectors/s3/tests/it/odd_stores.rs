@@ -185,3 +185,22 @@ fn a_pattern_that_matches_no_object_is_reported() {
     let mut run = start_source(source_config(&proxy, &keys), &Offsets::default());
     assert_eq!((run.take(1).unwrap().len(), run.context.problems()), (1, Vec::new()));
 }
+
+#[test]
+fn a_customer_key_is_not_sent_with_another_kind_of_encryption() {
+    let bucket = Bucket::unserved();
+    let proxy = Proxy::by_head(&bucket, |head, _| {
+        if head.contains("x-amz-server-side-encryption:") || !head.contains("encryption-customer-key:") {
+            Fault::Refused(400, "InvalidArgument")
+        } else {
+            Fault::Respond("ETag: \"1\"\r\n", "")
+        }
+    });
+    let (url, key) = (proxy.url(), format!("{}=", "A".repeat(43)));
+    let keys = [("store.url", url.as_str()), ("s3.ssea.name", "AES256"), ("s3.sse.customer.key", key.as_str())];
+    let mut group = GroupOffsets::new();
+    let mut run = start(&mut *confluent(), bucket.confluent(&keys), &group);
+    run.put(&numbered(0..3)).unwrap();
+    commit_until(&mut run, &mut group, &[(0, 3)]);
+    run.stop();
+}
