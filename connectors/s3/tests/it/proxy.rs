@@ -1,6 +1,6 @@
 //! A proxy on loopback that injects faults between a connector and its store.
 
-use crate::store::Bucket;
+use crate::store::{Bucket, read_response};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{Shutdown, TcpListener, TcpStream},
@@ -129,8 +129,7 @@ fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) ->
     let mut store = TcpStream::connect(("127.0.0.1", server))?;
     store.write_all(format!("{}Connection: close\r\n\r\n", &head[..head.len() - 2]).as_bytes())?;
     store.write_all(&body)?;
-    let mut answer = Vec::new();
-    store.read_to_end(&mut answer)?;
+    let answer = read_response(&mut store)?;
     match fault {
         Fault::Lost => Ok(()),
         Fault::Half => (&*client).write_all(&answer[..answer.len() * 3 / 4]),

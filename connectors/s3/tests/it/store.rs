@@ -59,6 +59,27 @@ fn server() -> &'static Server {
     })
 }
 
+/// Reads a response up to its `Content-Length`, or else to the end of the connection. SeaweedFS sometimes keeps a connection
+/// open for 60 s after a response that should close it.
+pub(crate) fn read_response(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+    let (mut response, mut buffer) = (Vec::new(), vec![0; 64 * 1024]);
+    loop {
+        let read = stream.read(&mut buffer)?;
+        response.extend_from_slice(&buffer[..read]);
+        if read == 0 || declared_length(&response).is_some_and(|length| response.len() >= length) {
+            return Ok(response);
+        }
+    }
+}
+
+/// The length of head and body, once the head is complete.
+fn declared_length(response: &[u8]) -> Option<usize> {
+    let end = response.windows(4).position(|four| four == b"\r\n\r\n")?;
+    let head = String::from_utf8_lossy(&response[..end]).to_lowercase();
+    let length: usize = head.lines().find_map(|line| line.strip_prefix("content-length:"))?.trim().parse().ok()?;
+    Some(end + 4 + length)
+}
+
 /// A bucket of a test's own.
 pub(crate) struct Bucket {
     pub name: String,
@@ -96,8 +117,7 @@ impl Bucket {
         );
         stream.write_all(head.as_bytes()).unwrap();
         stream.write_all(body).unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
+        let answer = read_response(&mut stream).unwrap();
         let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
         let head = String::from_utf8(answer[..end].to_vec()).unwrap();
         (head.split(' ').nth(1).unwrap().parse().unwrap(), head.to_lowercase(), answer[end + 4..].to_vec())
