@@ -1,13 +1,15 @@
 //! `/v1/topics/{topic}/records`: records for people, and new ones by hand.
 
 use super::{
-    RestState, body,
+    RestState,
+    auth::Role,
+    body,
     error::RestError,
     extract::{JsonBody, Params, Query},
     v1::ProducedRecords,
 };
 use crate::admin::{self, NewRecord, Start};
-use axum::{Json, extract::State};
+use axum::{Extension, Json, extract::State};
 use levada_env::time::Duration;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -39,7 +41,18 @@ struct ProduceBody {
 }
 
 /// `GET /v1/topics/{topic}/records`.
-pub(crate) async fn page(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<admin::Page>> {
+pub(crate) async fn page(
+    State(rest): State<RestState>,
+    params: Params,
+    query: Query,
+    role: Option<Extension<Role>>,
+) -> Result<Json<admin::Page>> {
+    let topic = params.get(0);
+    if matches!(role, Some(Extension(Role::Read | Role::Operate))) && rest.admin.has_offsets_or_statuses(topic) {
+        return Err(RestError::forbidden(format!(
+            "Records of topic {topic} need the role admin, because earlier releases stored URLs with their credentials there"
+        )));
+    }
     let limit = query.number("limit")?.unwrap_or(50).clamp(1, PAGE);
     let text = |name| query.first(name).map(str::to_owned);
     let page = admin::Query {
@@ -53,7 +66,7 @@ pub(crate) async fn page(State(rest): State<RestState>, params: Params, query: Q
         max_chars: query.number("max_chars")?.unwrap_or(2000),
         wait: Duration::from_millis(query.number("wait_ms")?.unwrap_or(0).min(LONGEST_WAIT)),
     };
-    Ok(Json(rest.admin.records(params.get(0), &page).await?))
+    Ok(Json(rest.admin.records(topic, &page).await?))
 }
 
 fn start(query: &Query) -> Result<Start> {

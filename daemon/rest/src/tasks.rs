@@ -7,7 +7,7 @@ use super::{
     error::RestError,
     extract::{JsonBody, Params},
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Extension, Json, extract::State, http::StatusCode};
 use serde_json::{Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -40,9 +40,16 @@ pub(crate) async fn restart(State(rest): State<RestState>, params: Params) -> Re
 }
 
 /// `GET /connectors/{connector}/offsets`.
-pub(crate) async fn offsets(State(rest): State<RestState>, params: Params) -> Result<Json<Value>> {
-    let offsets = rest.herder.offsets(params.get(0)).await?;
-    Ok(Json(dto::offsets(&offsets)))
+pub(crate) async fn offsets(
+    State(rest): State<RestState>,
+    params: Params,
+    role: Option<Extension<auth::Role>>,
+) -> Result<Json<Value>> {
+    let mut offsets = dto::offsets(&rest.herder.offsets(params.get(0)).await?);
+    if matches!(role, Some(Extension(auth::Role::Read | auth::Role::Operate))) {
+        auth::redact_urls(&mut offsets);
+    }
+    Ok(Json(offsets))
 }
 
 /// `PATCH /connectors/{connector}/offsets`.

@@ -249,7 +249,8 @@ pub(crate) fn name_of(path: &Path) -> String {
 /// The text for people of why a file could not be read.
 pub(super) fn reason(error: &ReadError) -> String {
     match error {
-        ReadError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+        // A rejection by the file policy has no system error code, and states its own reason.
+        ReadError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_some() => {
             "permission denied; give the user that the daemon runs as the right to read it".to_owned()
         }
         other => other.to_string(),

@@ -112,6 +112,11 @@ impl LogAdmin {
         Format::parse(name, is_key, self.shared.schemas.as_ref())
     }
 
+    /// Whether a topic is the worker's topic of source offsets or of statuses.
+    pub(crate) fn has_offsets_or_statuses(&self, topic: &str) -> bool {
+        topic != self.shared.own.config && self.shared.own.others.contains(topic)
+    }
+
     async fn call<R: TypedRequest>(&self, request: R) -> Result<R::Response, ClientError> {
         call(&*self.shared.transport, request, DEADLINE).await
     }

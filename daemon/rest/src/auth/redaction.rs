@@ -8,7 +8,10 @@ use levada_connect::{
     validate::{FindingList, RawConfig, plugin_definitions},
 };
 use levada_connector_api::{Config, config::HIDDEN};
-use levada_telemetry::{credentials, secrets::is_secret_key};
+use levada_telemetry::{
+    credentials,
+    secrets::{self, is_secret_key},
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -39,6 +42,18 @@ pub(crate) fn shown(rest: &RestState, mut config: Config) -> Config {
         }
     }
     config
+}
+
+/// Hides credentials in the URLs of source offsets. Earlier releases stored an HTTP source's URL whole, and it stays until the source runs.
+pub(crate) fn redact_urls(offsets: &mut Value) {
+    match offsets {
+        Value::String(url) if url.starts_with("http") => {
+            *url = if holds_password("url", url) { HIDDEN.to_owned() } else { secrets::masked(url).into_owned() };
+        }
+        Value::Array(items) => items.iter_mut().for_each(redact_urls),
+        Value::Object(members) => members.values_mut().for_each(redact_urls),
+        _ => {}
+    }
 }
 
 impl RestState {
@@ -108,6 +123,18 @@ fn hide(answer: &mut Value, secret: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn urls_with_credentials_are_hidden_in_offsets() {
+        let entry = |url| serde_json::json!([{"partition": {"url": url}, "offset": {"page": 3}}]);
+        for (url, shown) in
+            [("https://host/a?api_key=abc123", HIDDEN), ("https://host/a?page=1", "https://host/a?page=1")]
+        {
+            let mut offsets = entry(url);
+            redact_urls(&mut offsets);
+            assert_eq!(offsets, entry(shown));
+        }
+    }
 
     #[test]
     fn addresses_with_a_password_are_hidden() {
