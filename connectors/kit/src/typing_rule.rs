@@ -1,6 +1,9 @@
 //! The `schemaless.schema.*` keys: how a sink gives a schema to values that have none.
 
-use levada_connector_api::config::{ConfigErrors, KeyError};
+use levada_connector_api::{
+    ConnectorError, SinkRecord,
+    config::{ConfigErrors, KeyError},
+};
 use levada_formats::Typing;
 
 /// Where values without a schema get one from.
@@ -26,12 +29,25 @@ impl TypingRule {
         }
     }
 
-    /// Applies `schemaless.schema.validate`, which matters only with a file.
+    /// Applies `schemaless.schema.validate`, which needs a file.
     pub fn validating(self, validate: bool) -> Self {
         match self {
             Self::File(file) if validate => Self::ValidatedFile(file),
+            _ if validate => Self::ValidatedFile(String::new()),
             other => other,
         }
+    }
+
+    /// Fails if validation is on and would skip one of `records`, because its converter has given it a schema.
+    pub fn check_applies(&self, records: &[SinkRecord]) -> levada_connector_api::Result<()> {
+        let has_schema = |record: &SinkRecord| record.value_schema.is_some() && !record.value.is_null();
+        if matches!(self, Self::ValidatedFile(_)) && records.iter().any(has_schema) {
+            return Err(ConnectorError::config(
+                "schemaless.schema.validate only checks values without a schema: use JsonConverter with schemas.enable=false, or \
+                 JsonSchemaConverter with json.fail.invalid.schema=true instead of this key",
+            ));
+        }
+        Ok(())
     }
 
     /// What gives values a schema, if anything does.
@@ -39,6 +55,11 @@ impl TypingRule {
         match self {
             Self::None => Ok(None),
             Self::Infer => Ok(Some(Typing::inferred())),
+            Self::ValidatedFile(file) if file.is_empty() => Err(ConfigErrors(vec![KeyError::invalid(
+                "schemaless.schema.validate",
+                "true",
+                "it needs schemaless.schema.file",
+            )])),
             Self::File(file) | Self::ValidatedFile(file) => Typing::of_file(file)
                 .and_then(|typing| {
                     typing.validating(matches!(self, Self::ValidatedFile(_))).map_err(|error| error.to_string())
@@ -46,5 +67,16 @@ impl TypingRule {
                 .map(Some)
                 .map_err(|reason| ConfigErrors(vec![KeyError::invalid("schemaless.schema.file", file, &reason)])),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn validation_without_a_file_is_an_error() {
+        assert!(TypingRule::of_keys(None, true).validating(true).typing().is_err());
+        assert!(TypingRule::of_keys(None, true).validating(false).typing().is_ok());
     }
 }

@@ -344,7 +344,7 @@ fn summary(resend: &Resend, response: Json, dry_run: bool) -> Output {
         (resend.already_sent, "were sent before and are left out"),
         (
             resend.superseded,
-            "skipped, because a later record has the same key or may have expired: --include-superseded overwrites it",
+            "skipped, because a later record has, or may have had, the same key: --include-superseded overwrites it",
         ),
         (resend.without_origin, "do not say which topic they came from: --topic names one"),
     ] {

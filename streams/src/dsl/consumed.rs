@@ -65,7 +65,8 @@ impl Consumed {
         Self { topics: Topics::Pattern(expression.into()), name: None, extractor: None, formats: Formats::default() }
     }
 
-    /// The topic of a CDC source, as the rows of its table: each change event is read as the row after it, and a deletion as null. The format is
+    /// The topic of a CDC source, as the rows of its table: each change event is read as the row after it, and a deletion as null, at the time of
+    /// its commit. The format is
     /// [`Format::connect_json`] unless [`Consumed::with_format`] names another.
     ///
     /// ```

@@ -71,6 +71,19 @@ pub(super) fn check_complete(headers: &Headers) -> Result<(), FormatError> {
     if headers.last(UNAVAILABLE_HEADER).is_some() { Err(incomplete()) } else { Ok(()) }
 }
 
+/// When the database committed a change, in ms since 1970.
+pub(super) fn commit_time(event: &[u8]) -> Option<i64> {
+    #[derive(Deserialize)]
+    struct Event {
+        source: Source,
+    }
+    #[derive(Deserialize)]
+    struct Source {
+        ts_ms: i64,
+    }
+    serde_json::from_slice::<Event>(event).ok().map(|event| event.source.ts_ms)
+}
+
 /// The row that an event leaves; `None` for a deletion.
 pub(super) fn row_after(event: &[u8]) -> Result<Option<&[u8]>, FormatError> {
     let other = |error| {

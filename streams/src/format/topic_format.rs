@@ -106,6 +106,11 @@ impl Formats {
         read(self.key.as_ref(), bytes)
     }
 
+    /// When the database committed the change in a change event.
+    pub(crate) fn commit_time(&self, value: Option<&[u8]>) -> Result<Option<i64>, FormatError> {
+        Ok(read(self.value.as_ref(), value)?.and_then(|event| change_event::commit_time(&event)))
+    }
+
     pub(crate) fn read_value<'a>(&self, bytes: Option<&'a [u8]>, headers: &Headers) -> Part<'a> {
         match read(self.value.as_ref(), bytes)? {
             Some(event) if self.rows => {

@@ -9,7 +9,7 @@ use crate::{
     topology::Make,
 };
 use levada_client::producer::partitioner::partition_of;
-use std::{borrow::Cow, cell::RefCell, marker::PhantomData, sync::Arc};
+use std::{cell::RefCell, marker::PhantomData, sync::Arc};
 
 struct TopicSource<K, V> {
     extractor: Option<Extractor>,
@@ -60,8 +60,8 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
         Err(ctx.user_error(Box::new(Misplaced { topic, partition, offset, expected })).fatal())
     }
 
-    /// The key or value as JSON; `None` if it is null or can't be converted.
-    fn for_timestamp<'a>(&self, converted: Result<Option<Cow<'a, [u8]>>, FormatError>) -> Option<Cow<'a, [u8]>> {
+    /// What was converted; `None` if it is null or can't be converted.
+    fn for_timestamp<T>(&self, converted: Result<Option<T>, FormatError>) -> Option<T> {
         if let Err(error @ FormatError::Fatal(_)) = &converted {
             self.failure.replace(Some(error.clone()));
         }
@@ -71,11 +71,18 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
 
 impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
     fn timestamp(&self, raw: Raw<'_>, partition_time: i64) -> i64 {
-        if self.extractor.is_none() || self.formats.is_plain() {
-            return time_of(self.extractor.as_ref(), raw, partition_time);
-        }
         if self.failure.borrow().is_some() {
             return 0;
+        }
+        if self.extractor.is_none() && self.formats.rows {
+            // A record that was produced just after a commit must find the row, which is captured later. Time never goes back, so the
+            // order of the log decides between a snapshot and a change. A tombstone has the time of the deletion before it.
+            let committed = self.for_timestamp(self.formats.commit_time(raw.value));
+            let tombstone = (raw.value.is_none() && partition_time >= 0).then_some(partition_time);
+            return committed.or(tombstone).unwrap_or(raw.timestamp).max(partition_time);
+        }
+        if self.extractor.is_none() || self.formats.is_plain() {
+            return time_of(self.extractor.as_ref(), raw, partition_time);
         }
         let key = self.for_timestamp(self.formats.read_key(raw.key));
         let value = self.for_timestamp(self.formats.read_value(raw.value, raw.headers));

@@ -51,6 +51,9 @@ fn every_order_finds_its_customer_in_a_cdc_topic() {
         [event(7, "d", Value::Null), event(8, "u", json!({"name": "renamed"}))].into_iter(),
     );
     write(&world, "orders", 2000, (0..400).map(|id| (id.to_string(), json!(id))));
+    // This change was committed before the orders, and captured after them.
+    let committed_earlier = json!({"op": "u", "after": {"name": "renamed"}, "source": {"ts_ms": 1999}});
+    write(&world, "customers", 2500, [(event(9, "u", Value::Null).0, envelope(committed_earlier))].into_iter());
     // Changes after the orders do not affect them.
     write(
         &world,
@@ -66,7 +69,7 @@ fn every_order_finds_its_customer_in_a_cdc_topic() {
         let id = serde_json::from_slice::<Value>(&record.key.unwrap()).unwrap()["id"].as_i64().unwrap();
         let name = match id {
             7 => "none".to_owned(),
-            8 => "renamed".to_owned(),
+            8 | 9 => "renamed".to_owned(),
             _ => format!("c{id}"),
         };
         assert_eq!(record.value.unwrap(), name);

@@ -190,6 +190,7 @@ impl Running {
                 }
             }
         }
+        self.settings.typing.check_applies(std::slice::from_ref(record))?;
         let taken = match &mut self.typing {
             Some(typing) if record.value_schema.is_none() && !record.value.is_null() => {
                 match typing.apply(&record.topic, &record.value) {

@@ -5,15 +5,18 @@ use super::{Finding, Weight};
 use crate::{error::Result, filter::Filters, net::Sql};
 use levada_connector_api::Config;
 
-/// The converter's key, which is `true` when it is not set.
-const KEY: &str = "value.converter.replace.null.with.default";
+/// The key and value that keep nulls, for `JsonConverter` and for the converters of a schema registry.
+const JSON: (&str, &str) = ("value.converter.replace.null.with.default", "false");
+const REGISTRY: (&str, &str) = ("value.converter.ignore.default.for.nullables", "true");
 
 /// Looks for a captured column of that kind, where the converter has such a key.
 pub(super) async fn look(sql: &Sql, filters: &Filters, config: &Config) -> Result<Option<Finding>> {
-    let set = config.get(KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
-    // Converters of schema registries have other keys.
-    let other = config.get("value.converter").is_some_and(|class| !class.contains("JsonConverter"));
-    if set || other {
+    let (key, wanted) = match config.get("value.converter") {
+        Some(class) if ["Avro", "JsonSchema", "Protobuf"].iter().any(|format| class.contains(format)) => REGISTRY,
+        Some(class) if !class.contains("JsonConverter") => return Ok(None),
+        _ => JSON,
+    };
+    if config.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(wanted)) {
         return Ok(None);
     }
     let query = "SELECT n.nspname, c.relname, a.attname FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid \
@@ -34,7 +37,7 @@ pub(super) async fn look(sql: &Sql, filters: &Filters, config: &Config) -> Resul
     };
     let text = format!(
         "column {} of table {}.{}{others} may be null and has a default: a null in it arrives as the default, as with Kafka's \
-         own converter. Set {KEY}=false here and in the sink's configuration, and replace.null.with.default=false in a sink \
+         own converter. Set {key}={wanted} here and in the sink's configuration, and replace.null.with.default=false in a sink \
          with Confluent's keys",
         name(2),
         name(0),

@@ -126,6 +126,7 @@ impl SinkTask for PostgresSinkTask {
         }
         let running = self.running()?;
         let Some(typings) = &mut running.typings else { return running.attempt(Work::Put(records)) };
+        typings.rule.check_applies(records)?;
         let (typed, untyped) = typings.apply(records);
         running.engine.untyped = untyped;
         running.attempt(Work::Put(&typed))

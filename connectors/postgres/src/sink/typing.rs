@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 
 /// Gives records a schema that have none.
 pub(super) struct Typings {
+    pub(super) rule: TypingRule,
     values: Typing,
     keys: Typing,
     /// Schema of keys that are a single value.
@@ -20,7 +21,7 @@ impl Typings {
     /// As the configuration says; `None` where records stay as they are.
     pub(super) fn new(rule: &TypingRule) -> levada_connector_api::Result<Option<Self>> {
         let values = rule.typing()?;
-        Ok(values.map(|values| Self { values, keys: Typing::inferred(), single: None }))
+        Ok(values.map(|values| Self { rule: rule.clone(), values, keys: Typing::inferred(), single: None }))
     }
 
     /// The records with schemas.

@@ -29,6 +29,36 @@ pub(super) fn key_id(topic: &str, key: &[u8]) -> KeyId {
     }
 }
 
+/// Identifies the schema of a key, if the key names or carries one.
+pub(super) fn schema_id(key: &[u8], in_registry: bool) -> Option<KeyId> {
+    const PAYLOAD: &[u8] = b",\"payload\":";
+    let length = if key.starts_with(b"{\"schema\"") {
+        key.windows(PAYLOAD.len()).position(|part| part == PAYLOAD)?
+    } else {
+        in_registry.then_some(SCHEMA_PREFIX)?
+    };
+    Some(digest("", 0, key.get(..length)?))
+}
+
+/// The last record of each key schema in each partition of one topic. The same key may be encoded differently under another schema.
+#[derive(Debug, Default)]
+pub(super) struct KeySchemas(HashMap<(KeyId, Option<i32>), Position>);
+
+impl KeySchemas {
+    /// With more entries than this, every key counts as changed.
+    const MAX: usize = 10_000;
+
+    pub(super) fn observe(&mut self, schema: KeyId, position: Position) {
+        if self.0.len() < Self::MAX {
+            self.0.insert((schema, position.partition()), position);
+        }
+    }
+
+    pub(super) fn changed_after(&self, schema: KeyId, position: Position) -> bool {
+        self.0.len() >= Self::MAX || self.0.iter().any(|((other, _), last)| *other != schema && last.is_after(position))
+    }
+}
+
 /// The id of a key that names its schema in the registry, without the schema's id.
 pub(super) fn registry_key_id(topic: &str, key: &[u8]) -> KeyId {
     digest(topic, 1, key.get(SCHEMA_PREFIX..).unwrap_or_default())
@@ -164,6 +194,23 @@ mod tests {
         assert_eq!(key_id("t", json("int32").as_bytes()), key_id("t", json("int64").as_bytes()));
         assert_eq!(registry_key_id("t", &[0, 0, 0, 0, 1, 2]), registry_key_id("t", &[0, 0, 0, 0, 7, 2]));
         assert_ne!(registry_key_id("t", &[0, 0, 0, 0, 1, 2]), registry_key_id("t", &[0, 0, 0, 0, 1, 4]));
+    }
+
+    #[test]
+    fn a_later_key_of_another_schema_may_be_the_same_key() {
+        let json = |kind, id| {
+            schema_id(format!(r#"{{"schema":{{"type":"{kind}"}},"payload":{id}}}"#).as_bytes(), false).unwrap()
+        };
+        let mut schemas = KeySchemas::default();
+        schemas.observe(json("int32", 2), at(0, 5, 0));
+        assert!(!schemas.changed_after(json("int32", 1), at(0, 4, 0)));
+        schemas.observe(json("int64", 2), at(0, 6, 0));
+        assert!(
+            schemas.changed_after(json("int32", 1), at(0, 4, 0))
+                && !schemas.changed_after(json("int64", 1), at(0, 6, 0))
+        );
+        assert_ne!(schema_id(&[0, 0, 0, 0, 1, 2], true), schema_id(&[0, 0, 0, 0, 7, 2], true));
+        assert_eq!(schema_id(b"plain key", false), None);
     }
 
     #[test]

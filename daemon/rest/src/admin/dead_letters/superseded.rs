@@ -1,7 +1,7 @@
 //! Finds the dead letter records that would overwrite newer data if they were resent, by scanning the topics that they came from.
 
 use super::{
-    key_index::{self, KeyId, KeyIndex, Position},
+    key_index::{self, KeyId, KeyIndex, KeySchemas, Position},
     record,
     resend::{self, ResendRequest},
 };
@@ -47,6 +47,7 @@ struct Candidate {
     topic: String,
     /// By the record key, by the sink's primary key, and by the whole table.
     keys: [Option<KeyId>; 3],
+    key_schema: Option<KeyId>,
     position: Position,
     is_delete: bool,
 }
@@ -56,6 +57,7 @@ struct Candidate {
 struct Scan {
     is_cdc: bool,
     has_registry_keys: bool,
+    key_schemas: KeySchemas,
     /// The earliest timestamp of a candidate.
     earliest: Option<i64>,
     /// The next offset to read, by partition.
@@ -76,7 +78,8 @@ pub(super) struct Superseded {
 }
 
 impl Superseded {
-    /// Whether the record at this place in the queue has a later record, or might have had one that retention has deleted.
+    /// Whether the record at this place in the queue has a later record, or might have had one that retention has deleted
+    /// or whose key has another schema.
     pub(super) fn contains(&self, partition: i32, offset: i64) -> bool {
         let Some(candidate) = self.candidates.get(&(partition, offset)) else { return false };
         let Some(scan) = self.scans.get(&candidate.topic) else { return false };
@@ -84,7 +87,9 @@ impl Superseded {
             scan.bounds.get(&partition).is_none_or(|(start, end)| offset.saturating_add(1) < *start || offset >= *end)
         });
         let has_later = |key| self.index.has_later(key, candidate.position, candidate.is_delete);
-        is_unknown || candidate.keys.iter().flatten().any(has_later)
+        let is_reencoded =
+            candidate.key_schema.is_some_and(|schema| scan.key_schemas.changed_after(schema, candidate.position));
+        is_unknown || is_reencoded || candidate.keys.iter().flatten().any(has_later)
     }
 
     fn add(&mut self, queue: &str, partition: i32, letter: &Record, request: &ResendRequest) {
@@ -105,6 +110,7 @@ impl Superseded {
             Some(_) => Some(key_index::truncate_id(&topic)),
             None => None,
         };
+        let key_schema = key.as_ref().and_then(|key| key_index::schema_id(key, in_registry));
         let keys = [key.map(|key| id(&topic, &key)), by_value, by_table];
         if keys.iter().all(Option::is_none) {
             return;
@@ -118,7 +124,7 @@ impl Superseded {
             scan.next.entry(partition).and_modify(|next| *next = offset.min(*next)).or_insert(offset);
         }
         let position = Position { place, timestamp: letter.timestamp };
-        let candidate = Candidate { topic, keys, position, is_delete: operation == Some("d") };
+        let candidate = Candidate { topic, keys, key_schema, position, is_delete: operation == Some("d") };
         self.candidates.insert((partition, letter.offset), candidate);
     }
 }
@@ -174,6 +180,9 @@ impl LogAdmin {
                 let each = |record: Record| {
                     let position = Position { place: Some((partition, record.offset)), timestamp: record.timestamp };
                     let key = record.key.as_deref();
+                    if let Some(schema) = key.and_then(|key| key_index::schema_id(key, has_registry_keys)) {
+                        scan.key_schemas.observe(schema, position);
+                    }
                     // A truncate event has no key.
                     let needs_value = !value_key.is_empty() || (is_cdc && key.is_none());
                     let value = needs_value.then(|| format.json(topic, record.value.as_ref())).flatten();

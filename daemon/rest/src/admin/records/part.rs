@@ -135,7 +135,10 @@ fn names_schema(bytes: &[u8]) -> bool {
 
 /// Settings of a converter for people, who need no schema beside each value.
 fn without_schemas() -> Config {
-    [("schemas.enable".to_owned(), "false".to_owned())].into_iter().collect()
+    // A stored null is shown as null, not as its field's default.
+    let settings =
+        [("schemas.enable", "false"), ("replace.null.with.default", "false"), ("ignore.default.for.nullables", "true")];
+    settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// A converted value as text: its own where it is one, else JSON. `None` for bytes.
