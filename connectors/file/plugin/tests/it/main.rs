@@ -34,7 +34,7 @@ fn no_module_of_the_suite_is_left_out() {
         let names = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
         // The library is of this suite alone, the README's tests are about text, those with logrotate take long and ask nothing
         // more of the interface, and the connectors of directories are not in the library.
-        let others = ["library", "readme", "logrotate", "spool", "directory"];
+        let others = ["library", "readme", "logrotate", "spool", "spool_formats", "directory", "directory_types"];
         names.filter(|name| !others.contains(name)).map(str::to_owned).collect()
     };
     let (here, there) = (modules(include_str!("main.rs")), modules(include_str!("../../../tests/it/main.rs")));
