@@ -190,7 +190,9 @@ fn a_pattern_that_matches_no_object_is_reported() {
 fn a_customer_key_is_not_sent_with_another_kind_of_encryption() {
     let bucket = Bucket::unserved();
     let proxy = Proxy::by_head(&bucket, |head, _| {
-        if head.contains("x-amz-server-side-encryption:") || !head.contains("encryption-customer-key:") {
+        if !head.starts_with("PUT") {
+            Fault::Refused(403, "AccessDenied")
+        } else if head.contains("x-amz-server-side-encryption:") || !head.contains("encryption-customer-key:") {
             Fault::Refused(400, "InvalidArgument")
         } else {
             Fault::Respond("ETag: \"1\"\r\n", "")

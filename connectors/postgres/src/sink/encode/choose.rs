@@ -1,20 +1,11 @@
 //! Which text a field's values get: by its schema and the type of its column.
 
-use super::{ColumnType, Encode, Exact, Form, Unit};
+use super::{
+    ColumnType, Encode, Exact, Form, Unit,
+    domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME},
+};
 use levada_connector_api::{Schema, SchemaType, logical};
 use std::sync::Arc;
-
-/// Prefix of the names of Debezium's types of time.
-pub(crate) const DEBEZIUM_TIME: &str = "io.debezium.time.";
-
-/// Name of the schema of a field that `timestamp.fields.list` makes a timestamp: counted in, or as a text that ISO 8601 or a
-/// count is.
-pub(crate) const LISTED_TIME: [(&str, Unit); 2] =
-    [("levada.sink.MicroTimestamp", Unit::Micros), ("levada.sink.NanoTimestamp", Unit::Nanos)];
-
-/// Names of the schemas of Avro's `timestamp-micros` and `timestamp-nanos`: instants since 1970.
-pub(crate) const INSTANTS: [(&str, Unit); 2] =
-    [("levada.sink.MicroInstant", Unit::Micros), ("levada.sink.NanoInstant", Unit::Nanos)];
 
 /// Columns that take numbers: a date in one of them is the number that it is.
 const NUMBERS: [&str; 7] = ["int2", "int4", "int8", "float4", "float8", "numeric", "oid"];

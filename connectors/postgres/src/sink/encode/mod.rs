@@ -10,7 +10,8 @@ mod number;
 mod structure;
 mod time;
 
-pub(crate) use choose::{DEBEZIUM_TIME, Encoding, INSTANTS, LISTED_TIME, Local};
+pub(crate) use choose::{Encoding, Local};
+pub(crate) use domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
 pub(crate) use nested::{is_nested, quote};
 
 pub(super) use crate::datatype::Unit;
