@@ -72,10 +72,12 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
     eventually("the line arrives", || async { fs::read_to_string(&output).unwrap_or_default().contains("line\n") })
         .await;
 
-    // Validation can't know this route.
+    // Validation does not follow a route past a `TimestampRouter`, which this record skips.
     let routed = json!({
-        "connector.class": "FileStreamSource", "topic": "configs", "file": input, "transforms": "r",
-        "transforms.r.type": "org.apache.kafka.connect.transforms.TimestampRouter", "transforms.r.topic.format": "connect-${topic}",
+        "connector.class": "FileStreamSource", "topic": "configs", "file": input, "transforms": "t,r",
+        "transforms.r.type": "org.apache.kafka.connect.transforms.RegexRouter", "transforms.r.regex": "(.*)", "transforms.r.replacement": "connect-$1",
+        "transforms.t.type": "org.apache.kafka.connect.transforms.TimestampRouter", "transforms.t.predicate": "p",
+        "predicates": "p", "predicates.p.type": "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone",
     });
     assert_eq!(request(&rest, "PUT", "/connectors/routed/config", Some(&routed)).await.0, 201);
     wait_for(&rest, "/connectors/routed/status", "topic connect-configs is reserved").await;
