@@ -79,7 +79,8 @@ def group(args):
         member = _consumer(args, group_id=args["group"])
         member.subscribe([args["topic"]], listener=Listener(events))
         while not leave:
-            polled = member.poll(timeout_ms=200)
+            # If a poll times out during the rejoin that follows the first metadata, this client stops its heartbeats for good.
+            polled = member.poll(timeout_ms=200 if member.assignment() else 10_000)
             for batch in polled.values():
                 for message in batch:
                     _write(out, message)
