@@ -29,6 +29,7 @@ pub(crate) enum FormatError {
     Invalid(String),
     /// The registry or the application's settings are the cause, so no error handler may skip the record.
     #[error("{0}")]
+    #[cfg_attr(not(feature = "registry"), expect(dead_code, reason = "only the registry fails this way"))]
     Fatal(String),
 }
 
