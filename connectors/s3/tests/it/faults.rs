@@ -15,10 +15,10 @@ use levada_connector_s3::sources;
 fn each_record_is_in_one_object_whatever_fails() {
     let bucket = Bucket::new();
     let proxy = Proxy::new(&bucket, |_, number, _| match number % 11 {
-        1 => Fault::Refused(503, "SlowDown"),
+        1 => Fault::Rejected(503, "SlowDown"),
         3 => Fault::Lost,
         5 => Fault::Cut,
-        6 => Fault::Refused(400, "ExpiredToken"),
+        6 => Fault::Rejected(400, "ExpiredToken"),
         8 => Fault::Half,
         9 => Fault::Late,
         _ => Fault::None,
@@ -35,7 +35,7 @@ fn each_record_is_in_one_object_whatever_fails() {
     assert_eq!(lines, (0..90).collect::<Vec<_>>());
     assert_eq!(bucket.keys().len(), 30);
     // A request whose answer was lost finds its object there: 412, and the same records.
-    assert!(proxy.seen(Fault::Lost) && proxy.seen(Fault::Cut) && proxy.seen(Fault::Refused(400, "ExpiredToken")));
+    assert!(proxy.seen(Fault::Lost) && proxy.seen(Fault::Cut) && proxy.seen(Fault::Rejected(400, "ExpiredToken")));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn an_upload_in_parts_goes_on_where_it_failed() {
         // An upload whose beginning was lost is nobody's, and stays until it is old.
         (line, _) if line.contains("?uploads") => Fault::None,
         (line, 0) if line.starts_with("PUT") => Fault::Cut,
-        (line, 1) if line.starts_with("PUT") => Fault::Refused(500, "InternalError"),
+        (line, 1) if line.starts_with("PUT") => Fault::Rejected(500, "InternalError"),
         (line, 0 | 1) if line.starts_with("POST") => Fault::Lost,
         _ => Fault::None,
     });
@@ -108,7 +108,7 @@ fn a_young_upload_is_given_up_once_its_object_is_complete() {
 fn an_object_that_is_whole_counts_though_its_parts_cant_be_given_up() {
     let bucket = Bucket::new();
     let proxy = Proxy::new(&bucket, |line, _, again| match (line, again) {
-        (line, _) if line.starts_with("DELETE") => Fault::Refused(503, "SlowDown"),
+        (line, _) if line.starts_with("DELETE") => Fault::Rejected(503, "SlowDown"),
         (line, 0) if line.starts_with("POST") && line.contains("uploadId=") => Fault::Lost,
         _ => Fault::None,
     });
@@ -138,7 +138,7 @@ fn an_object_that_breaks_off_is_read_on() {
     assert_eq!(bucket.request("PUT", "/in/rows.json", rows.as_bytes()).0, 200);
     let proxy = Proxy::new(&bucket, |line, _, again| match (line.contains("rows.json"), again) {
         (true, 0 | 1) => Fault::Half,
-        (true, 2) => Fault::Refused(503, "SlowDown"),
+        (true, 2) => Fault::Rejected(503, "SlowDown"),
         _ => Fault::None,
     });
     let mut config = bucket.confluent(&[("store.url", &proxy.url()), ("s3.retry.backoff.ms", "10")]);
@@ -149,5 +149,5 @@ fn an_object_that_breaks_off_is_read_on() {
     let mut run = SourceRun::start(&mut *sources()[0](), config, &Offsets::default()).unwrap();
     let values: Vec<Value> = run.take(20_000).unwrap().into_iter().map(|record| record.value).collect();
     assert_eq!(values, (0..20_000).map(Value::Int64).collect::<Vec<_>>());
-    assert!(proxy.seen(Fault::Half) && proxy.seen(Fault::Refused(503, "SlowDown")));
+    assert!(proxy.seen(Fault::Half) && proxy.seen(Fault::Rejected(503, "SlowDown")));
 }

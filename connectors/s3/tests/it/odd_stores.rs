@@ -53,7 +53,7 @@ fn a_login_page_confirms_no_write() {
 #[test]
 fn a_frozen_store_is_reported_as_a_stall() {
     let proxy = Proxy::by_head(&Bucket::unserved(), |head, _| {
-        if head.starts_with("PUT") { Fault::Frozen } else { Fault::Refused(403, "AccessDenied") }
+        if head.starts_with("PUT") { Fault::Frozen } else { Fault::Rejected(403, "AccessDenied") }
     });
     let Problem { text, .. } = problem_of_sink(&proxy);
     assert!(text.starts_with(&format!("{} does not respond", proxy.url())), "{text}");
@@ -73,10 +73,10 @@ fn write_large_object(bucket: &Bucket, proxy: &Proxy, keys: &[(&str, &str)], gro
 fn a_store_with_object_lock_and_without_conditions_or_checksums_works() {
     let bucket = Bucket::new();
     let proxy = Proxy::by_head(&bucket, |head, _| match () {
-        () if head.contains("checksum") => Fault::Refused(400, "InvalidArgument"),
-        () if head.contains("x-amz-tagging") => Fault::Refused(403, "AccessDenied"),
-        () if head.contains("if-none-match") => Fault::Refused(501, "NotImplemented"),
-        () if head.starts_with("PUT") && !head.contains("content-md5") => Fault::Refused(400, "MissingContentMD5"),
+        () if head.contains("checksum") => Fault::Rejected(400, "InvalidArgument"),
+        () if head.contains("x-amz-tagging") => Fault::Rejected(403, "AccessDenied"),
+        () if head.contains("if-none-match") => Fault::Rejected(501, "NotImplemented"),
+        () if head.starts_with("PUT") && !head.contains("content-md5") => Fault::Rejected(400, "MissingContentMD5"),
         () => Fault::None,
     });
     let mut group = GroupOffsets::new();
@@ -88,8 +88,10 @@ fn a_store_with_object_lock_and_without_conditions_or_checksums_works() {
     assert_eq!((bucket.keys().len(), bucket.lines().len()), (2, 12));
     let tags = bucket.request("GET", "/topics/t/partition=0/t%2B0%2B0000000000.json?tagging", b"").2;
     assert!(String::from_utf8(tags).unwrap().contains("recordCount"));
-    assert!(proxy.seen(Fault::Refused(501, "NotImplemented")) && proxy.seen(Fault::Refused(400, "MissingContentMD5")));
-    assert!(!proxy.seen(Fault::Refused(400, "InvalidArgument")));
+    assert!(
+        proxy.seen(Fault::Rejected(501, "NotImplemented")) && proxy.seen(Fault::Rejected(400, "MissingContentMD5"))
+    );
+    assert!(!proxy.seen(Fault::Rejected(400, "InvalidArgument")));
 }
 
 #[test]
@@ -98,7 +100,7 @@ fn an_upload_that_cannot_be_completed_restarts_the_task() {
     let proxy = Proxy::new(&bucket, |line, _, again| match again {
         _ if !(line.starts_with("POST") && line.contains("uploadId=")) => Fault::None,
         0 => Fault::Respond("", "<Error><Code>InternalError</Code><Message>cut</Message>"),
-        _ => Fault::Refused(200, "InvalidPart"),
+        _ => Fault::Rejected(200, "InvalidPart"),
     });
     let mut group = GroupOffsets::new();
     let mut run = write_large_object(&bucket, &proxy, &[("s3.retry.backoff.ms", "1")], &group);
@@ -158,7 +160,7 @@ fn archived_and_unaddressable_objects_obey_the_error_behavior() {
     let proxy = Proxy::by_head(&Bucket::unserved(), |head, _| match () {
         () if head.contains("start-after=b") => listing(&["c"], ""),
         () if head.contains("list-type") => listing(&["a", "b/../c"], "<IsTruncated>true</IsTruncated>"),
-        () if head.starts_with("GET /bucket/a") => Fault::Refused(403, "InvalidObjectState"),
+        () if head.starts_with("GET /bucket/a") => Fault::Rejected(403, "InvalidObjectState"),
         () => Fault::Respond("", "7\n"),
     });
     let error = start_source(source_config(&proxy, &[]), &Offsets::default()).take_error();
@@ -191,9 +193,9 @@ fn a_customer_key_is_not_sent_with_another_kind_of_encryption() {
     let bucket = Bucket::unserved();
     let proxy = Proxy::by_head(&bucket, |head, _| {
         if !head.starts_with("PUT") {
-            Fault::Refused(403, "AccessDenied")
+            Fault::Rejected(403, "AccessDenied")
         } else if head.contains("x-amz-server-side-encryption:") || !head.contains("encryption-customer-key:") {
-            Fault::Refused(400, "InvalidArgument")
+            Fault::Rejected(400, "InvalidArgument")
         } else {
             Fault::Respond("ETag: \"1\"\r\n", "")
         }

@@ -13,8 +13,8 @@ use std::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
-    /// The store refuses with this status and code.
-    Refused(u16, &'static str),
+    /// The store rejects the request with this status and code.
+    Rejected(u16, &'static str),
     /// The connection ends in the middle of the request.
     Cut,
     /// The store does what it is asked, and its answer is lost.
@@ -118,7 +118,7 @@ fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) ->
                 format!("HTTP/1.1 200 OK\r\n{headers}Content-Length: {length}\r\nConnection: close\r\n\r\n{body}");
             return (&*client).write_all(response.as_bytes());
         }
-        Fault::Refused(status, code) => {
+        Fault::Rejected(status, code) => {
             let text = format!("<Error><Code>{code}</Code><Message>refused</Message></Error>");
             let length = text.len();
             let answer = format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}");

@@ -40,7 +40,7 @@ fn round_trip<F: Format>(format: &F, given: &SchemaAndValue) -> SchemaAndValue {
 }
 
 #[track_caller]
-fn refused<T: std::fmt::Debug>(result: Result<T, ConvertError>, said: &str) {
+fn assert_rejected<T: std::fmt::Debug>(result: Result<T, ConvertError>, said: &str) {
     let error = result.unwrap_err().to_string();
     assert!(error.contains(said), "{error}");
 }
@@ -83,14 +83,14 @@ fn json_that_does_not_fit_is_refused_with_its_field() {
     let json = format::<JsonSchemaFormat>(&[]);
     let schema = r#"{"properties": {"a": {"type": "integer", "connect.type": "int8"}}}"#;
     for bytes in [r#"{"a": 300}"#, r#"{"a": 1.5}"#, r#"{"a": "1"}"#, r#"{"a": null}"#] {
-        refused(read(&json, schema, bytes.as_bytes()), "field a:");
+        assert_rejected(read(&json, schema, bytes.as_bytes()), "field a:");
     }
-    refused(read(&json, schema, b"{}"), "use.optional.for.nonrequired");
-    refused(read(&json, r##"{"allOf": [{"$ref": "#"}]}"##, b"{}"), "levels deep");
+    assert_rejected(read(&json, schema, b"{}"), "use.optional.for.nonrequired");
+    assert_rejected(read(&json, r##"{"allOf": [{"$ref": "#"}]}"##, b"{}"), "levels deep");
     let doubling =
         |at: usize| (at.to_string(), json!({"anyOf": vec![json!({"$ref": format!("#/$defs/{}", at - 1)}); 2]}));
     let definitions: Json = (1..=30).map(doubling).chain([("0".to_owned(), json!({}))]).collect();
-    refused(read(&json, &json!({"$ref": "#/$defs/30", "$defs": definitions}).to_string(), b"1"), "too large");
+    assert_rejected(read(&json, &json!({"$ref": "#/$defs/30", "$defs": definitions}).to_string(), b"1"), "too large");
 }
 
 #[test]
@@ -100,8 +100,8 @@ fn a_value_is_written_as_another_json_schema_asks() {
         json!({"price": {"type": "number"}, "none": {"type": "integer"}, "new": {"enum": ["x"], "default": "x"}});
     let closed = json!({"properties": properties, "required": ["new"], "additionalProperties": false}).to_string();
     assert_eq!(write(&json, &closed, &row()).unwrap(), br#"{"price":-12.34,"new":"x"}"#);
-    refused(write(&json, r#"{"properties": {}, "required": ["id"]}"#, &row()), "field id:");
-    refused(write(&json, r#"{"properties": {"small": {"type": "string"}}}"#, &row()), "field small:");
+    assert_rejected(write(&json, r#"{"properties": {}, "required": ["id"]}"#, &row()), "field id:");
+    assert_rejected(write(&json, r#"{"properties": {"small": {"type": "string"}}}"#, &row()), "field small:");
 }
 
 #[test]
@@ -137,13 +137,13 @@ fn protobuf_keeps_field_numbers_enums_and_oneofs() {
 #[test]
 fn protobuf_refuses_what_does_not_fit() {
     let protobuf = format::<ProtobufFormat>(&[]);
-    refused(read(&protobuf, EVENT, &[0, 0x1a, 0x7f]), "message Event");
-    refused(read(&protobuf, EVENT, &[2, 8]), "indexes [4]");
-    refused(write(&protobuf, EVENT, &connect(Json::Null, json!({"kind": "B"}))), "field kind:");
-    refused(write(&protobuf, EVENT, &connect(Json::Null, json!({"name": "a", "id": 1}))), "oneof by");
-    refused(protobuf.schema(None), "use.latest.version");
+    assert_rejected(read(&protobuf, EVENT, &[0, 0x1a, 0x7f]), "message Event");
+    assert_rejected(read(&protobuf, EVENT, &[2, 8]), "indexes [4]");
+    assert_rejected(write(&protobuf, EVENT, &connect(Json::Null, json!({"kind": "B"}))), "field kind:");
+    assert_rejected(write(&protobuf, EVENT, &connect(Json::Null, json!({"name": "a", "id": 1}))), "oneof by");
+    assert_rejected(protobuf.schema(None), "use.latest.version");
     let dashed = connect(json!({"type": "struct", "fields": [{"field": "1-a", "type": "int32"}]}), json!({"1-a": 2}));
-    refused(protobuf.schema(dashed.schema.as_deref()), "scrub.invalid.names");
+    assert_rejected(protobuf.schema(dashed.schema.as_deref()), "scrub.invalid.names");
     assert_eq!(payload(&round_trip(&format::<ProtobufFormat>(&["scrub.invalid.names"]), &dashed)), json!({"x1_a": 2}));
 }
 
@@ -156,12 +156,15 @@ fn avro_refuses_a_registered_type_that_would_change_the_amount() {
     };
     let decimal = |scale: i32| json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
     assert_eq!(write_as("price", decimal(2)).unwrap(), [2, 4, 0xfb, 0x2e]);
-    refused(write_as("price", decimal(4)), "field price: the record has a Decimal of scale 2");
-    refused(write(&avro, &decimal(2).to_string(), &connect(json!({"type": "string"}), json!("1.50"))), "has text");
+    assert_rejected(write_as("price", decimal(4)), "field price: the record has a Decimal of scale 2");
+    assert_rejected(
+        write(&avro, &decimal(2).to_string(), &connect(json!({"type": "string"}), json!("1.50"))),
+        "has text",
+    );
     assert_eq!(write_as("at", json!({"type": "long", "logicalType": "timestamp-millis"})).unwrap(), [2, 1]);
-    refused(write_as("at", json!({"type": "long", "logicalType": "timestamp-micros"})), "wants microseconds");
+    assert_rejected(write_as("at", json!({"type": "long", "logicalType": "timestamp-micros"})), "wants microseconds");
     let fixed = json!({"type": "fixed", "name": "F", "size": 3});
-    refused(write(&avro, &fixed.to_string(), &connect(json!({"type": "bytes"}), json!("+y4="))), "has 2 bytes");
+    assert_rejected(write(&avro, &fixed.to_string(), &connect(json!({"type": "bytes"}), json!("+y4="))), "has 2 bytes");
     assert_eq!(write_as("price", fixed).unwrap(), [2, 0xff, 0xfb, 0x2e]);
 }
 
@@ -186,8 +189,8 @@ fn json_schema_validates_in_both_directions_when_asked() {
     let bytes = write(&lenient, schema, &row()).unwrap();
     assert_eq!(payload(&read(&lenient, schema, &bytes).unwrap()), json!({"small": -3}));
     let said = r#""/small" violates the keyword "minimum""#;
-    refused(write(&strict, schema, &row()), said);
-    refused(read(&strict, schema, &bytes), said);
+    assert_rejected(write(&strict, schema, &row()), said);
+    assert_rejected(read(&strict, schema, &bytes), said);
     let valid = read(&strict, schema, br#"{"small":3}"#).unwrap();
     assert_eq!(write(&strict, schema, &valid).unwrap(), br#"{"small":3}"#);
 }
@@ -232,8 +235,8 @@ fn protobuf_has_structs_and_recursive_messages_as_json_in_both_directions() {
     assert_eq!(root.values[..2], [&extra, &left].map(|json| Value::string(json.to_string())));
     assert!(root.schema.fields[..2].iter().all(|field| levada_formats::embedded_json::is_nested(&field.schema)));
     assert_eq!(read(&protobuf, file, &write(&protobuf, file, &found).unwrap()).unwrap(), found);
-    refused(write(&protobuf, file, &given(json!({"kind": true}))), "field left.kind: a JSON boolean");
-    refused(write(&protobuf, file, &given(json!({"other": 1}))), "field left.other:");
+    assert_rejected(write(&protobuf, file, &given(json!({"kind": true}))), "field left.kind: a JSON boolean");
+    assert_rejected(write(&protobuf, file, &given(json!({"other": 1}))), "field left.other:");
 }
 
 #[test]
@@ -243,8 +246,8 @@ fn protobuf_is_bounded_through_message_names() {
         format!("syntax = 'proto3'; {} message M{count} {{}}", messages.concat())
     };
     let protobuf = format::<ProtobufFormat>(&[]);
-    refused(read(&protobuf, &file(300, |next| format!("M{next} a = 1;")), &[0]), "levels deep");
-    refused(read(&protobuf, &file(40, |next| format!("M{next} a = 1; M{next} b = 2;")), &[0]), "too large");
+    assert_rejected(read(&protobuf, &file(300, |next| format!("M{next} a = 1;")), &[0]), "levels deep");
+    assert_rejected(read(&protobuf, &file(40, |next| format!("M{next} a = 1; M{next} b = 2;")), &[0]), "too large");
 }
 
 #[test]
@@ -259,9 +262,9 @@ fn a_key_that_would_change_the_data_is_implemented_or_rejected() {
     let create = |class: &str, key: &str, value: &str| {
         crate::create(class, false, &Config::from_iter([(key.to_owned(), value.to_owned())])).map(drop)
     };
-    refused(create("Avro", "context.name.strategy", "com.example.Mine"), "context.name.strategy is");
-    refused(create("JsonSchema", "preserve.additional.properties", "true"), "only false is supported");
-    refused(create("JsonSchema", "flatten.singleton.unions", "false"), "only true is supported");
+    assert_rejected(create("Avro", "context.name.strategy", "com.example.Mine"), "context.name.strategy is");
+    assert_rejected(create("JsonSchema", "preserve.additional.properties", "true"), "only false is supported");
+    assert_rejected(create("JsonSchema", "flatten.singleton.unions", "false"), "only true is supported");
     let keys = definition(JsonSchemaFormat::CLASS).unwrap().keys;
     let checked = keys.iter().filter_map(|key| match key.check {
         levada_connector_api::config::Check::Custom(check) => {

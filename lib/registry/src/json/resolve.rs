@@ -31,7 +31,7 @@ pub(super) fn draft_of(json: &Json) -> Draft {
     }
 }
 
-/// Whether one address is the end of the other: a reference's name may be relative to an `$id`, or the other way round.
+/// Whether one address is the end of the other: a reference's name may be relative to an `$id`, or vice versa.
 pub(super) fn is_relative(one: &str, other: &str) -> bool {
     let ends_with = |long: &str, short: &str| {
         let rest = long.strip_suffix(short.trim_start_matches(['.', '/']));
