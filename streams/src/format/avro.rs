@@ -1,6 +1,6 @@
 //! Avro data to and from JSON.
 
-use super::{FormatError, connect_json::VARIABLE_SCALE_DECIMAL, decimal};
+use super::{FormatError, connect_json::VARIABLE_SCALE_DECIMAL, decimal, float};
 use apache_avro::{
     Decimal, Schema,
     reader::datum::GenericDatumReader,
@@ -74,16 +74,13 @@ impl Avro {
 
     /// The decoder has bounded the depth of `value`.
     fn to_json(&self, schema: &Schema, value: Value) -> Result<Json, FormatError> {
-        let float =
-            |number: f64| serde_json::Number::from_f64(number).map_or_else(|| number.to_string().into(), Json::Number);
         Ok(match (self.resolved(schema), value) {
             (_, Value::Null) => Json::Null,
             (_, Value::Boolean(value)) => value.into(),
             (_, Value::Int(value)) => value.into(),
             (_, Value::Long(value)) => value.into(),
-            // Through its shortest text, so that 0.1 stays 0.1.
-            (_, Value::Float(value)) => float(value.to_string().parse().unwrap_or(value.into())),
-            (_, Value::Double(value)) => float(value),
+            (_, Value::Float(value)) => float::from_f32(value),
+            (_, Value::Double(value)) => float::from_f64(value),
             (_, Value::String(text) | Value::Enum(_, text)) => text.into(),
             (_, Value::Bytes(bytes) | Value::Fixed(_, bytes)) => BASE64_STANDARD.encode(bytes).into(),
             (Schema::Decimal(schema), Value::Decimal(value)) => {

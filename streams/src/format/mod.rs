@@ -7,6 +7,8 @@ mod change_event;
 mod connect_json;
 mod decimal;
 #[cfg(feature = "registry")]
+mod float;
+#[cfg(feature = "registry")]
 mod protobuf;
 #[cfg(feature = "registry")]
 mod registry;

@@ -1,6 +1,6 @@
 //! Protobuf messages to and from JSON. Unlike in Protobuf's own JSON form, fields keep their names and 64-bit integers are numbers.
 
-use super::{FormatError, decimal};
+use super::{FormatError, decimal, float};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, FileDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage,
@@ -142,16 +142,14 @@ fn message_to_json(message: &DynamicMessage) -> Result<Json, FormatError> {
 }
 
 fn to_json(kind: &Kind, value: &Value) -> Result<Json, FormatError> {
-    let float =
-        |number: f64| serde_json::Number::from_f64(number).map_or_else(|| number.to_string().into(), Json::Number);
     Ok(match value {
         Value::Bool(value) => (*value).into(),
         Value::I32(value) => (*value).into(),
         Value::I64(value) => (*value).into(),
         Value::U32(value) => (*value).into(),
         Value::U64(value) => (*value).into(),
-        Value::F32(value) => float(value.to_string().parse().unwrap_or((*value).into())),
-        Value::F64(value) => float(*value),
+        Value::F32(value) => float::from_f32(*value),
+        Value::F64(value) => float::from_f64(*value),
         Value::String(text) => text.as_str().into(),
         Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
         Value::EnumNumber(number) => kind
