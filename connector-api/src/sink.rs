@@ -1,8 +1,8 @@
 //! Sinks: from topics to the outside world.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, Problem,
-    Progress, Result, SinkRecord,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, PlannedWrite,
+    PreviewLimits, Problem, Progress, Result, SinkRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -44,6 +44,17 @@ pub trait SinkConnector: Send + Sync {
     /// own changes them too; without any partition all of the connector's are to be forgotten.
     fn alter_offsets(&self, _config: &Config, _changes: &[OffsetChange]) -> Result<bool> {
         Ok(true)
+    }
+
+    /// Describes how `records` would be written; `None` if the connector cannot preview. Called without `start`. It must not
+    /// write to the target or send it a request.
+    fn preview(
+        &self,
+        _config: &Config,
+        _records: &[SinkRecord],
+        _limits: &PreviewLimits,
+    ) -> Result<Option<Vec<PlannedWrite>>> {
+        Ok(None)
     }
 
     /// Releases what `start` took.

@@ -1,8 +1,8 @@
 //! Sources: from the outside world into topics.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, Problem, Progress,
-    Result, SourceOffset, SourcePartition, SourceRecord,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem,
+    Progress, Result, SourceOffset, SourcePartition, SourceRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -32,6 +32,12 @@ pub trait SourceConnector: Send + Sync {
     /// when it has no opinion, an error when it refuses.
     fn alter_offsets(&self, _config: &Config, _changes: &[OffsetChange]) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Reads the first records that a new connector with this configuration would produce; `None` if the connector cannot
+    /// preview. Called without `start`. It must have no side effects: nothing is created, moved or acknowledged.
+    fn preview(&self, _config: &Config, _limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        Ok(None)
     }
 
     /// Releases what `start` took.

@@ -1,0 +1,1 @@
+//! A sink and a query source for MySQL, MariaDB and SQLite.
