@@ -13,8 +13,8 @@ use crate::api::{
     Services, TopicCreator, TopicNames, TransactionsListener,
 };
 use crate::cluster::{
-    Cluster, ClusterOptions, Identity, IdentityError, JoinError, JoinSecret, Links, SecretError, fence_of, join,
-    record_fence, refresh_host, resolve_fork,
+    Cluster, ClusterOptions, EmptyNode, Identity, IdentityError, JoinError, JoinSecret, Links, Markers, SecretError,
+    advertise_founder, fence_of, join, malformed_seed, record_fence, refresh_host, resolve_fork,
 };
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
@@ -31,7 +31,7 @@ use crate::quorum::{
 };
 use crate::replica::ReplicaManager;
 use crate::security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
-use crate::server::{BindError, Server, bind};
+use crate::server::{BindError, BoundListener, Server, bind, serve_lobby};
 use crate::transport::InProcessTransport;
 
 /// Why the broker does not start. The text is for the operator.
@@ -58,6 +58,9 @@ pub enum StartError {
     /// The cluster does not let this node in.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// This node was chosen to found the cluster, and cannot.
+    #[error("cannot create the cluster: {0}")]
+    Founding(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The join secret cannot be used.
     #[error(transparent)]
     Secret(#[from] SecretError),
@@ -104,6 +107,7 @@ impl Broker {
         config: BrokerConfig,
         progress: watch::Sender<String>,
     ) -> Result<Self, StartError> {
+        check_seeds(&config)?;
         let joins = config.join.is_some() && !LogManager::has_data(&env, &config.log_dir);
         let step =
             if joins { "this node waits for the cluster at node.join to admit it" } else { "this node opens its logs" };
@@ -119,7 +123,13 @@ impl Broker {
                 port: listener.address.port(),
             })
             .collect();
-        let services = open(env, config, advertised).await?;
+        let incarnation = Uuid::from_bytes(env.rng.uuid_bytes());
+        if joins {
+            Box::pin(find_cluster(&env, &config, &bound, incarnation, &progress)).await?;
+        }
+        let markers = Markers::new(&env, &config.log_dir);
+        let initial_nodes = config.initial_nodes.filter(|_| markers.has_voted());
+        let services = open_as(env, config, advertised, incarnation).await?;
         let (stopping, stop) = watch::channel(false);
         let server = Server::start(&services, bound, &stop);
         services.cluster.run(&stop);
@@ -131,9 +141,21 @@ impl Broker {
         if !cluster.has_caught_up() {
             progress.send_replace(cluster.wait_reason());
         }
+        let ready = async {
+            if markers.is_founder() {
+                cluster.found_now().await.map_err(|error| StartError::Founding(Box::new(error)))?;
+            }
+            cluster.ready().await;
+            if let Some(size) = initial_nodes {
+                progress.send_replace(format!("this node waits until {size} nodes have joined the new cluster"));
+                cluster.reach_size(size).await;
+                markers.clear().await;
+            }
+            cluster.store_changed_secret().map_err(|error| StartError::from(SecretError::Io(error)))
+        };
         let started = tokio::select! {
             biased;
-            () = cluster.ready() => cluster.store_changed_secret().map_err(|error| SecretError::Io(error).into()),
+            started = ready => started,
             cause = cluster.misplaced() => Err(StartError::Conflict(cause)),
         };
         if started.is_err() {
@@ -270,8 +292,16 @@ pub(crate) async fn open(
     config: BrokerConfig,
     advertised: Vec<Endpoint>,
 ) -> Result<Arc<Services>, StartError> {
-    let (mut config, mut advertised) = (config, advertised);
     let incarnation = Uuid::from_bytes(env.rng.uuid_bytes());
+    open_as(env, config, advertised, incarnation).await
+}
+
+async fn open_as(
+    env: Env,
+    mut config: BrokerConfig,
+    mut advertised: Vec<Endpoint>,
+    incarnation: Uuid,
+) -> Result<Arc<Services>, StartError> {
     if let Some(advice) = fence_of(&env, &config.log_dir) {
         return Err(StartError::Fenced(advice));
     }
@@ -419,6 +449,43 @@ fn log_options(config: &BrokerConfig) -> LogManagerOptions {
     }
 }
 
+fn check_seeds(config: &BrokerConfig) -> Result<(), StartError> {
+    if config.initial_nodes.is_some() && config.join.is_none() {
+        let text = "node.initial.nodes needs the addresses of those nodes: add --join HOST:PORT,HOST:PORT,...";
+        return Err(StartError::Conflict(text.to_owned()));
+    }
+    Ok(())
+}
+
+/// Lets a node without data poll its seeds until it has joined a cluster or is to found one. [`find_place`] reads the outcome from disk.
+async fn find_cluster(
+    env: &Env,
+    config: &BrokerConfig,
+    bound: &[BoundListener],
+    incarnation: Uuid,
+    progress: &watch::Sender<String>,
+) -> Result<(), StartError> {
+    if Markers::new(env, &config.log_dir).is_founder() || Identity::read(env, &config.log_dir).await?.is_some() {
+        return Ok(());
+    }
+    if config.require_data {
+        return Err(OpenError::NoData(config.log_dir.clone()).into());
+    }
+    if let Some(entry) = malformed_seed(config) {
+        return Err(StartError::Conflict(format!("node.join has `{entry}`, which is not HOST:PORT")));
+    }
+    let Some(listener) = bound.first().filter(|_| EmptyNode::is_needed(config)) else { return Ok(()) };
+    let secret = JoinSecret::open(env, config)?;
+    let links = Links::new("levada-node", secret.login());
+    links.set_tls(node_tls(env, config).map_err(StartError::Conflict)?.map(|tls| tls.client()));
+    let node = EmptyNode::open(env, config, secret.clone(), incarnation).await?;
+    let advertised: Vec<Endpoint> = bound.iter().map(|listener| listener.advertised.clone()).collect();
+    tokio::select! {
+        found = node.find_cluster(&links, &advertised, progress) => Ok(found?),
+        never = serve_lobby(env, config, listener, secret, node.clone()) => match never {},
+    }
+}
+
 /// This node's place in a cluster: the one on disk, or a new one where the configuration names a cluster to join. `None` for a node that is
 /// alone.
 async fn find_place(
@@ -437,6 +504,10 @@ async fn find_place(
             identity
         }
         (None, None) => return Ok(None),
+        (None, Some(_)) if Markers::new(env, &config.log_dir).is_founder() => {
+            advertise_founder(config, advertised).await;
+            return Ok(None);
+        }
         (None, Some(_)) if LogManager::has_data(env, &config.log_dir) => {
             let text = format!(
                 "{} has data of a node that is alone, and --join is for new nodes: start it without --join, and let the others join it; or join \

@@ -22,6 +22,9 @@ const LOOK: Duration = Duration::from_secs(1);
 /// A node that can be reached takes a connection within this time.
 const REACH: Duration = Duration::from_secs(3);
 
+/// Begins the rejection of a node whose address does not accept connections.
+pub(super) const CANNOT_REACH: &str = "the cluster can't reach the new node";
+
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
     #[error(transparent)]
@@ -74,7 +77,7 @@ impl Cluster {
             .ok_or_else(|| Refusal::Other("no listener is given".to_owned()))?;
         if !matches!(timeout(REACH, TcpStream::connect(&reached_at)).await, Ok(Ok(_))) {
             let text = format!(
-                "the cluster can't reach the new node at {reached_at}: set broker.advertised.listeners there to an address that can be reached"
+                "{CANNOT_REACH} at {reached_at}: set broker.advertised.listeners there to an address that can be reached"
             );
             return Err(Refusal::Other(text));
         }

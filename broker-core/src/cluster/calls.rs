@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::bootstrap::Vacancy;
 use super::discovery::Announcement;
 use super::elections::{PositionsRequest, PositionsResponse};
 use super::fork_check::CommittedHistory;
@@ -44,6 +45,11 @@ pub enum NodeRequest {
     CommittedHistory,
     /// Only carries the name of the caller's cluster, which stops a node of an earlier generation.
     Fence,
+    /// Whether the node has data.
+    Poll {
+        /// Set by a candidate for founding the cluster, which asks for a vote: how many nodes it lists.
+        claim: Option<usize>,
+    },
     /// Let this node in.
     Join(Newcomer),
     /// The controller's question whether a node is there. As long as it waits for the answer, both know that the connection lives.
@@ -94,6 +100,13 @@ pub enum NodeAnswer {
     CommittedHistory(CommittedHistory),
     /// To `Watch`: the node's stamp.
     Watched(u64),
+    /// To `Poll`, from a node without data.
+    Empty(Vacancy),
+    /// To `Poll`, from a node with data.
+    Occupied {
+        /// Whether it is alone or has a quorum, so that a node can join.
+        admits: bool,
+    },
     /// To `Join`.
     Joined {
         /// Where the new node belongs.

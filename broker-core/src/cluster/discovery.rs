@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::calls::{NodeAnswer, NodeRequest};
 use super::node::Cluster;
+use super::seeds::Seeds;
 use crate::quorum::raft::{NodeId, RaftQuorum};
 
 /// Time between two rounds of announcements.
@@ -92,7 +93,7 @@ async fn announce_once(
     }
     known.remove(&me.broker_id);
     let mut targets = hearsay;
-    targets.extend(known.into_values().chain(cluster.config.join.clone()));
+    targets.extend(known.into_values().chain(Seeds::resolve(&cluster.config).await.addresses));
     targets.remove(&me.address);
     let mut calls = JoinSet::new();
     for address in targets {

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use super::calls::{NodeAnswer, NodeRequest};
 use super::links::Links;
 use super::node::Cluster;
+use super::seeds::Seeds;
 use crate::config::BrokerConfig;
 use crate::log::RAFT_DIR;
 use crate::quorum::raft::{History, RaftError, StoredLog};
@@ -46,7 +47,8 @@ pub(crate) async fn resolve_fork(env: &Env, config: &BrokerConfig, links: &Links
     let Some(last_term) = stored.history().last_term() else { return Ok(()) };
     let others = stored.addresses().iter().filter(|(id, _)| **id != config.node_id).map(|(_, address)| address);
     let own = stored.addresses().get(&config.node_id);
-    let targets: BTreeSet<&String> = others.chain(config.join.iter().filter(|join| Some(*join) != own)).collect();
+    let seeds = Seeds::resolve(config).await.addresses;
+    let targets: BTreeSet<&String> = others.chain(seeds.iter().filter(|join| Some(*join) != own)).collect();
     let mut calls = JoinSet::new();
     for address in targets {
         let (links, address) = (links.clone(), address.clone());

@@ -3,6 +3,7 @@
 //! Its metadata go through the new consensus' log as they are. A crash before the file `member` is written finds the node alone again, one
 //! after it finds the cluster: nothing can change the metadata in between.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::calls::Place;
@@ -17,7 +18,7 @@ const FIRST: NodeId = 1;
 
 /// The cluster can't be founded; the node goes on alone. The text is for the operator.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FoundingError {
+pub(crate) enum FoundingError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
@@ -31,6 +32,11 @@ pub(super) enum FoundingError {
 }
 
 impl Cluster {
+    /// Founds the cluster without waiting for a second node.
+    pub(crate) async fn found_now(self: &Arc<Self>) -> Result<(), FoundingError> {
+        self.found().await.map(drop)
+    }
+
     /// The consensus, founded now if this node was alone until now.
     pub(super) async fn found(self: &Arc<Self>) -> Result<Arc<RaftQuorum>, FoundingError> {
         if let Some(raft) = self.quorum.raft() {
@@ -58,7 +64,10 @@ impl Cluster {
             let (broker_id, cluster_id) = (self.config.node_id, image.cluster_id.to_string());
             raft.found(FIRST, Member { id: FIRST, broker_id, address: endpoint.address() }).await?;
             let place = Place { cluster_id, broker_id, raft_id: FIRST };
-            Identity::new(place, None).write(&self.env, log_dir).await?;
+            // An IP address that `advertise_founder` chose is kept, and replaced when the machine loses it.
+            let host = Some(endpoint.host.clone())
+                .filter(|host| self.config.initial_nodes.is_some() && host.parse::<IpAddr>().is_ok());
+            Identity::new(place, host).write(&self.env, log_dir).await?;
             Ok::<(), FoundingError>(())
         };
         if let Err(error) = founded.await {

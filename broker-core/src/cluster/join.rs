@@ -12,11 +12,12 @@ use super::generation::Generation;
 use super::identity::{Identity, IdentityError, needs_host};
 use super::links::Links;
 use super::secret::JoinSecret;
+use super::seeds::{entries, local_ip};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
 
 /// The cluster may start at the same time: so long it is tried again.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Time for one question.
 const QUESTION: Duration = Duration::from_secs(20);
@@ -39,6 +40,12 @@ pub enum JoinError {
     /// The join secret can't be written down.
     #[error("the join secret can't be written: {0}")]
     Secret(std::io::Error),
+    /// Empty nodes could not authenticate to each other.
+    #[error(
+        "node.initial.nodes needs the same node.join.secret on every node, unless all listeners are on loopback. Generate one with \
+         `openssl rand -hex 24`, and pass it as LEVADA_NODE_JOIN_SECRET"
+    )]
+    NoSecret,
     /// No answer.
     #[error("no cluster answers at {address}: {cause}")]
     Unreachable {
@@ -116,6 +123,14 @@ pub(crate) async fn join(
     Ok(identity)
 }
 
+/// Has a founder that listens on all interfaces advertise its IP address, as the nodes that join it do: they may not know its host name.
+pub(crate) async fn advertise_founder(config: &BrokerConfig, advertised: &mut [Endpoint]) {
+    if config.listeners.iter().any(|listener| needs_host(config, listener)) {
+        let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
+        Identity::new(place, local_ip(config).await.map(|ip| ip.to_string())).advertise(config, advertised);
+    }
+}
+
 /// Updates the host by which others reach a member that listens on all interfaces, if that IP address is no longer this machine's: a
 /// container gets another one at each start. The new one is the address by which the node reaches `--join`; without that, its host name.
 pub(crate) async fn refresh_host(
@@ -127,7 +142,7 @@ pub(crate) async fn refresh_host(
     let Some(host) = host.filter(|_| config.listeners.iter().any(|listener| needs_host(config, listener))) else {
         return Ok(identity);
     };
-    let current = current_host(env, host, config.join.as_deref(), is_foreign).await;
+    let current = current_host(env, host, config, is_foreign).await;
     if current == Some(host) {
         return Ok(identity);
     }
@@ -144,16 +159,15 @@ pub(crate) async fn refresh_host(
 async fn current_host(
     env: &Env,
     stored: IpAddr,
-    join: Option<&str>,
+    config: &BrokerConfig,
     mut is_foreign: impl FnMut(IpAddr) -> bool,
 ) -> Option<IpAddr> {
-    let end = env.clock.now() + if join.is_some() { PATIENCE } else { NETWORK_GRACE };
+    let end = env.clock.now() + if config.join.is_some() { PATIENCE } else { NETWORK_GRACE };
     while is_foreign(stored) {
-        if let Some(join) = join
-            && let Ok(Ok(stream)) = timeout(CONNECT, TcpStream::connect(join)).await
-            && let Ok(local) = stream.local_addr()
-        {
-            return Some(local.ip());
+        // Where `join` lists this node too, loopback may be all that it reaches for now.
+        let is_useful = |ip: &IpAddr| !ip.is_loopback() || entries(config).count() == 1;
+        if let Some(local) = local_ip(config).await.filter(is_useful) {
+            return Some(local);
         }
         if env.clock.now() >= end {
             return None;
@@ -251,6 +265,11 @@ async fn check_nodes(cluster: &Nodes, local: IpAddr) -> Result<(), JoinError> {
             Ok(Err(error)) if cluster.nodes.len() > 1 && error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 continue;
             }
+            // The name or the route of a stopped container disappears with it, and that must not keep its replacement out.
+            Ok(Err(error)) if cluster.nodes.len() > 1 => {
+                tracing::warn!(node, address, %error, "a node of the cluster cannot be reached from here");
+                continue;
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) if cluster.nodes.len() > 1 => continue,
             Err(_) => "no connection in time".to_owned(),
@@ -269,9 +288,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_member_keeps_its_address_if_the_network_comes_up_late() {
         let (env, stored) = (levada_env::sim::SimEnv::new(1).env(), IpAddr::from([127, 0, 0, 2]));
+        let config = BrokerConfig::from_map("/data".as_ref(), &BTreeMap::new()).unwrap();
         let mut checks = 0..10;
-        assert_eq!(current_host(&env, stored, None, |_| checks.next().is_some()).await, Some(stored));
-        assert_eq!(current_host(&env, stored, None, |_| true).await, None);
+        assert_eq!(current_host(&env, stored, &config, |_| checks.next().is_some()).await, Some(stored));
+        assert_eq!(current_host(&env, stored, &config, |_| true).await, None);
     }
 
     #[tokio::test]

@@ -5,9 +5,11 @@
 //! controller ([`controller`]): it watches over the others, elects leaders and gives topics their replicas. What it decides is in
 //! [`crate::quorum::cluster`]; this module does the waiting and asking. Each node also notices by itself when another one dies
 //! ([`failure_detector`]), and elects leaders for its partitions that have none ([`elections`]). If the majority is lost for good,
-//! [`recovery`] starts a new [`generation`] of the cluster from one node.
+//! [`recovery`] starts a new [`generation`] of the cluster from one node. Empty nodes with identical settings choose their founder in
+//! [`bootstrap`].
 
 mod admission;
+mod bootstrap;
 mod calls;
 mod controller;
 mod discovery;
@@ -30,10 +32,12 @@ mod recovery;
 mod registration;
 mod rules;
 mod secret;
+mod seeds;
 mod startup_guard;
 mod status;
 mod voters;
 
+pub(crate) use bootstrap::{EmptyNode, Markers};
 pub use calls::{NodeAnswer, NodeCall, NodeRequest};
 pub(crate) use elections::Survey;
 pub(crate) use fork_check::resolve_fork;
@@ -41,7 +45,8 @@ pub use generation::Generation;
 pub(crate) use generation::{fence_of, record_fence};
 pub use identity::Identity;
 pub(crate) use identity::IdentityError;
-pub(crate) use join::{JoinError, join, refresh_host};
+pub use join::JoinError;
+pub(crate) use join::{advertise_founder, join, refresh_host};
 pub use links::Links;
 pub use metrics::ClusterMetrics;
 pub use node::Cluster;
@@ -49,5 +54,6 @@ pub(crate) use node::ClusterOptions;
 pub use recovery::{PartitionAtRisk, Recovery, RecoveryError, RecoveryReport, Risk};
 pub(crate) use rules::ConfiguredRules;
 pub use secret::{JoinSecret, SecretError};
+pub(crate) use seeds::malformed_seed;
 pub use status::{ClusterStatus, NodeStatus};
 pub(crate) use status::{QuorumMember, QuorumView};

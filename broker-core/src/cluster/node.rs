@@ -24,7 +24,7 @@ use super::metrics::ChangeCounters;
 use super::rules::ConfiguredRules;
 use super::secret::JoinSecret;
 use super::startup_guard::StartupGuard;
-use super::voters::awaits_vote;
+use super::voters::{awaits_vote, voters_of};
 use super::{controller, discovery, disk_health, elections, failure_detector, generation, registration};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
@@ -119,7 +119,7 @@ impl Cluster {
             startup_guard: StartupGuard::new(
                 &env,
                 &config.log_dir,
-                logs.is_new_cluster() && !is_member,
+                logs.is_new_cluster() && !is_member && config.initial_nodes.is_none(),
                 is_local(&config),
             ),
             env,
@@ -205,6 +205,19 @@ impl Cluster {
         }
     }
 
+    /// Waits until a new cluster has `size` active nodes and their voters, so that its first topics get all their replicas.
+    pub(crate) async fn reach_size(&self, size: usize) {
+        let is_complete = || {
+            let raft = self.quorum.raft()?;
+            let (image, members) = (raft.committed_image(), raft.settled_members()?);
+            let active = image.brokers.keys().filter(|id| image.is_active(**id)).count();
+            Some(active >= size && members.iter().filter(|member| member.votes).count() >= voters_of(size))
+        };
+        while is_complete() != Some(true) {
+            sleep(VOTE_POLL).await;
+        }
+    }
+
     /// Why [`Self::ready`] may be waiting, and what to do.
     pub(crate) fn wait_reason(&self) -> String {
         let advice = if self.secret.is_changed() {
@@ -287,6 +300,7 @@ impl Cluster {
             NodeRequest::LogPositions(request) => self.report_positions(&request).await,
             NodeRequest::Announce(node) => self.answer_announcement(&node),
             NodeRequest::CommittedHistory => self.committed_history(),
+            NodeRequest::Poll { .. } => NodeAnswer::Occupied { admits: self.holds_lease() },
             NodeRequest::Join(newcomer) => self.admit(newcomer).await,
             NodeRequest::Watch { .. } if self.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
                 NodeAnswer::refused("this node has left the consensus, and is about to end")
@@ -403,7 +417,7 @@ impl Cluster {
 }
 
 /// Whether all listeners are on loopback.
-fn is_local(config: &BrokerConfig) -> bool {
+pub(super) fn is_local(config: &BrokerConfig) -> bool {
     let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     config.listeners.iter().all(|listener| is_loopback(&listener.host))
 }

@@ -67,7 +67,8 @@ impl JoinSecret {
         let stored = Self::read(env, &config.log_dir)?;
         let (given, stored) = (configured(config.join_secret.as_deref()), stored.as_deref());
         let secondary = configured(config.secondary_join_secret.as_deref());
-        let is_in_use = given == stored || (stored.is_none() && config.join.is_some());
+        let is_in_use =
+            given == stored || (stored.is_none() && config.join.is_some() && config.initial_nodes.is_none());
         if given.is_some_and(is_short) && !is_in_use {
             return Err(SecretError::TooShort);
         }

@@ -140,7 +140,8 @@ impl Cluster {
         (self.quorum.raft().is_some() && lapsed_for >= QUORUM_LOST).then(|| {
             format!(
                 "Node {} has had no contact with a controller for {} s: writes to replicated topics may fail, and what it knows of partitions may be \
-                 outdated. Start more than half of the voters, or restore the network between them.",
+                 outdated. Start more than half of the voters, or restore the network between them. If they are permanently lost, see \
+                 `levada cluster recover --help`.",
                 self.config.node_id,
                 lapsed_for.as_secs()
             )
@@ -250,7 +251,9 @@ fn advice(status: &ClusterStatus) -> Vec<String> {
     let voters: Vec<&NodeStatus> = status.nodes.iter().filter(|node| node.role != "observer").collect();
     if status.controller.is_none() {
         advice.push(
-            "There is no controller: topics can't be changed and leaders not be elected until more than half of the voters run.".to_owned(),
+            "There is no controller: topics cannot change and no leader is elected until more than half of the voters run. If they are \
+             permanently lost, see `levada cluster recover --help`."
+                .to_owned(),
         );
     }
     if let ([only], 2) = (voters.as_slice(), status.nodes.len()) {
@@ -308,6 +311,7 @@ mod tests {
         let three =
             |state| vec![node(1, "running", "controller"), node(2, "running", "voter"), node(3, state, "voter")];
         assert!(advice_for(three("running")).is_empty());
+        assert!(advice(&describe(&MetadataImage::default(), &[], None))[0].contains("levada cluster recover"));
         assert!(advice_for(three("away"))[0].contains("No further voter may stop"));
     }
 

@@ -22,6 +22,11 @@ pub(super) enum MemberChange {
     Remove(BTreeSet<NodeId>),
 }
 
+/// How many of `nodes` nodes vote.
+pub(super) fn voters_of(nodes: usize) -> usize {
+    SIZES.into_iter().find(|size| *size <= nodes).unwrap_or(1)
+}
+
 /// The next change, if there is to be one. `leader` is the member that asks; `is_lost` says of a broker that it is away for long.
 pub(super) fn next_change(
     members: &[MemberState],
@@ -56,8 +61,8 @@ pub(super) fn next_change(
     let mut ranked: Vec<(u8, NodeId)> = present.iter().filter_map(|member| Some((rank(member)?, member.id))).collect();
     ranked.sort_unstable();
     let now: BTreeSet<NodeId> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
-    let most = SIZES.into_iter().find(|size| *size <= present.len()).unwrap_or(1);
-    let wanted = SIZES.into_iter().find(|size| *size <= most.min(ranked.len())).unwrap_or(1);
+    let most = voters_of(present.len());
+    let wanted = voters_of(most.min(ranked.len()));
     // Fewer than now only where there are fewer nodes: otherwise somebody who is to vote has not caught up yet.
     if wanted >= now.len().min(most) {
         let voters: BTreeSet<NodeId> = ranked.into_iter().take(wanted).map(|(_, id)| id).collect();

@@ -120,6 +120,8 @@ pub struct BrokerConfig {
     pub worker_topics: BTreeSet<String>,
     /// `host:port` of a node whose cluster this one belongs to, or is to join. No key of the broker's either.
     pub join: Option<String>,
+    /// How many of the comma-separated nodes at `join` must be empty to found a cluster. `None` never founds one.
+    pub initial_nodes: Option<usize>,
     /// The join secret, which replaces a stored one.
     pub join_secret: Option<String>,
     /// Another join secret that is accepted from other nodes, during a rotation.
@@ -215,6 +217,7 @@ impl BrokerConfig {
             transactions_topic_segment_bytes: v.int("transaction.state.log.segment.bytes") as i32,
             worker_topics: BTreeSet::new(),
             join: None,
+            initial_nodes: None,
             join_secret: None,
             secondary_join_secret: None,
             require_data: false,

@@ -49,8 +49,8 @@ pub struct BoundListener {
     pub address: SocketAddr,
     /// What clients are told.
     pub advertised: Endpoint,
-    socket: TcpListener,
-    tls: Option<Arc<TlsListener>>,
+    pub(super) socket: TcpListener,
+    pub(super) tls: Option<Arc<TlsListener>>,
 }
 
 /// Bind all listeners of a configuration. Nothing is accepted yet; clients that connect wait.

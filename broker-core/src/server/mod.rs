@@ -4,6 +4,7 @@ mod budget;
 mod connection;
 mod frame_reader;
 mod listener;
+mod lobby;
 mod output;
 mod pending;
 #[cfg(test)]
@@ -12,5 +13,6 @@ mod session;
 mod stream;
 mod tls;
 
-pub(crate) use listener::BindError;
+pub(crate) use listener::{BindError, BoundListener};
 pub use listener::{Server, bind};
+pub(crate) use lobby::serve_lobby;

@@ -54,6 +54,8 @@ pub(crate) struct Machine {
     pub address: SocketAddr,
     /// `--join`.
     pub join: Option<SocketAddr>,
+    /// All nodes of a cluster that they found together; replaces `join`.
+    initial_nodes: Vec<SocketAddr>,
     /// `node.id`.
     pub node_id: Option<i32>,
     runtime: Option<Runtime>,
@@ -72,7 +74,16 @@ impl Drop for Machine {
 impl Machine {
     fn new(join: Option<SocketAddr>) -> Self {
         let (disk, address) = (Arc::new(SimDisk::new(1)), unused_address());
-        Self { disk, address, join, node_id: None, runtime: None, starting: None, broker: None }
+        Self {
+            disk,
+            address,
+            join,
+            initial_nodes: Vec::new(),
+            node_id: None,
+            runtime: None,
+            starting: None,
+            broker: None,
+        }
     }
 
     pub(crate) fn config(&self) -> BrokerConfig {
@@ -85,6 +96,10 @@ impl Machine {
         pairs.extend(node_id.as_deref().map(|id| ("node.id", id)));
         let mut config = config(Path::new("/data"), &pairs);
         config.join = self.join.map(|address| address.to_string());
+        if !self.initial_nodes.is_empty() {
+            config.join = Some(self.initial_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
+            config.initial_nodes = Some(self.initial_nodes.len());
+        }
         config
     }
 
@@ -201,6 +216,14 @@ impl std::ops::IndexMut<i32> for Machines {
 }
 
 impl Machines {
+    /// Stopped, empty nodes with identical settings. Their node ids will differ from their indexes.
+    pub(crate) fn identical(count: i32) -> Self {
+        let mut machines = Self((1..=count).map(|index| (index, Machine::new(None))).collect());
+        let addresses: Vec<SocketAddr> = machines.0.values().map(|machine| machine.address).collect();
+        machines.0.values_mut().for_each(|machine| machine.initial_nodes.clone_from(&addresses));
+        machines
+    }
+
     /// Three running nodes that all vote.
     pub(crate) async fn three() -> Self {
         let mut machines = Self(BTreeMap::new());

@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_faults;
 mod configs;
 mod fetch_sessions;
+mod founding;
 mod groups;
 mod hostile_clients;
 mod idempotence;

@@ -214,11 +214,11 @@ pub(super) struct PluginScanArgs {
 /// Where the configuration comes from. Flags win over LEVADA_* variables, those over the file, the file over defaults.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Inputs {
-    /// Configuration file: TOML with tables [node], [broker] and [worker], or a *.properties file of Apache Kafka's broker or worker; may be given more than once, later files win [default: ./levada.toml where there is one; variable: LEVADA_CONFIG]
+    /// Configuration file: TOML with tables [node], [broker] and [worker], or a *.properties file of Apache Kafka's broker or worker; may be given more than once, later files win [default: ./levada.toml if it exists; variable: LEVADA_CONFIG]
     #[arg(long, value_name = "FILE")]
     pub config: Vec<PathBuf>,
 
-    /// Directory of everything the node keeps [default: ./levada-data]
+    /// Directory for all state of the node [default: ./levada-data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
 
@@ -230,11 +230,19 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "HOST:PORT")]
     pub rest_listen: Option<String>,
 
-    /// Join the cluster of the node with this Kafka address; the same command starts the node again later
+    /// Kafka addresses or DNS names of the cluster to join, comma-separated; they may include this node
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<String>,
 
-    /// The cluster's join secret, as `levada cluster secret` prints it there; others on this machine can see it here, and not in LEVADA_NODE_JOIN_SECRET
+    /// Create the cluster once this many of the nodes at --join are empty; with it, all nodes can have the same command line
+    #[arg(long, value_name = "N")]
+    pub initial_nodes: Option<String>,
+
+    /// Directory of connector files to create or update at startup
+    #[arg(long, value_name = "DIR")]
+    pub connectors: Option<String>,
+
+    /// The cluster's join secret, which `levada cluster secret` prints; other users can see a flag, so prefer LEVADA_NODE_JOIN_SECRET
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     pub join_secret: Option<String>,
 
@@ -254,13 +262,14 @@ pub(super) struct Inputs {
   levada serve --data-dir ./d1 --kafka-listen 127.0.0.1:19092 --rest-listen 127.0.0.1:18083
   LEVADA_BROKER_LOG_SEGMENT_BYTES=16777216 levada serve --config levada.toml
   levada serve --config server.properties --config connect-distributed.properties
+  levada serve --join a:9092,b:9092,c:9092 --initial-nodes 3 --connectors ./connectors
   levada serve --print-config")]
 pub(super) struct ServeArgs {
     /// Configuration.
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Show the effective configuration and end
+    /// Show the effective configuration and exit
     #[arg(long)]
     pub print_config: bool,
 }

@@ -81,6 +81,8 @@ fn flag_values(flags: &Flags) -> Result<Vec<(String, String, String)>, CliError>
     own("--kafka-listen", "broker.listeners", flags.kafka_listen.as_ref());
     own("--rest-listen", "worker.listeners", flags.rest_listen.as_ref());
     own("--join", "node.join", flags.join.as_ref());
+    own("--initial-nodes", "node.initial.nodes", flags.initial_nodes.as_ref());
+    own("--connectors", "node.connectors.dir", flags.connectors.as_ref());
     own("--join-secret", "node.join.secret", flags.join_secret.as_ref());
     let plugin_path = (!flags.plugin_path.is_empty()).then(|| flags.plugin_path.join(","));
     own("--plugin-path", "worker.plugin.path", plugin_path.as_ref());

@@ -21,6 +21,8 @@ mod typed_key;
 #[cfg(test)]
 mod kafka_files_tests;
 #[cfg(test)]
+mod reference_tests;
+#[cfg(test)]
 mod tests;
 
 pub(crate) use broker::broker_keys;

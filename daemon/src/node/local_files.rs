@@ -50,6 +50,8 @@ impl NodeFiles {
         // `--config /dev/null` must not take that device from sinks.
         let is_device = |path: &PathBuf| env.disk.metadata(path).is_ok_and(|metadata| metadata.kind == FileKind::Other);
         protected.extend(settings.files().iter().map(PathBuf::from).filter(|path| !is_device(path)));
+        // Its files hold passwords, and the next start would run what a connector writes there.
+        protected.extend(settings.get(keys::node::CONNECTORS_DIR).map(PathBuf::from));
         protected.extend(security::jaas_file(settings).map(PathBuf::from));
         protected.extend(levada_env::process::current_program());
         // The next start would read it, even if this one did not.

@@ -18,13 +18,17 @@ mod log;
 mod metrics;
 mod plugins;
 mod security;
+mod startup_connectors;
 mod status;
 mod worker;
 
 use crate::config::{Key, Settings, Table, keys};
 use address::RestAddress;
 pub(crate) use doctor::Doctor;
-use levada_broker::{Broker, BrokerConfig, StartError, cluster::SecretError};
+use levada_broker::{
+    Broker, BrokerConfig, StartError,
+    cluster::{JoinError, SecretError},
+};
 use levada_connect::{
     herder::{Herder, HerderHandle, Workload},
     history::History,
@@ -41,7 +45,7 @@ use levada_telemetry::LogControl;
 use log::Log;
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinSet};
 
 /// The version of Kafka Connect whose interface this is; tools read it from `GET /`.
 const CONNECT_VERSION: &str = "4.3.1";
@@ -67,12 +71,15 @@ pub struct Node {
     /// The schema registry's own listener.
     registry: Option<ServerStop>,
     crash_watch: crash_loop::CrashWatch,
+    /// Connector files that are still being applied.
+    applying: JoinSet<()>,
 }
 
 impl Node {
     /// Starts everything. The log is open and REST answers when this returns.
     pub async fn start(env: Env, settings: Settings, logs: LogControl) -> Result<Self, NodeError> {
         let address = RestAddress::from_settings(&settings)?;
+        let connectors = startup_connectors::load(&settings)?;
         let registry = Arc::new(plugins::registry(&env, &settings).await?);
         // Bound before the log is opened, so that a taken port is told at once.
         let server = RestServer::bind(address.socket, server_options(&settings))
@@ -191,7 +198,8 @@ impl Node {
             log.addresses,
             address.scheme()
         );
-        Ok(Self { broker, herder, membership, rest, registry, crash_watch })
+        let applying = startup_connectors::apply(connectors, &herder);
+        Ok(Self { broker, herder, membership, rest, registry, crash_watch, applying })
     }
 
     /// Resolves, with a text for the operator, when the node must not go on.
@@ -204,6 +212,7 @@ impl Node {
 
     /// Stops in order: no more requests, tasks flushed with their offsets committed, log synced.
     pub async fn stop(self) {
+        drop(self.applying);
         self.rest.stop().await;
         if let Some(registry) = self.registry {
             registry.stop().await;
@@ -256,10 +265,11 @@ async fn start_broker(
     data_dir::warn_if_open(&log_dir);
     config.require_data = require_data;
     config.join = settings.get(keys::node::JOIN).map(str::to_owned);
+    config.initial_nodes = settings.get(keys::node::INITIAL_NODES).and_then(|count| usize::try_from(count).ok());
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);
     config.secondary_join_secret = settings.get(keys::node::JOIN_SECONDARY_SECRET).map(str::to_owned);
     Broker::start_with_progress(env.clone(), config, progress).await.map_err(|error| match error {
-        StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) => {
+        StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) | StartError::Join(JoinError::NoSecret) => {
             NodeError::Config(one_line(&error.to_string()))
         }
         _ => NodeError::Environment(one_line(&error.to_string())),

@@ -10,31 +10,39 @@ use std::time::Duration;
 keys! {
     Table::Node;
 
-    /// Directory of everything the node keeps.
+    /// Directory for all state of the node.
     DATA_DIR: Text = "data.dir", Kind::NonEmpty, default "./levada-data";
 
     /// Level of the node's own log.
     LOG_LEVEL: Text = "log.level", Kind::OneOf(&["off", "error", "warn", "info", "debug", "trace"]), default "info";
 
-    /// Form of the node's own log, written to stderr.
+    /// Format of the node's own log, written to stderr.
     LOG_FORMAT: Text = "log.format", Kind::OneOf(&["text", "json"]), default "text";
 
-    /// Refuse to start where the data directory has no data, instead of making a new cluster: a volume may not be
+    /// Fail to start if the data directory is empty, instead of creating or joining a cluster: a volume may not be
     /// mounted.
     REQUIRE_DATA: bool = "require.data", Kind::Boolean, default "false";
 
-    /// Kafka address, as HOST:PORT, of any node of the cluster that this node is to join. At later starts it helps to
-    /// find nodes that have moved.
+    /// Kafka addresses of the cluster to join, as HOST:PORT,... A DNS name may stand for several nodes, and the list
+    /// may include this node. At later starts it helps to find nodes that have moved.
     JOIN: Option<Text> = "join", Kind::Text;
 
-    /// What `levada cluster secret` prints on a node of that cluster. Needed where its listeners can be reached from
-    /// other machines. A new value must have at least 16 characters, and replaces the stored one.
+    /// Number of nodes of a new cluster. It is created once that many nodes at node.join report that they are empty,
+    /// and none has data. Unset: an empty node with node.join never creates a cluster.
+    INITIAL_NODES: Option<i64> = "initial.nodes", Kind::Integer(1, 1000);
+
+    /// Directory of connector files. At startup the node creates the connectors that are missing and updates those
+    /// that differ. It deletes none.
+    CONNECTORS_DIR: Option<Text> = "connectors.dir", Kind::Text;
+
+    /// The secret with which nodes authenticate to each other; `levada cluster secret` prints it. Required unless all
+    /// listeners are on loopback. A new value must have at least 16 characters, and replaces the stored one.
     JOIN_SECRET: Option<Text> = "join.secret", Kind::Text;
 
     /// Another join secret that this node accepts from others, for a rotation without downtime.
     JOIN_SECONDARY_SECRET: Option<Text> = "join.secondary.secret", Kind::Text;
 
-    /// Longest orderly stop; after it the process ends as it is.
+    /// Timeout of a graceful shutdown, after which the process exits.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";
     /// Crashes in a row after which the node starts with the suspect connectors held in FAILED; 0 never holds one.
     CRASH_LOOP_CRASHES: i64 = "crash.loop.crashes", Kind::Integer(0, 1000), default "3";

@@ -16,23 +16,23 @@ keys! {
     /// Address of the REST API, as http://HOST:PORT or https://HOST:PORT.
     LISTENERS: List = "listeners", Kind::NonEmpty, default "http://127.0.0.1:8083";
 
-    /// Host name given out in worker ids and URLs; the listener's when unset.
+    /// Host name advertised in worker ids and URLs; the listener's when unset.
     REST_ADVERTISED_HOST_NAME: Option<Text> = "rest.advertised.host.name", Kind::Text;
 
-    /// Port given out in worker ids and URLs; the listener's when unset.
+    /// Port advertised in worker ids and URLs; the listener's when unset.
     REST_ADVERTISED_PORT: Option<i64> = "rest.advertised.port", Kind::Integer(1, 65535);
 
-    /// Protocol given out in URLs.
+    /// Protocol advertised in URLs.
     REST_ADVERTISED_LISTENER: Option<Text> = "rest.advertised.listener", Kind::OneOf(&["http", "https"]);
 
-    /// File with the users of the REST API, written by `levada users add NAME --rest ROLE`; without one everybody may
-    /// do everything.
+    /// File with the users of the REST API, written by `levada users add NAME --rest ROLE`; without one there is no
+    /// authentication.
     REST_USERS_FILE: Option<Text> = "rest.users.file", Kind::Text;
 
-    /// Connect's login extension: its users stand in the file that java.security.auth.login.config leads to.
+    /// Connect's basic authentication extension. java.security.auth.login.config names the file with its users.
     REST_EXTENSION_CLASSES: Option<Text> = "rest.extension.classes", Kind::Text;
 
-    /// The JAAS file of Connect's login extension, with a section KafkaConnect.
+    /// The JAAS file of Connect's basic authentication extension, with a section KafkaConnect.
     JAVA_SECURITY_AUTH_LOGIN_CONFIG: Option<Text> = "java.security.auth.login.config", Kind::Text;
 
     /// Certificates of an https listener, as listeners.https.ssl.keystore.location.
@@ -41,23 +41,23 @@ keys! {
     /// Certificates for the external cluster, and of an https listener without listeners.https.ssl.*.
     SSL_PREFIX: Prefix = "ssl.", Kind::Prefix;
 
-    /// Address of a listener of the schema registry alone, as HOST:PORT; without it the registry answers below
+    /// Separate listener for the schema registry, as HOST:PORT; without it the registry is served under
     /// /registry of the REST API. It uses TLS if the REST listener does, unless it begins with http://.
     SCHEMA_REGISTRY_LISTEN: Option<Text> = "schema.registry.listen", Kind::Text;
 
     /// Whether the built-in schema registry runs. Unset: only with the broker of this process.
     SCHEMA_REGISTRY_ENABLE: Option<bool> = "schema.registry.enable", Kind::Boolean;
 
-    /// Longest REST operation; after it the answer is 500.
+    /// Timeout of a REST request, after which the response has status 500.
     REST_REQUEST_TIMEOUT_MS: Duration = "rest.request.timeout.ms", Kind::Integer(1, i64::MAX), default "90000";
 
-    /// Largest REST request body.
+    /// Maximum size of a REST request body.
     REST_MAX_REQUEST_BYTES: i64 = "rest.max.request.bytes", Kind::Integer(1024, 16 << 20), default "1048576";
 
-    /// Most REST connections at a time; further ones wait.
+    /// Maximum number of REST connections; further ones wait.
     REST_MAX_CONNECTIONS: i64 = "rest.max.connections", Kind::Integer(1, 1_000_000), default "1024";
 
-    /// Headers added to REST answers, as `set NAME: VALUE, add NAME: VALUE`.
+    /// Headers added to REST responses, as `set NAME: VALUE, add NAME: VALUE`.
     RESPONSE_HTTP_HEADERS_CONFIG: List = "response.http.headers.config", Kind::Text;
 
     /// Origin that browsers may call the REST API from; empty for none.
@@ -73,13 +73,13 @@ keys! {
     /// Protocol of the external cluster: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
     SECURITY_PROTOCOL: Option<Text> = "security.protocol", Kind::Text;
 
-    /// Login at the external cluster: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
+    /// SASL mechanism for the external cluster: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
     SASL_MECHANISM: Option<Text> = "sasl.mechanism", Kind::Text;
 
     /// Where OAUTHBEARER gets its tokens: an https, http or file URL.
     SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL: Option<Text> = "sasl.oauthbearer.token.endpoint.url", Kind::Text;
 
-    /// The client's name at the token endpoint.
+    /// The client id at the token endpoint.
     SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID: Option<Text> =
         "sasl.oauthbearer.client.credentials.client.id", Kind::Text;
 
@@ -90,7 +90,7 @@ keys! {
     /// The scope that the client asks the token endpoint for.
     SASL_OAUTHBEARER_SCOPE: Option<Text> = "sasl.oauthbearer.scope", Kind::Text;
 
-    /// With true, the client's name and secret are URL-encoded for the token endpoint.
+    /// With true, the client id and secret are URL-encoded for the token endpoint.
     SASL_OAUTHBEARER_HEADER_URLENCODE: Option<Text> = "sasl.oauthbearer.header.urlencode", Kind::Text;
 
     // A prefix, so that `sasl.jaas.config` without a table stays the broker's key.
@@ -100,13 +100,13 @@ keys! {
     /// Name of the worker group.
     GROUP_ID: Text = "group.id", Kind::NonEmpty, default "levada-connect";
 
-    /// Converter of record keys where a connector names none.
+    /// Converter of record keys for connectors that set none.
     KEY_CONVERTER: Text = "key.converter", Kind::NonEmpty, default "org.apache.kafka.connect.json.JsonConverter";
 
-    /// Converter of record values where a connector names none.
+    /// Converter of record values for connectors that set none.
     VALUE_CONVERTER: Text = "value.converter", Kind::NonEmpty, default "org.apache.kafka.connect.json.JsonConverter";
 
-    /// Converter of record headers where a connector names none.
+    /// Converter of record headers for connectors that set none.
     HEADER_CONVERTER: Text =
         "header.converter", Kind::NonEmpty, default "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
@@ -122,34 +122,34 @@ keys! {
     /// Topic of connector and task configurations; one partition, compacted.
     CONFIG_STORAGE_TOPIC: Text = "config.storage.topic", Kind::NonEmpty, default "connect-configs";
 
-    /// Replicas of the config topic when it is made; unset: up to 3.
+    /// Replication factor of a new config topic; unset: up to 3.
     CONFIG_STORAGE_REPLICATION_FACTOR: Option<i64> = "config.storage.replication.factor", REPLICATION;
 
     /// Topic of source offsets; compacted.
     OFFSET_STORAGE_TOPIC: Text = "offset.storage.topic", Kind::NonEmpty, default "connect-offsets";
 
-    /// Partitions of the offsets topic when it is made.
+    /// Partitions of a new offsets topic.
     OFFSET_STORAGE_PARTITIONS: i64 = "offset.storage.partitions", PARTITIONS, default "25";
 
-    /// Replicas of the offsets topic when it is made; unset: up to 3.
+    /// Replication factor of a new offsets topic; unset: up to 3.
     OFFSET_STORAGE_REPLICATION_FACTOR: Option<i64> = "offset.storage.replication.factor", REPLICATION;
 
     /// Topic of connector and task statuses; compacted.
     STATUS_STORAGE_TOPIC: Text = "status.storage.topic", Kind::NonEmpty, default "connect-status";
 
-    /// Partitions of the status topic when it is made.
+    /// Partitions of a new status topic.
     STATUS_STORAGE_PARTITIONS: i64 = "status.storage.partitions", PARTITIONS, default "5";
 
-    /// Replicas of the status topic when it is made; unset: up to 3.
+    /// Replication factor of a new status topic; unset: up to 3.
     STATUS_STORAGE_REPLICATION_FACTOR: Option<i64> = "status.storage.replication.factor", REPLICATION;
 
     /// Time between commits of source and sink offsets.
     OFFSET_FLUSH_INTERVAL_MS: Duration = "offset.flush.interval.ms", Kind::Integer(1, i64::MAX), default "60000";
 
-    /// Longest wait for a source's records before an offset commit is given up.
+    /// How long an offset commit waits for a source's records to be acknowledged.
     OFFSET_FLUSH_TIMEOUT_MS: Duration = "offset.flush.timeout.ms", Kind::Integer(1, i64::MAX), default "5000";
 
-    /// Time all tasks together have to stop.
+    /// Time for all tasks to shut down gracefully.
     TASK_SHUTDOWN_GRACEFUL_TIMEOUT_MS: Duration = "task.shutdown.graceful.timeout.ms", MILLIS, default "5000";
 
     /// Directories with connector libraries.
@@ -161,10 +161,10 @@ keys! {
     /// Whether S3 connectors without other credentials ask the machine's metadata service for those of its role.
     AWS_INSTANCE_METADATA: bool = "aws.instance.metadata", Kind::Boolean, default "false";
 
-    /// Longest look at one library of plugin.path at start.
+    /// Timeout for scanning one library of plugin.path at startup.
     PLUGIN_SCAN_TIMEOUT_MS: Duration = "plugin.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "10000";
 
-    /// Libraries of plugin.path that are not loaded since they hung; the daemon adds one itself and starts anew.
+    /// Libraries of plugin.path that are skipped because they hung; the daemon adds one itself and restarts.
     PLUGIN_PATH_HANGS: List = "plugin.path.hangs", Kind::List;
 
     /// Accepted for compatibility; JVM plugins are not loaded.
@@ -173,22 +173,22 @@ keys! {
         Kind::OneOf(&["only_scan", "service_load", "hybrid_warn", "hybrid_fail"]),
         default "hybrid_warn";
 
-    /// Longest call into a connector before it is given up.
+    /// Timeout of a call into a connector.
     PLUGIN_CALL_TIMEOUT_MS: Duration = "plugin.call.timeout.ms", Kind::Integer(1, i64::MAX), default "30000";
 
-    /// Threads lost in hanging plugin calls before new tasks are refused.
+    /// Number of threads stuck in plugin calls at which new tasks are rejected.
     PLUGIN_ABANDONED_THREADS_MAX: i64 = "plugin.abandoned.threads.max", Kind::Integer(0, 100_000), default "64";
 
-    /// Longest single call into a task before the task is failed and its thread left behind.
+    /// Timeout of one call into a task, after which the task fails and its thread is abandoned.
     TASK_CALL_TIMEOUT_MS: Duration = "task.call.timeout.ms", Kind::Integer(1, i64::MAX), default "300000";
 
-    /// Whether source connectors may set how their topics are made.
+    /// Whether source connectors may set how their topics are created.
     TOPIC_CREATION_ENABLE: bool = "topic.creation.enable", Kind::Boolean, default "true";
 
     /// Whether the topics that connectors use are recorded.
     TOPIC_TRACKING_ENABLE: bool = "topic.tracking.enable", Kind::Boolean, default "true";
 
-    /// Whether that record may be reset.
+    /// Whether a connector's recorded topics may be reset.
     TOPIC_TRACKING_ALLOW_RESET: bool = "topic.tracking.allow.reset", Kind::Boolean, default "true";
 
     /// Which client settings connectors may override.
@@ -203,22 +203,22 @@ keys! {
     /// Accepted for compatibility; a lost worker's tasks move when its session ends.
     SCHEDULED_REBALANCE_MAX_DELAY_MS: Duration = "scheduled.rebalance.max.delay.ms", MILLIS, default "0";
 
-    /// Silence of a worker after which other workers take its tasks.
+    /// Time without a heartbeat after which other workers take over a worker's tasks.
     SESSION_TIMEOUT_MS: Duration = "session.timeout.ms", MILLIS, default "6000";
 
     /// Time between heartbeats of a worker; at most a third of the session.
     HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "500";
 
-    /// Longest wait for all workers to join a rebalance.
+    /// Timeout for all workers to join a rebalance.
     REBALANCE_TIMEOUT_MS: Duration = "rebalance.timeout.ms", MILLIS, default "60000";
 
-    /// Whether tasks that failed for a passing cause are restarted by themselves.
+    /// Whether tasks that failed with a transient error restart automatically.
     RESTART_POLICY: Text = "restart.policy", Kind::OneOf(&["retry", "none"]), default "retry";
 
-    /// Wait before the first such restart; doubles with each further one.
+    /// Delay before the first automatic restart; it doubles with each further one.
     RESTART_BACKOFF_INITIAL_MS: Duration = "restart.backoff.initial.ms", Kind::Integer(1, i64::MAX), default "5000";
 
-    /// Longest wait before such a restart.
+    /// Maximum delay before an automatic restart.
     RESTART_BACKOFF_MAX_MS: Duration = "restart.backoff.max.ms", Kind::Integer(1, i64::MAX), default "300000";
 
     /// Names of the providers that placeholders in connector configurations may use.
@@ -242,6 +242,6 @@ keys! {
     FILE_ALLOWED_PATHS: List = "file.allowed.paths", Kind::List;
     /// Connector classes that may not run, by any name that connector.class accepts.
     CONNECTOR_CLASSES_DISABLED: List = "connector.classes.disabled", Kind::List;
-    /// Largest tasks.max of a connector.
+    /// Maximum tasks.max of a connector.
     TASKS_MAX_LIMIT: i64 = "tasks.max.limit", Kind::Integer(1, 100_000), default "1000";
 }

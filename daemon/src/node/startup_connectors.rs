@@ -1,0 +1,101 @@
+//! Applies the files of `node.connectors.dir` once the worker is ready.
+//!
+//! Every node of a cluster may have the same files: a connector that already matches its file is left alone. Validation may need a
+//! server that is still starting, so each connector is retried until it is accepted.
+
+use super::NodeError;
+use crate::{
+    cli::connector_files::{self, Definition, LoadError},
+    config::{Settings, keys},
+};
+use levada_backoff::Backoff;
+use levada_connect::{
+    herder::{HerderError, HerderHandle},
+    store::TargetState,
+    validate::RawConfig,
+};
+use levada_env::time::{self, Duration};
+use std::collections::BTreeMap;
+use tokio::task::JoinSet;
+
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    #[error(transparent)]
+    File(#[from] LoadError),
+    #[error(transparent)]
+    Herder(#[from] HerderError),
+}
+
+/// Reads the directory, so that a broken file stops the start before anything else happens.
+pub(super) fn load(settings: &Settings) -> Result<Vec<Definition>, NodeError> {
+    let Some(dir) = settings.get(keys::node::CONNECTORS_DIR) else { return Ok(Vec::new()) };
+    connector_files::load(&[dir.into()]).map_err(|error| NodeError::Config(format!("node.connectors.dir: {error}")))
+}
+
+/// Applies the definitions in the background. Dropping the result ends the attempts.
+pub(super) fn apply(definitions: Vec<Definition>, herder: &HerderHandle) -> JoinSet<()> {
+    definitions.into_iter().map(|definition| apply_until_accepted(definition, herder.clone())).collect()
+}
+
+async fn apply_until_accepted(definition: Definition, herder: HerderHandle) {
+    herder.view().wait_ready().await;
+    let (connector, file) = (&definition.name, &definition.origin);
+    let first = stored(&herder, connector);
+    for retries in 0..u32::MAX {
+        let current = stored(&herder, connector);
+        match apply_once(&definition, &herder, current.as_ref(), current != first).await {
+            Ok(()) | Err(ApplyError::Herder(HerderError::Stopped)) => return,
+            Err(ApplyError::Herder(HerderError::AlreadyExists(_) | HerderError::Conflict)) => {}
+            Err(error) => tracing::error!(connector, file, %error, "cannot apply the connector file; retrying"),
+        }
+        time::sleep(RETRY.delay(retries)).await;
+    }
+}
+
+/// `was_changed` says that another node or a user has written the connector since this node started. Their change stays.
+async fn apply_once(
+    definition: &Definition,
+    herder: &HerderHandle,
+    stored: Option<&RawConfig>,
+    was_changed: bool,
+) -> Result<(), ApplyError> {
+    let (connector, file) = (&definition.name, &definition.origin);
+    if was_changed && stored.is_none() {
+        return Ok(());
+    }
+    let wanted = definition.with_stored_secrets(stored)?;
+    match stored {
+        None => {
+            herder.create(connector, &wanted, definition.state.or(definition.initial_state)).await?;
+            tracing::info!(connector, file, "created the connector from its file");
+            return Ok(());
+        }
+        Some(stored) if values(stored) == values(&wanted) => {}
+        Some(_) if was_changed => {
+            tracing::warn!(connector, file, "the connector was changed since this node started; its file is skipped");
+            return Ok(());
+        }
+        Some(_) => {
+            herder.put_config(connector, &wanted).await?;
+            tracing::info!(connector, file, "updated the connector from its file");
+        }
+    }
+    match definition.state {
+        Some(TargetState::Started) => herder.resume(connector).await?,
+        Some(TargetState::Paused) => herder.pause(connector).await?,
+        Some(TargetState::Stopped) => herder.stop(connector).await?,
+        None => {}
+    }
+    Ok(())
+}
+
+fn stored(herder: &HerderHandle, name: &str) -> Option<RawConfig> {
+    Some(herder.view().describe(name)?.config.into_iter().map(|(key, value)| (key, Some(value))).collect())
+}
+
+/// A key with a null value is not stored.
+fn values(config: &RawConfig) -> BTreeMap<&str, &str> {
+    config.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))).collect()
+}
