@@ -105,8 +105,11 @@ impl Broker {
         progress: watch::Sender<String>,
     ) -> Result<Self, StartError> {
         let joins = config.join.is_some() && !LogManager::has_data(&env, &config.log_dir);
-        let step =
-            if joins { "this node waits for the cluster at node.join to admit it" } else { "this node opens its logs" };
+        let step = if joins {
+            "this node is waiting for the cluster at node.join to admit it"
+        } else {
+            "this node is opening its logs"
+        };
         progress.send_replace(step.to_owned());
         // Bound first: a taken port is told before anything is written. Clients that connect meanwhile wait.
         let bound = bind(&config).await?;
@@ -401,8 +404,9 @@ fn check_memory(config: &BrokerConfig, options: &LogManagerOptions) {
     tracing::warn!(
         budgets,
         memory,
-        "under load the broker may use more memory than this process may have, and the system would end it; lower queued.max.request.bytes, \
-         fetch.memory.bytes, tail.cache.bytes or append.queue.bytes, or give it more memory"
+        "under load the broker may use more memory than this process is allowed, and the system would kill it; \
+         lower queued.max.request.bytes, fetch.memory.bytes, tail.cache.bytes or append.queue.bytes, or give it \
+         more memory"
     );
 }
 
@@ -439,8 +443,8 @@ async fn find_place(
         (None, None) => return Ok(None),
         (None, Some(_)) if LogManager::has_data(env, &config.log_dir) => {
             let text = format!(
-                "{} has data of a node that is alone, and --join is for new nodes: start it without --join, and let the others join it; or join \
-                 with an empty data directory",
+                "{} holds the data of a standalone node, and --join is for new nodes: start it without --join, and \
+                 let the others join it; or join with an empty data directory",
                 config.log_dir.display()
             );
             return Err(StartError::Conflict(text));
@@ -449,7 +453,7 @@ async fn find_place(
     };
     let id = identity.place.broker_id;
     if let Some(given) = config.given("node.id").filter(|given| given.trim() != id.to_string()) {
-        let text = format!("node.id is {given}, and this data directory is that of node {id}: remove the key");
+        let text = format!("node.id is {given}, but this data directory belongs to node {id}: remove the key");
         return Err(StartError::Conflict(text));
     }
     config.node_id = id;

@@ -54,7 +54,7 @@ impl InProcessTransport {
             Answer::Response(response, _) => Ok(response),
             Answer::Nothing => Ok(ProduceResponse::default().into()),
             Answer::Disconnect => {
-                Err(TransportError::Protocol { api, cause: "the request was refused without an answer".to_owned() })
+                Err(TransportError::Protocol { api, cause: "the request was rejected without a response".to_owned() })
             }
         }
     }
@@ -73,7 +73,7 @@ async fn in_memory(mut response: FetchResponse) -> Result<FetchResponse, Transpo
         let RecordSet::External(external) = &*records else { continue };
         let failed = |cause: String| TransportError::Protocol { api: ApiKey::Fetch, cause };
         let file =
-            external.handle::<FileRecords>().ok_or_else(|| failed("records are somewhere unknown".to_owned()))?;
+            external.handle::<FileRecords>().ok_or_else(|| failed("records are in an unknown location".to_owned()))?;
         let chunks = file.log.materialise(ReadData::File(file.range.clone())).await;
         *records = RecordSet::Chunks(chunks.map_err(|error| failed(error.to_string()))?);
     }

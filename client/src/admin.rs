@@ -114,7 +114,7 @@ impl Admin {
         retrying(self.deadline, || metadata::topics(&*self.transport, &[], false, self.deadline)).await
     }
 
-    /// Values of a topic's configs; unknown keys are left out.
+    /// Values of a topic's configs; unknown keys are skipped.
     pub async fn topic_configs(&self, name: &str, keys: &[&str]) -> Result<Vec<(String, String)>, ClientError> {
         let resource = DescribeConfigsResource {
             resource_type: 2,

@@ -1,4 +1,4 @@
-//! One request, typed, with a deadline; and retries for what a broker can't answer just yet.
+//! One request, typed, with a deadline; and retries for what a broker can't serve yet.
 
 use crate::{ClientError, Transport};
 use levada_backoff::Backoff;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
-/// Sends `request` and takes its answer out of the response.
+/// Sends `request` and takes its response out of the response.
 pub async fn call<R: TypedRequest>(
     transport: &dyn Transport,
     request: R,

@@ -7,24 +7,24 @@ use std::time::Duration;
 /// A failed client call.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No answer came.
+    /// No response came.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// No answer within the deadline; whether the request was carried out is unknown.
-    #[error("{api} got no answer within {} ms", after.as_millis())]
+    /// No response within the deadline; whether the request was carried out is unknown.
+    #[error("{api} got no response within {} ms", after.as_millis())]
     Timeout {
         /// API.
         api: ApiKey,
         /// The deadline.
         after: Duration,
     },
-    /// The answer belongs to another API, or lacks what was asked about.
-    #[error("{api} was answered with something else")]
+    /// The response belongs to another API, or lacks what was asked about.
+    #[error("{api} got a response of another type")]
     WrongAnswer {
         /// API.
         api: ApiKey,
     },
-    /// The broker refused.
+    /// The broker rejected.
     #[error("{subject}: {}{}", code.name(), detail(message.as_ref()))]
     Refused {
         /// What it is about, for example `topic t`.
@@ -34,7 +34,7 @@ pub enum ClientError {
         /// The broker's own text.
         message: Option<String>,
     },
-    /// A record batch in an answer is damaged.
+    /// A record batch in a response is damaged.
     #[error("records of {topic}-{partition} are damaged at offset {offset}: {cause}")]
     CorruptRecords {
         /// Topic.
@@ -55,7 +55,7 @@ pub enum ClientError {
         partition: i32,
     },
     /// The log ends before the offset that its reader keeps itself.
-    #[error("{topic}-{partition} ends at offset {end}, and offset {offset} is to be read next")]
+    #[error("{topic}-{partition} ends at offset {end}, and offset {offset} is the next to read")]
     PastEnd {
         /// Topic.
         topic: String,

@@ -17,7 +17,7 @@ pub fn parse_jaas(text: &str) -> Result<JaasEntry, String> {
     let class = words.next().ok_or("it is empty")?;
     let flag = words.next().unwrap_or_default();
     if !["required", "requisite", "sufficient", "optional"].iter().any(|known| flag.eq_ignore_ascii_case(known)) {
-        return Err(format!("behind {class} must stand `required`"));
+        return Err(format!("{class} must be followed by `required`"));
     }
     let mut entry =
         JaasEntry { class: class.rsplit('.').next().unwrap_or_default().to_owned(), ..JaasEntry::default() };
@@ -41,7 +41,7 @@ pub fn parse_jaas(text: &str) -> Result<JaasEntry, String> {
     }
 }
 
-/// Words, quoted texts, `=` and `;`.
+/// Words, quoted strings, `=` and `;`.
 fn words(text: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut rest = text.chars().peekable();

@@ -21,7 +21,7 @@ pub struct Topic {
     pub internal: bool,
 }
 
-/// Looks topics up by name; missing ones are left out, or created where `create` and the broker
+/// Looks topics up by name; missing ones are skipped, or created where `create` and the broker
 /// allow it. An empty list asks for all topics.
 pub async fn topics(
     transport: &dyn Transport,

@@ -41,7 +41,7 @@ pub struct Committer {
 }
 
 /// What a group has committed, for the partitions asked about or, with `None`, for all. Partitions
-/// without a commit are left out. `names` gives the names of topic ids. Tries again while the coordinator moves or loads.
+/// without a commit are skipped. `names` gives the names of topic ids. Tries again while the coordinator moves or loads.
 pub async fn fetch(
     transport: &dyn Transport,
     group: &str,

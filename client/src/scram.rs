@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677): keys made of passwords, and the client's half of a login. The broker's half uses the same keys.
+//! SCRAM (RFC 5802, RFC 7677): keys made of passwords, and the client's half of the exchange. The broker's half uses the same keys.
 
 use std::num::NonZeroU32;
 
@@ -85,7 +85,7 @@ impl ScramMechanism {
     }
 }
 
-/// What a broker keeps of a password: enough to check a login, not enough to make one.
+/// What a broker keeps of a password: enough to verify a client, not enough to impersonate one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Hash function.
@@ -158,7 +158,7 @@ pub fn attribute(field: Option<&str>, name: char) -> Option<&str> {
 /// Most iterations that a broker may ask of this client: more would only hold it up.
 const MAX_ITERATIONS: u32 = 10_000_000;
 
-/// The client's half of one login.
+/// The client's half of one exchange.
 pub(crate) struct ScramClient<'a> {
     mechanism: ScramMechanism,
     password: &'a str,
@@ -178,7 +178,7 @@ impl<'a> ScramClient<'a> {
         format!("n,,{}", self.first_bare)
     }
 
-    /// The answer to the broker's first message.
+    /// The response to the broker's first message.
     pub(crate) fn second(&mut self, server_first: &str) -> Result<String, String> {
         let odd = || "the broker's first SCRAM message cannot be read".to_owned();
         let mut fields = server_first.split(',');
@@ -186,7 +186,7 @@ impl<'a> ScramClient<'a> {
         let salt = attribute(fields.next(), 's').and_then(|salt| BASE64_STANDARD.decode(salt).ok()).ok_or_else(odd)?;
         let iterations = attribute(fields.next(), 'i').and_then(|count| count.parse().ok()).ok_or_else(odd)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the broker's SCRAM nonce does not continue ours".to_owned());
+            return Err("the broker's SCRAM nonce does not begin with the client's nonce".to_owned());
         }
         if u32::from(iterations) > MAX_ITERATIONS {
             return Err(format!("the broker asks for {iterations} SCRAM iterations"));
@@ -206,7 +206,7 @@ impl<'a> ScramClient<'a> {
         let signature = attribute(server_final.split(',').next(), 'v');
         match signature.and_then(|signature| BASE64_STANDARD.decode(signature).ok()) {
             Some(signature) if same(&signature, &self.expected) => Ok(()),
-            _ => Err("the broker could not show that it knows the credential".to_owned()),
+            _ => Err("the broker could not prove that it knows the credential".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Logins and encryption of clients by Apache Kafka's keys: `security.protocol`, `sasl.*` and `ssl.*`.
+//! Authentication and encryption of clients by Apache Kafka's keys: `security.protocol`, `sasl.*` and `ssl.*`.
 
 use crate::jaas::parse_jaas;
 use crate::scram::ScramMechanism;
@@ -15,7 +15,7 @@ const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Larger files hold no certificates.
 const LARGEST_FILE: u64 = 16 << 20;
 
-/// Whether a key is one of a client's logins and encryption.
+/// Whether a key is one of a client's authentication and encryption.
 pub fn is_security_key(key: &str) -> bool {
     KEYS.contains(&key) || SSL_KEYS.contains(&key)
 }
@@ -25,12 +25,12 @@ pub fn is_security_key(key: &str) -> bool {
 pub struct ClientSecurity {
     /// Certificates, where connections are encrypted.
     pub tls: Option<Arc<ClientConfig>>,
-    /// Who logs in.
+    /// The credentials.
     pub login: Option<SaslCredentials>,
 }
 
 impl ClientSecurity {
-    /// Reads the keys, of which `get` gives the values, and the files that they name. The error names the key and the mend, and has no
+    /// Reads the keys, of which `get` gives the values, and the files that they name. The error names the key and the fix, and has no
     /// secret.
     pub fn from_keys(get: &dyn Fn(&str) -> Option<String>, disk: &dyn Disk) -> Result<Self, String> {
         let given = |key: &str| get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -71,7 +71,7 @@ fn login(given: &dyn Fn(&str) -> Option<String>) -> Result<SaslCredentials, Stri
     };
     match (user, password) {
         (Some(user), Some(password)) => Ok(SaslCredentials { mechanism, user, password }),
-        _ => Err("sasl.jaas.config has no username and password, which security.protocol asks for".to_owned()),
+        _ => Err("sasl.jaas.config has no username and password, which security.protocol requires".to_owned()),
     }
 }
 

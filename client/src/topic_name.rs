@@ -1,4 +1,4 @@
-//! Topics as requests and answers name them.
+//! Topics as requests and responses name them.
 
 use std::{collections::HashMap, hash::Hash, sync::Arc};
 use uuid::Uuid;
@@ -13,7 +13,7 @@ pub struct TopicName {
 }
 
 impl TopicName {
-    /// Whether an answer means this topic, by the name or the id that its version has.
+    /// Whether a response means this topic, by the name or the id that its version has.
     pub(crate) fn is(&self, name: &str, id: Uuid) -> bool {
         if name.is_empty() { self.id == id } else { *self.name == *name }
     }
@@ -43,7 +43,7 @@ mod tests {
         assert_eq!(grouped, [("b", vec![1, 3]), ("a", vec![2])]);
     }
 
-    /// Brokers without topic ids answer names alone; two topics whose ids are not known are not the same.
+    /// Brokers without topic ids return only names; two topics whose ids are not known are not the same.
     #[test]
     fn an_answer_is_matched_by_what_its_version_has() {
         let unknown_id = TopicName { name: "t".into(), id: Uuid::nil() };

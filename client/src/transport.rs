@@ -8,10 +8,10 @@ use levada_wire::{ApiKey, RequestKind, ResponseKind};
 ///
 /// A call hands its request over at the first poll of its future or before. Requests handed over in
 /// order are acted upon in that order where order matters (appends to one partition), also when
-/// several are in flight. Dropping the future gives up the answer, not the request: it may still be
+/// several are in flight. Dropping the future gives up the response, not the request: it may still be
 /// carried out (an append once submitted completes).
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request and waits for its answer. The transport has no deadline of its own; callers
+    /// Sends a request and waits for its response. The transport has no deadline of its own; callers
     /// have.
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>>;
 
@@ -22,7 +22,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
-/// A request that got no answer.
+/// A request that got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TransportError {
     /// The broker is shut down, or the transport was closed.
@@ -36,8 +36,8 @@ pub enum TransportError {
         /// Cause.
         cause: String,
     },
-    /// The broker refused the login.
-    #[error("login at {address} failed: {cause}")]
+    /// The broker rejected the credentials.
+    #[error("authentication at {address} failed: {cause}")]
     Login {
         /// Host and port.
         address: String,
@@ -45,12 +45,12 @@ pub enum TransportError {
         cause: String,
     },
     /// The broker does not serve any version of this API that we speak.
-    #[error("the broker does not serve {api} in a version that this client speaks")]
+    #[error("the broker does not support {api} in a version that this client supports")]
     Unsupported {
         /// API.
         api: ApiKey,
     },
-    /// Bytes that are no valid answer, or a request that can't be said in the broker's version.
+    /// Bytes that are not a valid response, or a request that can't be said in the broker's version.
     #[error("{api}: {cause}")]
     Protocol {
         /// API.
@@ -61,7 +61,7 @@ pub enum TransportError {
 }
 
 impl TransportError {
-    /// Whether the same request may get an answer later.
+    /// Whether the same request may get a response later.
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::Connection { .. })
     }

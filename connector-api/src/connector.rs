@@ -48,13 +48,13 @@ impl ConnectorContext {
         Self { name: name.into(), reconfigure: None }
     }
 
-    /// Of a runtime that divides the work anew whenever `ask` was called. It must not block.
+    /// Of a runtime that divides the work again whenever `ask` was called. It must not block.
     #[must_use]
     pub fn with_reconfiguration(self, ask: impl Fn() + Send + Sync + 'static) -> Self {
         Self { reconfigure: Some(Arc::new(ask)), ..self }
     }
 
-    /// Asks for new task configurations: the runtime calls `task_configs` soon, and starts anew the tasks whose
+    /// Asks for new task configurations: the runtime calls `task_configs` soon, and restarts the tasks whose
     /// configuration has changed. It may get lost while much else happens, so who needs it asks again.
     pub fn request_task_reconfiguration(&self) {
         if let Some(ask) = &self.reconfigure {
@@ -75,7 +75,7 @@ impl fmt::Debug for ConnectorContext {
     }
 }
 
-/// Answer to whether a source can be exactly-once with a given configuration (KIP-618).
+/// Whether a source can be exactly-once with a given configuration (KIP-618).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExactlyOnceSupport {
     /// It can.

@@ -19,7 +19,7 @@ pub enum ErrorKind {
 }
 
 /// A failure of a connector or task: what happened, with the key or file or row that it is about, and
-/// the mend where there is one. Never holds a secret (invariant 12).
+/// the fix where there is one. Never holds a secret (invariant 12).
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ConnectorError {
@@ -53,7 +53,7 @@ impl ConnectorError {
         Self::new(ErrorKind::Data, message)
     }
 
-    /// An error nothing mends by waiting.
+    /// An error nothing fixes by waiting.
     pub fn fatal(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Fatal, message)
     }

@@ -13,14 +13,14 @@ pub enum Severity {
     Stalled,
 }
 
-/// One thing that a task can't get past by itself: a database that does not answer, a file that is not there.
+/// One thing that a task can't get past by itself: a database that does not respond, a file that is not there.
 ///
 /// The text names the cause and what to do about it. People see it as it is: never a secret (invariant 12).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// How much of the work it holds up.
     pub severity: Severity,
-    /// Cause and mend in one line.
+    /// Cause and fix in one line.
     pub text: String,
 }
 
@@ -60,7 +60,7 @@ impl Problem {
         Self { severity: Severity::Stalled, text: text.into() }
     }
 
-    /// Keeps no more problems, and no more of their texts, than may be kept.
+    /// Keeps no more problems, and no more of their strings, than may be kept.
     pub fn bounded(mut problems: Vec<Self>) -> Vec<Self> {
         problems.truncate(MAX_PROBLEMS);
         for problem in &mut problems {
@@ -78,7 +78,7 @@ impl Problem {
     }
 
     /// The reverse of [`Problem::to_json`]. An unknown severity, of a later version, counts as [`Severity::Degraded`]; what
-    /// has no text is left out.
+    /// has no text is skipped.
     pub fn from_json(json: &Json) -> Vec<Self> {
         let one = |json: &Json| {
             let severity = json.get("severity").and_then(Json::as_str).and_then(Severity::of_name);

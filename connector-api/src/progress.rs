@@ -106,7 +106,7 @@ impl Progress {
         self
     }
 
-    /// As REST answers and the plugin ABI carry it.
+    /// As REST responses and the plugin ABI carry it.
     pub fn to_json(&self) -> Json {
         let item =
             |item: &ItemProgress| json!({ "name": item.name, "rows": item.rows.json(), "finished": item.finished });

@@ -121,4 +121,4 @@ def test_a_worker_without_the_right_to_its_transactional_id_goes_on_with_a_warni
     lines.write_lines(path, 0, 10)
     assert worker.rest.create(name, connect.file_source(path, name)).status == 201
     wait_for(lambda: positions(worker, name) == [path.stat().st_size], "the offset is committed", worker)
-    assert "goes on without transactions" in worker.log_tail(1000) and "TransactionalIdAuthorizationFailed" in worker.log_tail(1000)
+    assert "continues without transactions" in worker.log_tail(1000) and "TransactionalIdAuthorizationFailed" in worker.log_tail(1000)

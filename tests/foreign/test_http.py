@@ -128,7 +128,7 @@ def test_a_refused_record_is_a_dead_letter_and_the_others_go_on(daemons, scratch
     letter = admin.read_all(daemon.bootstrap, "refused")[1]
     headers = {name: value.decode() for name, value in letter.headers() if value}
     assert letter.value() == b"bad 100"
-    assert headers["__connect.errors.offset"] == "100" and "answers 422" in headers["__connect.errors.exception.message"], headers
+    assert headers["__connect.errors.offset"] == "100" and "responds with 422" in headers["__connect.errors.exception.message"], headers
     endpoint.stop()
 
 

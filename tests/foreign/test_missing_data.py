@@ -20,7 +20,7 @@ def metric(daemon, name):
 def test_new_and_missing_data_is_reported_and_required_data_stops_the_start(daemons):
     daemon = daemons()
     assert metric(daemon, "levada_log_new_cluster") == [1]
-    assert "a new cluster was made" in daemon.log_path.read_text()
+    assert "a new cluster was created" in daemon.log_path.read_text()
     producer = Producer({"bootstrap.servers": daemon.bootstrap})
     for _ in range(5):
         producer.produce("gone", b"x", partition=0)
@@ -40,5 +40,5 @@ def test_new_and_missing_data_is_reported_and_required_data_stops_the_start(daem
     daemon.spawn()
     assert daemon.process.wait(60) == 3
     daemon.process = None
-    assert "refuses to make a new cluster" in daemon.log_tail()
+    assert "forbids creating a new cluster" in daemon.log_tail()
     assert not daemon.data_dir.exists()

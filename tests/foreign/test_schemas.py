@@ -332,7 +332,7 @@ def test_a_registry_that_is_away_is_waited_for_and_no_record_is_skipped(daemons,
     elsewhere = {"value.converter": AVRO, "value.converter.schema.registry.url": f"http://127.0.0.1:{levada.free_port()},http://127.0.0.1:{port}",
                  "errors.tolerance": "all", "errors.retry.delay.max.ms": "500"}
     assert worker.create("in", connect.file_source(scratch / "in", topic, **elsewhere)).status == 201
-    worker.wait_for_stall("in", "schema registry does not answer", str(port))
+    worker.wait_for_stall("in", "schema registry does not respond", str(port))
     assert admin.end_offsets(daemon.bootstrap, topic) == {0: 0}
     other = daemons([f"schema.registry.listen=127.0.0.1:{port}"])
     assert values(daemon, f"http://127.0.0.1:{port}", topic, 2) == ["one", "two"]

@@ -46,7 +46,7 @@ def wait_until_spread(group, tasks):
 def starts(worker, name):
     """When the connector's owner started its tasks."""
     events = rest_of(worker).get(f"/v1/connectors/{name}/events").body["events"]
-    return [event for event in events if "task runs" in event.values()]
+    return [event for event in events if "task is running" in event.values()]
 
 
 def create_sources(worker, scratch, names):

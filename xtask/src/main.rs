@@ -10,7 +10,7 @@ use std::process::ExitCode;
 const USAGE: &str = "usage: cargo xtask TASK
 tasks:
   header  write connector-api/connector.h from the plugin interface's Rust structs
-  tidy    check the broker's layers, file sizes, headers, import circles, types spread over files
+  tidy    check the broker's layers, file sizes, headers, import circles, types spread over files, the docs' vocabulary
   wire    generate lib/wire/src/messages and lib/wire/src/schemas from the definitions inside Apache Kafka's jars (needs mvn and unzip)";
 
 fn main() -> ExitCode {

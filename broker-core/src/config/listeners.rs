@@ -98,7 +98,7 @@ pub fn inter_broker_listener<'a>(listeners: &[Endpoint], get: impl Fn(&str) -> &
         let (found, mend) = match named {
             Some(at) => (
                 Some(at).filter(fits),
-                format!("inter.broker.listener.name={name} has another protocol; remove one of the two keys"),
+                format!("inter.broker.listener.name={name} uses a different protocol; remove one of the two keys"),
             ),
             None => (
                 place_of(protocol).into_iter().chain(0..listeners.len()).find(fits),

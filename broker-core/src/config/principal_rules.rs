@@ -36,18 +36,18 @@ impl PrincipalRules {
                 let rule = rest
                     .strip_prefix("RULE:")
                     .ok_or_else(|| format!("{rest:?} begins with neither RULE: nor DEFAULT"))?;
-                let (pattern, behind) = part(rule).ok_or("a rule has no / behind its pattern")?;
-                let (replacement, behind) = part(behind).ok_or("a rule has no / behind its replacement")?;
+                let (pattern, behind) = part(rule).ok_or("a rule has no / after its pattern")?;
+                let (replacement, behind) = part(behind).ok_or("a rule has no / after its replacement")?;
                 let case = behind.chars().next().filter(|c| matches!(c, 'L' | 'U'));
                 let pattern = Regex::new(&format!("^(?:{pattern})$"))
-                    .map_err(|cause| format!("a pattern cannot be read: {cause}"))?;
+                    .map_err(|cause| format!("a pattern is invalid: {cause}"))?;
                 rules.push(Rule::Rewrite { pattern, replacement: groups(&replacement), case });
                 rest = if case.is_some() { behind.get(1..).unwrap_or_default() } else { behind };
             }
             rest = match rest.trim_start().strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if rest.trim().is_empty() => "",
-                None => return Err(format!("{rest:?} stands where a comma is expected")),
+                None => return Err(format!("expected a comma at {rest:?}")),
             };
         }
         if rules.is_empty() { Ok(Self::default()) } else { Ok(Self(rules)) }

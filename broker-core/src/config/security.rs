@@ -307,7 +307,7 @@ impl ListenerSecurity {
                 self.plain_users = users.collect();
                 if self.plain_users.is_empty() {
                     errors.push(
-                        "sasl.jaas.config for PLAIN has no accounts: it needs user_NAME=\"PASSWORD\". username and password are a client's"
+                        "sasl.jaas.config for PLAIN has no accounts: it needs user_NAME=\"PASSWORD\". username and password are client options"
                             .to_owned(),
                     );
                 }
@@ -316,7 +316,7 @@ impl ListenerSecurity {
             ("ScramLoginModule", "SCRAM-SHA-256" | "SCRAM-SHA-512") => {}
             ("OAuthBearerLoginModule", "OAUTHBEARER") => {
                 if entry.options.keys().any(|key| key.starts_with("unsecured")) {
-                    errors.push("sasl.jaas.config for OAUTHBEARER has unsecured options: such tokens are not signed, and refused".to_owned());
+                    errors.push("sasl.jaas.config for OAUTHBEARER has unsecured options: such tokens are not signed, and are rejected".to_owned());
                 }
             }
             (class, mechanism) => {
@@ -331,7 +331,7 @@ fn read_oauth(keys: &Lookup<'_>, jaas: &BTreeMap<String, String>, errors: &mut V
     let get = |key: &str| keys.of_mechanism(NAME, key).map(str::trim).filter(|text| !text.is_empty());
     let Some(url) = get("sasl.oauthbearer.jwks.endpoint.url") else {
         errors.push(
-            "sasl.oauthbearer.jwks.endpoint.url is missing: OAUTHBEARER checks tokens by the keys found there"
+            "sasl.oauthbearer.jwks.endpoint.url is missing: OAUTHBEARER verifies tokens with the keys at that URL"
                 .to_owned(),
         );
         return None;

@@ -17,7 +17,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::String,
         "fsync",
         Allowed::OneOf(&["fsync", "page-cache"]),
-        "When a record counts as safe: fsync waits for the disk, page-cache only for the operating system; with page-cache a power loss can lose acknowledged records.",
+        "When a record is durable: fsync waits for the disk, page-cache only for the operating system; with page-cache a power loss can lose acknowledged records.",
     ),
     key(
         "cleanup.policy",
@@ -66,7 +66,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::Long,
         "60000",
         Allowed::Range(0, MAX),
-        "How long a dropped file stays on disk before it is removed.",
+        "How long a deleted segment's file stays on disk before it is removed.",
     ),
     key(
         "flush.messages",
@@ -150,7 +150,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::String,
         "CreateTime",
         Allowed::OneOf(&["CreateTime", "LogAppendTime"]),
-        "Whose time a record carries: the producer's or the broker's at append.",
+        "Timestamp type of records: the producer's create time or the broker's append time.",
     ),
     key(
         "min.cleanable.dirty.ratio",
@@ -167,7 +167,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         "Shortest time a record stays uncompacted.",
     ),
     key("min.insync.replicas", KeyType::Int, "1", Allowed::Range(1, INT_MAX), "In-sync replicas needed for acks=all."),
-    key("preallocate", KeyType::Boolean, "false", Allowed::Any, "Reserve the space of a new segment at once."),
+    key("preallocate", KeyType::Boolean, "false", Allowed::Any, "Preallocate the file of a new segment."),
     key(
         "remote.storage.enable",
         KeyType::Boolean,
@@ -180,14 +180,14 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::Long,
         "-1",
         Allowed::Range(-1, MAX),
-        "Size above which the oldest segments of a partition go; -1 is no limit.",
+        "Size above which the oldest segments of a partition are deleted; -1 is no limit.",
     ),
     key(
         "retention.ms",
         KeyType::Long,
         "604800000",
         Allowed::Range(-1, MAX),
-        "Age after which segments go; -1 is no limit.",
+        "Age after which segments are deleted; -1 is no limit.",
     ),
     key(
         "segment.bytes",
@@ -208,7 +208,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::Long,
         "0",
         Allowed::Range(0, MAX),
-        "Random part taken off segment.ms so that segments do not roll together.",
+        "Maximum random jitter subtracted from segment.ms so that segments do not roll together.",
     ),
     key("segment.ms", KeyType::Long, "604800000", Allowed::Range(1, MAX), "Age at which a new segment is started."),
     key(
@@ -216,7 +216,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::Boolean,
         "false",
         Allowed::Any,
-        "Let a replica outside the in-sync set lead, at the price of losing records.",
+        "Allow a replica outside the ISR to become leader, at the risk of losing records.",
     ),
 ];
 

@@ -74,7 +74,7 @@ impl Inner {
                 let failed = self.write_failed("write", &error);
                 let cut = writer.cut_torn(&segment, position);
                 let error =
-                    cut.err().map_or(failed, |error| self.write_failed("cutting back after a failed write", &error));
+                    cut.err().map_or(failed, |error| self.write_failed("truncating after a failed write", &error));
                 answer(chunk.replies, Some(&error));
             }
         }

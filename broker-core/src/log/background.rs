@@ -47,7 +47,7 @@ async fn compact(manager: Arc<LogManager>) {
             () = ended => return,
         };
         if done.is_err() {
-            tracing::error!("compaction failed this time");
+            tracing::error!("compaction pass failed");
         }
         pause = if done.unwrap_or(false) { Duration::ZERO } else { CLEAN_EVERY };
     }
@@ -86,7 +86,7 @@ async fn tick_along(manager: Arc<LogManager>) {
             move || tick(&manager, count, retention, now)
         };
         if levada_env::disk::run(&*manager.env.disk, IoClass::Maintenance, work).await.is_err() {
-            tracing::error!("log maintenance failed this time");
+            tracing::error!("log maintenance pass failed");
         }
     }
 }

@@ -47,7 +47,7 @@ fn versioned_lines(text: &str) -> io::Result<Vec<&str>> {
     }
     let count: usize = lines.next().and_then(|count| count.parse().ok()).ok_or_else(|| damaged("no count"))?;
     let lines: Vec<&str> = lines.collect();
-    if lines.len() == count { Ok(lines) } else { Err(damaged("count does not fit the lines")) }
+    if lines.len() == count { Ok(lines) } else { Err(damaged("count does not match the number of lines")) }
 }
 
 /// Reads `0\nCOUNT\nTOPIC PARTITION OFFSET\n...`; missing is empty.
@@ -104,7 +104,7 @@ pub(super) fn read_topic_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<U
     match field("version") {
         Some("0") => {}
         Some(_) => return Err(damaged("unknown version")),
-        None => return Err(damaged("cut off before its version")),
+        None => return Err(damaged("truncated before its version")),
     }
     field("topic_id").and_then(decode_uuid).map(Some).ok_or_else(|| damaged("no topic id"))
 }

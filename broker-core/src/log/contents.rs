@@ -68,7 +68,7 @@ fn read_lines(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<String>>> {
             .then(|| lines.map(str::to_owned).collect())
     });
     if checked.is_none() {
-        tracing::warn!(path = %path.display(), "a list of what the log has to hold is damaged or of a newer release; it is made anew");
+        tracing::warn!(path = %path.display(), "a list of the log's expected contents is damaged or from a newer release; recreating it");
     }
     Ok(checked)
 }

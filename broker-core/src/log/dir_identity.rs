@@ -58,7 +58,7 @@ pub(super) fn open_dir(
         }
         let expected = cluster_id.get_or_insert_with(|| get("cluster.id"));
         if *expected != get("cluster.id") {
-            return Err(identity(format!("belongs to cluster {}, this node is of {expected}", get("cluster.id"))));
+            return Err(identity(format!("belongs to cluster {}, this node belongs to {expected}", get("cluster.id"))));
         }
         return Ok(OpenedDir { lock, directory_id: get("directory.id"), is_new: false });
     }
@@ -87,8 +87,8 @@ pub(super) fn open_dir(
     }
     tracing::warn!(
         path = %path.display(), cluster_id = cluster_id.as_deref().unwrap_or_default(),
-        "there was no data here, and a new cluster was made. If there should be data: stop Levada before clients write, and see whether the \
-         volume is mounted; node.require.data=true refuses to start without data"
+        "there was no data here, and a new cluster was created. If there should be data: stop Levada before \
+         clients write, and check that the volume is mounted; node.require.data=true prevents a start without data"
     );
     Ok(OpenedDir { lock, directory_id, is_new: true })
 }

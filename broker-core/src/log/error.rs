@@ -10,7 +10,7 @@ use levada_env::process::is_out_of_descriptors;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
     /// A read or truncation outside the log (OFFSET_OUT_OF_RANGE).
-    #[error("offset {offset} is outside the log, which reaches from {log_start_offset} to {log_end_offset}")]
+    #[error("offset {offset} is outside the log, which ranges from {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
         /// The offset asked for.
         offset: i64,
@@ -147,7 +147,7 @@ pub enum OpenError {
     Locked(PathBuf),
     /// There is no data where there has to be.
     #[error(
-        "there is no data in {}, and node.require.data=true refuses to make a new cluster; see whether the volume is mounted, or unset it for the first start", .0.display()
+        "there is no data in {}, and node.require.data=true forbids creating a new cluster; check that the volume is mounted, or unset it for the first start", .0.display()
     )]
     NoData(PathBuf),
     /// The system refuses.

@@ -25,7 +25,7 @@ impl Inner {
         let inner = Arc::clone(self);
         let delete = move || {
             if let Err(error) = inner.delete_old_segments() {
-                tracing::warn!(partition = %inner.topic_partition, %error, "no room could be made on the full disk");
+                tracing::warn!(partition = %inner.topic_partition, %error, "no space could be freed on the full disk");
             }
         };
         self.env.disk.submit(IoClass::Maintenance, Box::new(delete));

@@ -59,7 +59,7 @@ fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Res
     if let Err(error) = &end
         && disk.exists(&path(base, LOG_SUFFIX))
     {
-        tracing::error!(path = %swap.display(), %error, "a replacement is damaged, keeping what it was to replace");
+        tracing::error!(path = %swap.display(), %error, "a replacement is damaged, keeping the original segments");
         return Ok(());
     }
     // Where nothing else is left, even a damaged one is better: it is verified like any segment.

@@ -273,7 +273,7 @@ impl Loader<'_> {
             }
             Ok(end) => {
                 let recovery_point = self.known.recovery_point;
-                tracing::warn!(partition = %self.name, end, recovery_point, "log end does not fit the checkpoint, verifying the log");
+                tracing::warn!(partition = %self.name, end, recovery_point, "log end does not match the checkpoint, verifying the log");
                 Ok(None)
             }
             Err(error) if is_damage(&error) => {
@@ -342,7 +342,7 @@ pub(super) fn load_producers(
                 break;
             }
             Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "passing over a damaged producer snapshot");
+                tracing::warn!(path = %path.display(), reason, "skipping a damaged producer snapshot");
                 disk.remove_file(&path)?;
             }
         }

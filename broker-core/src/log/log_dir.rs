@@ -200,7 +200,7 @@ impl LogDir {
                 if !config.internal
                     && self.told_full.lock().take_if(|at| now.duration_since(*at) >= TELL_AGAIN).is_some()
                 {
-                    tracing::info!(dir = %self.path.display(), "there is disk space again, records are taken");
+                    tracing::info!(dir = %self.path.display(), "disk space is available again; accepting records");
                 }
                 return Ok(());
             }
@@ -253,8 +253,9 @@ impl LogDir {
             let (dir, reserve) = (self.path.display(), self.reserve);
             tracing::warn!(
                 %dir, reserve, refused,
-                "no disk space left beside the reserve, records are refused until there is some. Enlarge the disk, delete a topic, or empty a \
-                 topic with retention.ms=0; retention.bytes never deletes the newest segment of a partition"
+                "no disk space left except the reserve; records are rejected until space is freed. Enlarge the \
+                 disk, delete a topic, or empty a topic with retention.ms=0; retention.bytes never deletes the \
+                 newest segment of a partition"
             );
         }
         LogError::StorageFull { dir: Arc::clone(&self.path) }

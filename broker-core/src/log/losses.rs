@@ -96,11 +96,9 @@ impl Losses {
         }
         let Loss { partition, kind, from, to, path, cause } = &loss;
         let what = match kind {
-            LossKind::Missing => {
-                "records are missing; consumers pass over them, and their offsets are not given out again"
-            }
-            LossKind::Damaged => "records are damaged; consumers pass over them",
-            LossKind::Unreadable => "records cannot be read; consumers of them wait until the file is readable",
+            LossKind::Missing => "records are missing; consumers skip them, and their offsets are not reused",
+            LossKind::Damaged => "records are damaged; consumers skip them",
+            LossKind::Unreadable => "records cannot be read; their consumers wait until the file is readable",
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
         if found.len() < MOST || found.contains_key(&key) {

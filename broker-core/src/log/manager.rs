@@ -393,8 +393,9 @@ impl LogManager {
         );
         tracing::warn!(
             path = %to.display(), topic_id = %id, records = log.log_end_offset() - log.log_start_offset(), take_back,
-            "set aside a partition of a topic that the cluster's metadata does not know. Remove the directory when its records are not needed. To \
-             give them to a topic of the same name: make the topic, stop Levada, run the command in take_back, and start"
+            "set aside a partition of a topic that the cluster's metadata does not know. Remove the directory when \
+             its records are not needed. To give them to a topic of the same name: create the topic, stop Levada, \
+             run the command in take_back, and start"
         );
         log.run(IoClass::Maintenance, move |inner| rename_dir(inner, &to).and_then(|()| sync_names(inner))).await?
     }
@@ -402,7 +403,7 @@ impl LogManager {
     /// Takes away a replica that has lost records, to make room for a new copy. Its directory stays, with the suffix `-stray`.
     pub(crate) async fn set_aside_incomplete(&self, partition: &TopicPartition) -> Result<(), LogError> {
         let Some((log, to)) = self.take_away(partition, STRAY_SUFFIX) else { return Ok(()) };
-        tracing::warn!(%partition, path = %to.display(), "copying an incomplete replica again from its leader; remove the old directory once the copy is in sync");
+        tracing::warn!(%partition, path = %to.display(), "replicating an incomplete replica again from its leader; remove the old directory once the replica is in sync");
         log.run(IoClass::Maintenance, move |inner| rename_dir(inner, &to).and_then(|()| sync_names(inner))).await?
     }
 
@@ -430,7 +431,7 @@ impl LogManager {
             return Ok(());
         }
         let to = name_aside(&self.env, log_dir, partition, STRAY_SUFFIX);
-        tracing::warn!(path = %to.display(), "set aside what a former topic of the same name has left");
+        tracing::warn!(path = %to.display(), "set aside the data of an earlier topic of the same name");
         let renamed = disk.rename(&dir, &to).and_then(|()| disk.sync_dir(log_dir.path()));
         renamed.map_err(|error| log_dir.write_failed("setting a partition aside", &error))
     }

@@ -65,13 +65,13 @@ fn encode_extension(states: &ProducerStates, body: &mut Vec<u8>) {
 /// Reads a file; the error says what is wrong with it.
 pub(super) fn decode(bytes: &[u8]) -> Result<ProducerStates, &'static str> {
     let mut input = Input(bytes);
-    let short = "the snapshot is cut off";
+    let short = "the snapshot is truncated";
     if input.i16().ok_or(short)? != VERSION {
         return Err("the snapshot has an unknown version");
     }
     let crc = input.i32().ok_or(short)? as u32;
     if crc32c(input.0) != crc {
-        return Err("the snapshot's checksum does not fit");
+        return Err("the snapshot's checksum does not match");
     }
     let count = input.i32().ok_or(short)?;
     let mut states = ProducerStates::default();

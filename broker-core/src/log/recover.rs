@@ -78,7 +78,7 @@ impl Loader<'_> {
         }
         let mut dropped = segments.split_off(kept);
         for segment in &dropped {
-            tracing::error!(partition = %self.name, base_offset = segment.base_offset, bytes = segment.size(), "dropping a segment behind damage");
+            tracing::error!(partition = %self.name, base_offset = segment.base_offset, bytes = segment.size(), "dropping a segment that follows damaged data");
             let mut marked = Vec::new();
             segment.mark_deleted(&mut marked)?;
             for path in marked {
@@ -161,7 +161,7 @@ impl Loader<'_> {
         if walked.cut_at.is_some() {
             tracing::warn!(
                 partition = %self.name, base_offset = segment.base_offset, position = walked.end, bytes = segment.size() - walked.end,
-                next_offset = walked.next_offset, reason = %walked.reason, "cutting the log where it is not whole"
+                next_offset = walked.next_offset, reason = %walked.reason, "truncating the log at incomplete or damaged data"
             );
             segment.file()?.truncate(walked.end)?;
             segment.publish_size(walked.end);

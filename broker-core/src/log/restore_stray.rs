@@ -76,7 +76,7 @@ impl LogManager {
         let log_dir = &dir.context.log_dir;
         let to = log_dir.path().join(partition.dir_name());
         let renamed = self.env.disk.rename(&aside.path, &to).and_then(|()| self.env.disk.sync_dir(log_dir.path()));
-        renamed.map_err(|error| log_dir.write_failed("taking a partition back", &error))?;
+        renamed.map_err(|error| log_dir.write_failed("restoring a partition", &error))?;
         let loaded = load(&dir.context, partition.clone(), to.clone(), Checkpointed::default(), config, None);
         let log = loaded.inspect_err(|_| {
             // Under its old name nobody takes it for a new partition's.
@@ -84,7 +84,7 @@ impl LogManager {
         })?;
         tracing::warn!(
             %partition, from = %aside.path.display(), records = log.log_end_offset() - log.log_start_offset(),
-            "took a partition back into use that had been set aside"
+            "restored a partition that had been set aside"
         );
         self.partitions.write().insert(partition, log.clone());
         Ok(log)

@@ -350,7 +350,7 @@ impl Segment {
         }
         if let Err(error) = self.while_attached(|files| files.remove()) {
             // They are found to be useless again by whoever reads them next, and replaced when these are written.
-            tracing::debug!(path = %self.path(INDEX_SUFFIX).display(), %error, "cannot remove useless index files");
+            tracing::debug!(path = %self.path(INDEX_SUFFIX).display(), %error, "cannot remove unused index files");
         }
         Ok(rebuilt.indexes)
     }

@@ -54,7 +54,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
     /// The image the change was decided on is out of date: decide again.
-    #[error("metadata has moved on")]
+    #[error("metadata has changed in the meantime")]
     Conflict,
     /// The metadata log cannot be written.
     #[error("metadata log: {0}")]

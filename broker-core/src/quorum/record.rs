@@ -158,7 +158,7 @@ pub enum RecordError {
     #[error("metadata record is truncated")]
     Truncated,
     /// A text is not UTF-8.
-    #[error("metadata record has text that is not UTF-8")]
+    #[error("metadata record has a string that is not valid UTF-8")]
     NotText,
     /// It was written by a newer release.
     #[error(

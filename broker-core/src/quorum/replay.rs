@@ -103,7 +103,7 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
         let common = self.copied.len().min(self.content.len());
         if self.copied.get(..common) != self.content.get(..common) {
             // Someone put another metadata log in the place of the one that was copied.
-            tracing::warn!(from, to, "the metadata log is not the one that was here before; it is taken as it is");
+            tracing::warn!(from, to, "the metadata log differs from the one that was here before; using it as it is");
             self.image.offset = to;
             return Ok(());
         }
@@ -117,14 +117,18 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
         }
         lost.extend(self.pass_over(to));
         if lost.is_empty() {
-            tracing::error!(from, to, "records of the metadata log are damaged or gone; they were taken from its copy");
+            tracing::error!(
+                from,
+                to,
+                "records of the metadata log are damaged or gone; they were restored from its copy"
+            );
         } else {
             tracing::error!(
                 from,
                 to,
-                "records of the metadata log are damaged or gone, and its copy does not have them: topics, or settings of topics, may be \
-                 missing. Until the next start retention deletes nothing. Look at the topics and their settings, or restore the data directory \
-                 from a backup, before you start again"
+                "records of the metadata log are damaged or gone, and its copy does not have them: topics, or \
+                 settings of topics, may be missing. Until the next start retention deletes nothing. Check the \
+                 topics and their settings, or restore the data directory from a backup, before you start again"
             );
         }
         self.lost.extend(lost);

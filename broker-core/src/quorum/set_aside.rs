@@ -31,9 +31,10 @@ pub(crate) async fn restore_metadata_log(logs: &Arc<LogManager>, config: LogConf
         let (from, dir) = (aside.path.display(), name.dir_name());
         tracing::error!(
             set_aside = %from,
-            "an earlier metadata log of this cluster, with its topics, is set aside, and topics were made since. To go back to it: stop \
-             Levada, rename {dir} to {dir}.newer and {from} to {dir}, and start: its topics come back with their records, and topics made \
-             since are set aside. To keep what is now: remove {from}"
+            "an earlier metadata log of this cluster, with its topics, is set aside, and topics were created \
+             since. To go back to it: stop Levada, rename {dir} to {dir}.newer and {from} to {dir}, and start: its \
+             topics come back with their records, and topics created since are set aside. To keep the current \
+             state: remove {from}"
         );
         return Ok(());
     }

@@ -248,7 +248,7 @@ impl Worker {
     async fn seal(mut self) {
         let level = MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: CLUSTER_LEVEL };
         if let Err(error) = self.write(&[level]).await {
-            tracing::warn!(%error, "the metadata log of the single node can't be marked as left behind");
+            tracing::warn!(%error, "the metadata log of the single node can't be marked as superseded");
         }
     }
 

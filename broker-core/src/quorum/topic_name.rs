@@ -18,7 +18,7 @@ pub enum TopicNameError {
     #[error("topic name {0:?} has characters other than ASCII letters, digits, '.', '_' and '-'")]
     Characters(String),
     /// It is the metadata log's.
-    #[error("topic name {METADATA_TOPIC} is kept for the broker's own metadata log")]
+    #[error("topic name {METADATA_TOPIC} is reserved for the broker's metadata log")]
     Reserved,
 }
 

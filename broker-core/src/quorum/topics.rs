@@ -62,7 +62,7 @@ pub enum TopicChangeError {
     #[error("{0}")]
     Policy(String),
     /// It may still happen.
-    #[error("not done within the request's timeout")]
+    #[error("not completed within the request's timeout")]
     TimedOut,
     /// The metadata log refused.
     #[error(transparent)]
@@ -131,7 +131,7 @@ pub fn grow(
     let existing = topic.partitions.len() as i32;
     if topic.is_internal() {
         let text = format!(
-            "{name} keeps its {existing} partition(s): a group's offsets lie where the number of partitions says, and would not be found"
+            "{name} keeps its {existing} partition(s): the partition count determines where a group's offsets are stored, so they would not be found"
         );
         return Err(TopicChangeError::Partitions(text));
     }
@@ -253,7 +253,7 @@ fn check_count(image: &MetadataImage, count: usize) -> Result<(), TopicChangeErr
     }
     if image.partition_count() + count > MAX_PARTITIONS {
         let text = format!(
-            "{count} partitions beside the {} there are; at most {MAX_PARTITIONS} are allowed",
+            "{count} partitions in addition to the existing {}; at most {MAX_PARTITIONS} are allowed",
             image.partition_count()
         );
         return Err(TopicChangeError::Policy(text));
@@ -280,7 +280,7 @@ fn check_assignments<'a>(
             return refuse("all partitions must have the same number of replicas".to_owned());
         }
         if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-            return refuse(format!("partition {index} has a broker twice"));
+            return refuse(format!("partition {index} lists a broker twice"));
         }
         if let Some(unknown) = replicas.iter().find(|id| !image.brokers.contains_key(id)) {
             return refuse(format!("partition {index} is assigned to broker {unknown}, which does not exist"));

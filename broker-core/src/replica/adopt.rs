@@ -31,8 +31,8 @@ impl ReplicaManager {
                 let topics = topics.join(", ");
                 tracing::error!(
                     topics,
-                    "topics whose metadata was lost are known again by their directories; settings of their own are gone, and partitions that \
-                     never had a record"
+                    "topics whose metadata was lost were recovered from their directories; their configuration \
+                     overrides are lost, as are partitions that never had a record"
                 );
             }
             Err(error) => tracing::error!(%error, "topics whose metadata was lost stay unknown"),

@@ -84,7 +84,7 @@ impl Copied {
             }
             error => {
                 let partition = self.partition.log().topic_partition();
-                tracing::error!(%partition, %error, "what the leader has cannot be copied; it is tried again");
+                tracing::error!(%partition, %error, "cannot replicate the leader's records; retrying");
                 Retry::Disk
             }
         })
@@ -147,7 +147,7 @@ impl Copied {
             }
         }
         let end = log.truncate_to(offset).await?;
-        tracing::info!(partition = %log.topic_partition(), from = before, to = end, "cut the log to what its new leader has");
+        tracing::info!(partition = %log.topic_partition(), from = before, to = end, "truncated the log to match its new leader");
         self.partition.was_cut(end);
         Ok(())
     }
@@ -187,7 +187,7 @@ impl Copied {
         }
         let log = self.partition.log();
         let (from, end) = (log.log_start_offset(), log.log_end_offset());
-        tracing::warn!(partition = %log.topic_partition(), from, end, offset, "copying the partition anew from where its leader's log begins");
+        tracing::warn!(partition = %log.topic_partition(), from, end, offset, "replicating the partition again from its leader's log start offset");
         if offset < end {
             self.set_aside(from).await?;
         }

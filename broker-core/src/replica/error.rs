@@ -39,7 +39,7 @@ pub enum ReplicaError {
         wanted: usize,
     },
     /// This leader does not know yet how far the one before it was committed.
-    #[error("the new leader does not know yet how far the partition is committed")]
+    #[error("the new leader does not know the partition's high watermark yet")]
     OffsetNotAvailable,
     /// The batches break the rules.
     #[error(transparent)]

@@ -220,7 +220,7 @@ impl Fetcher {
             Some(transport) => transport.clone(),
             None => {
                 let connect = timeout(SILENCE, self.context.link.connect(self.leader));
-                connect.await.map_err(|_| "no connection in time".to_owned())?.map_err(|error| error.to_string())?
+                connect.await.map_err(|_| "connection timed out".to_owned())?.map_err(|error| error.to_string())?
             }
         };
         connection.transport = Some(transport.clone());
@@ -231,17 +231,17 @@ impl Fetcher {
             }
         }
         if durable.is_empty() {
-            return Err("the partitions to copy are not on disk here".to_owned());
+            return Err("the partitions to replicate are not on disk here".to_owned());
         }
         let request = self.request(&mut connection.session, &durable, hold);
         let call = timeout(HOLD + SILENCE, transport.call(request.into()));
         let answer = tokio::select! {
             biased;
-            answer = call => answer.map_err(|_| "no answer in time".to_owned())?,
+            answer = call => answer.map_err(|_| "no response in time".to_owned())?,
             () = self.news_beyond(round) => return Ok(None),
         };
         let answer = answer.map_err(|error: TransportError| error.to_string())?;
-        let ResponseKind::Fetch(answer) = answer else { return Err("an answer to something else".to_owned()) };
+        let ResponseKind::Fetch(answer) = answer else { return Err("a response to a different request".to_owned()) };
         match ErrorCode::from_code_or_unknown(answer.error_code) {
             ErrorCode::None => connection.session.answered(answer.session_id),
             // The leader has given the session's place to another: everything is said again.

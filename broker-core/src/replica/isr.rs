@@ -93,7 +93,7 @@ impl Partition {
 
     async fn change_isr(self: Arc<Self>, mut wanted: WantedIsr) {
         loop {
-            tracing::debug!(partition = %self.log.topic_partition(), isr = ?wanted.isr, "asking for another in-sync set");
+            tracing::debug!(partition = %self.log.topic_partition(), isr = ?wanted.isr, "requesting an ISR change");
             let answer = self.context.link.alter_isr(self.topic_id, self.index, wanted).await;
             let failed = matches!(answer, IsrAnswer::Lost | IsrAnswer::Ineligible);
             self.update(|state| state.answered(answer), None);

@@ -217,7 +217,7 @@ impl ReplicaManager {
         let is_known = |name: &TopicPartition, id| image.topic(name.topic()).is_some_and(|topic| Some(topic.id) == id);
         for name in self.logs.absent(is_known) {
             if let Err(error) = self.replica(TopicRef::Name(name.topic()), name.partition()).await {
-                tracing::error!(partition = %name, %error, "the directory of the partition is gone and cannot be made anew");
+                tracing::error!(partition = %name, %error, "the directory of the partition is missing and cannot be recreated");
             }
         }
     }
@@ -240,7 +240,7 @@ impl ReplicaManager {
                 Err(error) => Err(error.into()),
             };
             if let Err(error) = taken {
-                tracing::warn!(partition = %name, path = %path.display(), %error, "a partition that was set aside does not come back");
+                tracing::warn!(partition = %name, path = %path.display(), %error, "a partition that was set aside cannot be restored");
             }
         }
     }

@@ -86,7 +86,7 @@ impl Partition {
         }
         tracing::error!(
             partition = %self.log.topic_partition(), from = hole.start, to = hole.end,
-            "no other replica is in sync, so followers copy the partition without its lost records"
+            "no other replica is in sync, so followers replicate the partition without its lost records"
         );
         self.has_spread_hole.store(true, Ordering::Release);
         Ok(())

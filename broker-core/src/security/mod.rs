@@ -58,7 +58,7 @@ pub(crate) async fn renew_node_tls(disk: Arc<dyn Disk>, tls: Arc<ClientTls>, mut
     while timeout(LOOK_EVERY, stop.wait_for(|stop| *stop)).await.is_err() {
         let (files, renewing) = (disk.clone(), tls.clone());
         match run(&*disk, IoClass::Maintenance, move || renewing.renew(&|path| read(&*files, path))).await {
-            Ok(Ok(true)) => tracing::info!("the certificates for connections to other nodes were read again"),
+            Ok(Ok(true)) => tracing::info!("the certificates for connections to other nodes were reloaded"),
             Ok(Err(error)) => {
                 tracing::error!(
                     error,

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-/// Brokers answer a connection's requests in their order, so what may wait goes apart from what may not.
+/// Brokers respond to a connection's requests in their order, so what may wait goes apart from what may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
     /// Appends, in their order.
@@ -43,7 +43,7 @@ type Way = (Node, Arc<dyn Transport>);
 pub(super) struct Connections {
     client_id: String,
     ways: Mutex<HashMap<(i32, Lane), Way>>,
-    /// Whom to ask first what any broker can answer.
+    /// Whom to ask first what any broker can serve.
     preferred: AtomicI32,
 }
 

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// How long one broker may take to say who leads or coordinates while others could be asked.
 const LOOK_UP_PATIENCE: Duration = Duration::from_secs(1);
-/// How long an answer may be overdue before somebody else is asked whether its broker still has the say. Doubles each time.
+/// How long a response may be overdue before somebody else is asked whether its broker is still responsible. Doubles each time.
 const SILENCE: Duration = Duration::from_secs(1);
 /// The longest wait between two such questions.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ impl Cluster {
         known.or_else(|| self.shared.bootstrap.iter().find(|node| node.id == id).cloned())
     }
 
-    /// One call to one broker, from whose answer the view learns.
+    /// One call to one broker, from whose response the view learns.
     async fn ask(&self, broker: i32, request: RequestKind) -> Answer {
         let Some(node) = self.node(broker) else {
             // A look-up of another topic has dropped the broker. Without this, its partitions are never looked up again.
@@ -79,7 +79,7 @@ impl Cluster {
         answer
     }
 
-    /// Brokers to try for what any can answer: the one in this process alone, or the last that answered and then the others.
+    /// Brokers to try for what any can serve: the one in this process alone, or the last that responded and then the others.
     fn candidates(&self) -> Vec<i32> {
         if let Some(home) = self.shared.home {
             return vec![home];
@@ -100,7 +100,7 @@ impl Cluster {
             let asked = self.ask(*broker, request.clone());
             let answer = if next.is_some() && is_look_up(&request) {
                 let asked = time::timeout(LOOK_UP_PATIENCE, asked).await;
-                asked.unwrap_or_else(|_| Err(gone(*broker, "it did not answer in time")))
+                asked.unwrap_or_else(|_| Err(gone(*broker, "it did not respond in time")))
             } else {
                 asked.await
             };
@@ -120,7 +120,7 @@ impl Cluster {
         Err(failed)
     }
 
-    /// Asks every broker for its part. All are asked again while one can't answer, because others may have taken over its part.
+    /// Asks every broker for its part. All are asked again while one can't respond, because others may have taken over its part.
     async fn ask_each(&self, request: RequestKind) -> Answer {
         let end = Instant::now() + EACH_PATIENCE;
         loop {
@@ -278,7 +278,7 @@ impl Cluster {
                 answer = &mut asked => return answer,
                 moved = has_moved() => if moved {
                     self.shared.view.write().lost(broker);
-                    return Err(gone(broker, "it is silent, and another broker has taken its place"));
+                    return Err(gone(broker, "it does not respond, and another broker has replaced it"));
                 }
             }
             checks += 1;
@@ -291,7 +291,7 @@ fn gone(broker: i32, cause: &str) -> TransportError {
     TransportError::Connection { address: format!("broker {broker}"), cause: cause.to_owned() }
 }
 
-/// Whether a broker could not give its part of an answer just now.
+/// Whether a broker could not give its part of a response just now.
 fn lacks_a_part(answer: &Answer) -> bool {
     match answer {
         Ok(ResponseKind::ListGroups(answer)) => matches!(
@@ -363,7 +363,7 @@ async fn all<T>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
     running.into_iter().filter_map(|(_, result)| result).collect()
 }
 
-/// One answer out of several; the first failure fails all.
+/// One response out of several; the first failure fails all.
 fn merged(answers: Vec<Answer>) -> Answer {
     let answers: Vec<ResponseKind> = answers.into_iter().collect::<Result<_, _>>()?;
     routing::merge(answers).ok_or(TransportError::Closed)

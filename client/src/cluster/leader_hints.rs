@@ -31,7 +31,7 @@ struct Refusal {
     node: Option<Node>,
 }
 
-/// Takes in what an answer for partitions says of their leaders.
+/// Takes in what a response for partitions says of their leaders.
 pub(super) fn of_leaders(view: &RwLock<View>, answer: &ResponseKind) {
     let refusals = refusals(&view.read(), answer);
     if refusals.is_empty() {
@@ -107,7 +107,7 @@ fn name(view: &View, name: &str, id: uuid::Uuid) -> String {
     }
 }
 
-/// Whether a coordinator's answer says that it is none, or none any more.
+/// Whether a coordinator's response says that it is none, or none any more.
 pub(super) fn is_not_coordinator(answer: &ResponseKind) -> bool {
     let code = match answer {
         ResponseKind::JoinGroup(answer) => answer.error_code,

@@ -1,8 +1,8 @@
-//! A whole cluster as one [`Transport`]: each request goes to the broker that has to answer it.
+//! A whole cluster as one [`Transport`]: each request goes to the broker that must handle it.
 //!
-//! [`Cluster`] keeps a view of brokers, leaders and coordinators, which it learns from the answers that pass, and a connection
+//! [`Cluster`] keeps a view of brokers, leaders and coordinators, which it learns from the responses that pass, and a connection
 //! for each broker and kind of call. A request for partitions goes to their leaders, in parts where they have several; one for a
-//! group or a transaction goes to its coordinator; the rest goes to any broker that answers. What proves wrong (a refusal, a
+//! group or a transaction goes to its coordinator; the rest goes to any broker that responds. What proves wrong (a rejection, a
 //! broken connection, silence) is looked up again before the next request for it.
 //!
 //! A call is made once. Whether to make it again is its caller's matter, who knows what a repetition means: [`crate::Producer`],
@@ -31,7 +31,7 @@ pub type Dial = Arc<dyn Fn(&Node, &str) -> Arc<dyn Transport> + Send + Sync>;
 /// What clients of one cluster share.
 struct Shared {
     view: RwLock<View>,
-    /// One look-up at a time: whoever comes second finds the answer of the first.
+    /// One look-up at a time: whoever comes second finds the response of the first.
     looking_up: tokio::sync::Mutex<()>,
     /// Addresses given to start with, under negative ids.
     bootstrap: Vec<Node>,

@@ -17,7 +17,7 @@ const GROUP: i8 = 0;
 /// Kind of a transaction's coordinator.
 const TRANSACTION: i8 = 1;
 
-/// Who has to answer a request.
+/// Who must handle a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// Any broker.
@@ -26,7 +26,7 @@ pub(super) enum Target {
     Leaders,
     /// One coordinator.
     Coordinator(CoordinatorKey),
-    /// Every broker, for its own part of the answer.
+    /// Every broker, for its own part of the response.
     Each,
 }
 
@@ -199,7 +199,7 @@ fn deal<T, P>(
     parts
 }
 
-/// One answer out of those of the parts; an error of one whole part is kept.
+/// One response out of those of the parts; an error of one whole part is kept.
 pub(super) fn merge(answers: impl IntoIterator<Item = ResponseKind>) -> Option<ResponseKind> {
     let mut answers = answers.into_iter();
     let mut all = answers.next()?;

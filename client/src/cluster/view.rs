@@ -1,6 +1,6 @@
-//! What a client knows of a cluster: brokers, leaders, coordinators. Pure state, learned from the answers that pass.
+//! What a client knows of a cluster: brokers, leaders, coordinators. Pure state, learned from the responses that pass.
 //!
-//! An answer may be older than what is known, because brokers learn of a change one after another. So a leader gives way only to
+//! A response may be older than what is known, because brokers learn of a change one after another. So a leader gives way only to
 //! one of a later epoch, and what proved wrong is marked to be looked up before it is used again.
 
 use levada_wire::{ErrorCode, messages::metadata::MetadataResponse};
@@ -89,7 +89,7 @@ impl View {
         self.coordinators.remove(key);
     }
 
-    /// A leader that a broker named in its refusal (KIP-951). False if that is no news.
+    /// A leader that a broker named in its rejection (KIP-951). False if that is no news.
     pub(super) fn hint(&mut self, topic: &str, partition: i32, broker: i32, epoch: i32, node: Option<Node>) -> bool {
         if broker < 0 {
             return false;
@@ -114,14 +114,14 @@ impl View {
         }
     }
 
-    /// A broker does not answer: whatever it leads or coordinates may be elsewhere by now.
+    /// A broker does not respond: whatever it leads or coordinates may be elsewhere by now.
     pub(super) fn lost(&mut self, broker: i32) {
         let led = self.topics.iter().filter(|(_, topic)| topic.leaders.values().any(|leader| leader.broker == broker));
         self.doubtful.extend(led.map(|(name, _)| name.clone()));
         self.coordinators.retain(|_, coordinator| *coordinator != broker);
     }
 
-    /// Takes in an answer to Metadata.
+    /// Takes in a response to Metadata.
     pub(super) fn learn(&mut self, answer: &MetadataResponse) {
         if !answer.brokers.is_empty() {
             let node = |id, host: &str, port| (id, Node { id, host: host.to_owned(), port });

@@ -18,7 +18,7 @@ pub struct MemberSubscription {
     pub user_data: Bytes,
 }
 
-/// Members by id (ordered, so that every leader finds the same answer).
+/// Members by id (ordered, so that every leader finds the same result).
 pub type Members = BTreeMap<String, MemberSubscription>;
 
 /// What a member gets.

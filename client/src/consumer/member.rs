@@ -86,12 +86,12 @@ impl Consumer {
         self.waker.clone()
     }
 
-    /// The next event. Errors that a retry may mend are waited out within `max_wait`.
+    /// The next event. Errors that a retry may fix are waited out within `max_wait`.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Event, ClientError> {
         let deadline = Instant::now() + max_wait;
         match self.step(deadline).await {
             Err(error) if error.is_retriable() => {
-                tracing::debug!(group = self.options.group, %error, "consumer tries again");
+                tracing::debug!(group = self.options.group, %error, "consumer is retrying");
                 self.trouble = Some(error.to_string());
                 let wait = max_wait.min(Duration::from_millis(100));
                 self.wait(Instant::now() + wait).await;
@@ -223,7 +223,7 @@ impl Consumer {
     async fn load_topics(&mut self) -> Result<(), ClientError> {
         self.topics.load().await?;
         for topic in self.fetcher.rename(|topic| self.topics.id(topic)) {
-            tracing::warn!(group = self.options.group, %topic, "the topic was deleted and made again");
+            tracing::warn!(group = self.options.group, %topic, "the topic was deleted and recreated");
             self.replaced.push(topic);
         }
         Ok(())
@@ -319,7 +319,7 @@ impl Consumer {
         self.fetcher.set_paused(topic, partition, false)
     }
 
-    /// Joins anew with the next poll, so that the group divides its partitions again.
+    /// Rejoins with the next poll, so that the group divides its partitions again.
     pub fn rejoin(&mut self) {
         self.rejoins = true;
     }
@@ -330,7 +330,7 @@ impl Consumer {
         self.admin.list_offsets(partitions, timestamp, self.options.read_committed).await
     }
 
-    /// Stops or starts fetching; membership goes on.
+    /// Stops or starts fetching; membership continues.
     pub fn set_paused(&mut self, paused: bool) {
         self.paused = paused;
     }
@@ -340,7 +340,7 @@ impl Consumer {
         self.fetcher.positions().iter().map(Position::lag).sum()
     }
 
-    /// Records between the position of an owned partition and its end, as the last answer of its leader had it; `None` before the first one.
+    /// Records between the position of an owned partition and its end, as the last response of its leader had it; `None` before the first one.
     pub fn lag_of(&self, topic: &str, partition: i32) -> Option<i64> {
         let position = self.fetcher.positions().iter().find(|position| position.is(topic, partition))?;
         Some(position.end? - position.offset?)

@@ -74,7 +74,7 @@ impl ConsumerOptions {
     }
 }
 
-/// A consumer's place in its group. The group refuses a transaction's offsets when the consumer has lost that place.
+/// A consumer's place in its group. The group rejects a transaction's offsets when the consumer has lost that place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetadata {
     /// `group.id`.
@@ -127,7 +127,7 @@ pub struct Lost {
     pub partition: i32,
     /// Offset of the first one.
     pub from: i64,
-    /// Offset behind the last one, where reading goes on.
+    /// Offset behind the last one, where reading continues.
     pub to: i64,
 }
 

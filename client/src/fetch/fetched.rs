@@ -1,4 +1,4 @@
-//! Records out of one partition's answer, decompressed as they are delivered.
+//! Records out of one partition's response, decompressed as they are delivered.
 
 use crate::{ClientError, TopicName};
 use levada_wire::{

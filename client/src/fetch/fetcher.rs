@@ -1,7 +1,7 @@
 //! Fetches from a set of partitions and hands out what came, partition by partition.
 //!
 //! Each leader has a fetch of its own, so that one without records, or a broker that is silent, holds up no other. A fetch that is
-//! not answered when the caller's time is over goes on, and the next call finds its answer.
+//! not answered when the caller's time is over continues, and the next call finds its response.
 
 use super::{Left, Position, fetched::Fetched};
 use crate::{
@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-/// How much later than asked for an answer is waited for: brokers answer at the end of their wait.
+/// How much later than asked for a response is waited for: brokers respond at the end of their wait.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// What became of a fetch.
@@ -141,7 +141,7 @@ impl Fetcher {
         self.positions.iter().filter(|position| position.offset.is_none()).map(Position::key).collect()
     }
 
-    /// Gives positions without an offset the one at `timestamp`. Fails, and goes on to fail, when the log ends before where
+    /// Gives positions without an offset the one at `timestamp`. Fails, and continues to fail, when the log ends before where
     /// one was sought to.
     pub(crate) async fn look_up(&mut self, admin: &Admin, timestamp: i64) -> Result<(), ClientError> {
         let missing = self.missing();
@@ -167,7 +167,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Fetches from each leader that has no fetch under way, and takes in the first answers. `Ok(Some(_))` is the error of some
+    /// Fetches from each leader that has no fetch under way, and takes in the first responses. `Ok(Some(_))` is the error of some
     /// partition or leader; it comes again while it lasts.
     pub(crate) async fn fetch(
         &mut self,
@@ -202,7 +202,7 @@ impl Fetcher {
         Ok(failed)
     }
 
-    /// The data of an answer, as far as it is what is wanted still; gives the error of some partition.
+    /// The data of a response, as far as it is what is wanted still; gives the error of some partition.
     fn take_in(&mut self, asked: &[(Arc<str>, i32, i64)], answer: FetchResponse) -> Option<ClientError> {
         let mut failed = None;
         for topic in answer.responses {

@@ -1,5 +1,5 @@
 //! Reading partitions, in a group or outside: positions, fetch requests, and records out of their
-//! answers.
+//! responses.
 
 mod fetched;
 mod fetcher;

@@ -10,11 +10,11 @@ pub(crate) struct Position {
     pub(crate) partition: i32,
     /// The next offset to read; `None` until it is looked up.
     pub(crate) offset: Option<i64>,
-    /// High watermark or last stable offset of the last answer.
+    /// High watermark or last stable offset of the last response.
     pub(crate) end: Option<i64>,
     /// Whether its owner has said where to read, so that a log that ends before that is not the one it knows.
     pub(crate) sought: bool,
-    /// Where reading was to go on, once the broker has said that there is no such offset.
+    /// Where reading was to continue, once the broker has said that there is no such offset.
     pub(crate) left: Option<i64>,
     /// Where it was sought to, once the broker has said that there is no such offset.
     pub(crate) refused: Option<i64>,

@@ -24,7 +24,7 @@ pub struct ProducerOptions {
     /// `linger.ms`: how long a batch that is not full waits for more records. At 0 it goes when its partition has nothing in
     /// flight, so that records gather by themselves under load.
     pub linger: Duration,
-    /// Whether [`super::Producer::take_deliveries`] is called. Where it is not, a refusal is logged, and told by
+    /// Whether [`super::Producer::take_deliveries`] is called. Where it is not, a rejection is logged, and reported by
     /// [`super::Producer::finish`].
     pub deliveries: bool,
     /// `transactional.id`. With one, every record belongs to a transaction: see [`super::Producer::commit_transaction`]. A new producer

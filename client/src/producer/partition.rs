@@ -1,8 +1,8 @@
-//! The batches of one partition: sequences, order, and what an answer means. Pure state.
+//! The batches of one partition: sequences, order, and what a response means. Pure state.
 //!
 //! Sequences are counted in 64 bits here and cut to the wire's 31 when a batch is stamped. After any
-//! answer but an acknowledgement nothing new is submitted until all in flight is answered; then the
-//! unanswered batches go out again in their order. A broker refuses a batch that leaves a gap, so a
+//! response but an acknowledgement nothing new is submitted until all in flight is answered; then the
+//! unacknowledged batches go out again in their order. A broker rejects a batch that leaves a gap, so a
 //! later batch can't overtake an earlier one; but any sequence is a beginning for a producer that it
 //! does not know, so the first batch goes alone, and one that was appended above a gap of ours ends the
 //! producer.
@@ -52,7 +52,7 @@ impl Outcome {
     }
 }
 
-/// What an answer leads to.
+/// What a response leads to.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
     pub(super) finished: Option<(Batch, Result<i64, ClientError>)>,
@@ -70,7 +70,7 @@ pub(super) struct PartitionQueue {
     max_in_flight: usize,
     /// Nothing is submitted until nothing is in flight.
     draining: bool,
-    /// The lowest sequence that a refused batch has left unused.
+    /// The lowest sequence that a rejected batch has left unused.
     gap_at: Option<u64>,
     /// Up to where the broker has acknowledged; 0 while it may not know this producer.
     acked_to: u64,
@@ -133,7 +133,7 @@ impl PartitionQueue {
         self.in_flight.back()
     }
 
-    /// Closes the gap that a refused batch has left, once nothing is in flight.
+    /// Closes the gap that a rejected batch has left, once nothing is in flight.
     fn settle(&mut self) {
         self.draining = false;
         let Some(gap) = self.gap_at.take() else { return };
@@ -161,7 +161,7 @@ impl PartitionQueue {
         self.draining = false;
     }
 
-    /// Takes note of the answer to a batch in flight.
+    /// Takes note of the response to a batch in flight.
     pub(super) fn answered(&mut self, id: u64, outcome: Outcome) -> Answer {
         let Some(index) = self.in_flight.iter().position(|batch| batch.id == id) else { return Answer::default() };
         let Some(mut batch) = self.in_flight.remove(index) else { return Answer::default() };

@@ -1,4 +1,4 @@
-//! One Produce request: how it is made, sent, and what its answer means.
+//! One Produce request: how it is made, sent, and what its response means.
 
 use super::partition::Outcome;
 use crate::{

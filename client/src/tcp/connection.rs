@@ -1,4 +1,4 @@
-//! One connection: a write half used by the worker, and a reader task that matches answers.
+//! One connection: a write half used by the worker, and a reader task that matches responses.
 
 use super::TcpOptions;
 use super::sasl::{OpenError, SaslCredentials, log_in};
@@ -20,11 +20,11 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Largest answer that is taken (invariant 9).
+/// Largest response that is taken (invariant 9).
 const MAX_FRAME: usize = 256 * 1024 * 1024;
 /// Requests in flight on one connection.
 const MAX_IN_FLIGHT: usize = 1024;
-/// Bytes that an answer's buffer starts with; it grows as bytes arrive, not by the claimed length.
+/// Bytes that a response's buffer starts with; it grows as bytes arrive, not by the claimed length.
 const FIRST_READ: usize = 64 * 1024;
 
 /// Why requests fail when nobody says more.
@@ -34,7 +34,7 @@ const CLOSED: &str = "the connection was closed";
 type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Who waits for an answer.
+/// Who waits for a response.
 pub(super) struct Pending {
     pub(super) api: ApiKey,
     pub(super) version: i16,
@@ -51,14 +51,14 @@ pub(super) struct Connection {
     client_id: String,
     next_correlation_id: i32,
     request_timeout: Duration,
-    /// When to log in again.
+    /// When to re-authenticate.
     log_in_at: Option<Instant>,
     /// Ends the reader when dropped.
     _alive: oneshot::Sender<()>,
 }
 
 impl Connection {
-    /// Connects, asks what the broker serves, and logs in.
+    /// Connects, asks what the broker serves, and authenticates.
     pub(super) async fn open(address: &str, options: &TcpOptions) -> Result<Self, OpenError> {
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
@@ -89,7 +89,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Logs in again where the broker would soon end the session (KIP-368).
+    /// Re-authenticates where the broker would soon end the session (KIP-368).
     pub(super) async fn keep_login(&mut self, login: Option<&SaslCredentials>) -> Result<(), OpenError> {
         if let Some(login) = login.filter(|_| self.log_in_at.is_some_and(|at| at <= Instant::now())) {
             self.log_in_at = log_in(self, login).await?;
@@ -97,10 +97,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends a request and waits for its answer, while nobody else uses the connection.
+    /// Sends a request and waits for its response, while nobody else uses the connection.
     pub(super) async fn ask(&mut self, request: RequestKind) -> Result<ResponseKind, String> {
         let api = request.api_key();
-        let version = self.versions.choose(api).ok_or_else(|| format!("the broker does not serve {api}"))?;
+        let version = self.versions.choose(api).ok_or_else(|| format!("the broker does not support {api}"))?;
         let (answer, answered) = oneshot::channel();
         let expires = Instant::now() + self.request_timeout;
         self.send(&request, Pending { api, version, answer, expires }).await?;
@@ -130,7 +130,7 @@ impl Connection {
                 Err(_) => return Err(CLOSED.to_owned()),
             }
         }
-        Err("the broker does not answer ApiVersions".to_owned())
+        Err("the broker does not respond to ApiVersions".to_owned())
     }
 
     /// Whether the reader has given up.
@@ -158,7 +158,7 @@ impl Connection {
             tokio::select! {
                 written = time::timeout_at(expires, self.writer.write_all(&bytes)) => match written {
                     Ok(written) => written.map_err(|error| error.to_string())?,
-                    Err(_) => return Err("the peer takes no more".to_owned()),
+                    Err(_) => return Err("the peer accepts no more data".to_owned()),
                 },
                 // The reader has given up.
                 () = self.pending.closed() => return Err(CLOSED.to_owned()),
@@ -167,7 +167,7 @@ impl Connection {
         // TLS keeps what the socket did not take.
         match time::timeout_at(expires, self.writer.flush()).await {
             Ok(flushed) => flushed.map_err(|error| error.to_string()),
-            Err(_) => Err("the peer takes no more".to_owned()),
+            Err(_) => Err("the peer accepts no more data".to_owned()),
         }
     }
 }
@@ -185,8 +185,8 @@ async fn encrypt(
     Ok((Box::new(reader), Box::new(writer)))
 }
 
-/// Reads answers and hands each to the oldest waiting request. Failure policy: the first error, or an
-/// answer that is too late, ends it and fails all that wait.
+/// Reads responses and hands each to the oldest waiting request. Failure policy: the first error, or an
+/// response that is too late, ends it and fails all that wait.
 async fn read_answers(
     mut reader: ReadHalf,
     mut waiting: mpsc::Receiver<(i32, Pending)>,
@@ -197,7 +197,7 @@ async fn read_answers(
     while let Some((id, pending)) = waiting.recv().await {
         let read = time::timeout_at(pending.expires, read_frame(&mut reader));
         let frame = tokio::select! {
-            read = read => read.unwrap_or_else(|_| Err("no answer came in time".to_owned())),
+            read = read => read.unwrap_or_else(|_| Err("no response in time".to_owned())),
             _ = &mut dropped => Err(CLOSED.to_owned()),
         };
         let frame = match frame {
@@ -209,7 +209,7 @@ async fn read_answers(
             }
         };
         if split_correlation_id(&frame).ok() != Some(id) {
-            "answers are out of order".clone_into(&mut cause);
+            "responses are out of order".clone_into(&mut cause);
             fail(pending, &address, &cause);
             break;
         }
@@ -232,13 +232,13 @@ fn fail(pending: Pending, address: &str, cause: &str) {
 async fn read_frame(reader: &mut ReadHalf) -> Result<Bytes, String> {
     let size = reader.read_i32().await.map_err(|error| error.to_string())?;
     let size = usize::try_from(size).ok().filter(|size| *size <= MAX_FRAME);
-    let size = size.ok_or_else(|| "an answer's length is beyond the limit".to_owned())?;
+    let size = size.ok_or_else(|| "a response's length exceeds the limit".to_owned())?;
     let mut frame = BytesMut::with_capacity(size.min(FIRST_READ));
     let mut rest = reader.take(size as u64);
     while frame.len() < size {
         let read = rest.read_buf(&mut frame).await.map_err(|error| error.to_string())?;
         if read == 0 {
-            return Err("the connection was closed inside an answer".to_owned());
+            return Err("the connection was closed in the middle of a response".to_owned());
         }
     }
     Ok(frame.freeze())
@@ -264,7 +264,7 @@ mod tests {
     use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    /// Answers `count` requests of a connection, each Metadata with its request's first topic name.
+    /// Responds to `count` requests of a connection, each Metadata with its request's first topic name.
     async fn serve(stream: &mut TcpStream, count: usize) {
         for _ in 0..count {
             let size = stream.read_i32().await.unwrap();

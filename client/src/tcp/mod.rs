@@ -1,9 +1,9 @@
 //! A transport over TCP, for tests, benches and other processes.
 //!
 //! One background task owns the connection: it connects on the first request, negotiates versions,
-//! writes requests in the order they were handed over, and reads answers as they come (pipelined).
-//! When the connection breaks, every unanswered request fails with a retriable error, and the next
-//! request connects anew, with growing waits. A peer that is there no more but never said so breaks
+//! writes requests in the order they were handed over, and reads responses as they come (pipelined).
+//! When the connection breaks, every unacknowledged request fails with a retriable error, and the next
+//! request reconnects, with growing waits. A peer that is there no more but never said so breaks
 //! it too: when the oldest request is past its time, or the peer takes no more bytes for that long.
 //! It ends when the transport is dropped.
 
@@ -35,14 +35,14 @@ pub struct TcpOptions {
     pub client_id: String,
     /// How long a connection attempt, version negotiation included, may take.
     pub connect_timeout: Duration,
-    /// `request.timeout.ms`: how long an answer may take beyond what its request itself asks the broker
+    /// `request.timeout.ms`: how long a response may take beyond what its request itself asks the broker
     /// to wait.
     pub request_timeout: Duration,
     /// The first wait after a failed attempt; it doubles up to a second.
     pub reconnect_backoff: Duration,
     /// How connections are encrypted; not at all where there is none.
     pub tls: Option<Arc<ClientConfig>>,
-    /// Who logs in on every connection; nobody where the broker asks for no login.
+    /// The credentials of every connection; none if the broker requires no authentication.
     pub login: Option<SaslCredentials>,
 }
 
@@ -90,7 +90,7 @@ impl Transport for TcpTransport {
     }
 }
 
-/// How long a request asks the broker to wait before it answers.
+/// How long a request asks the broker to wait before it responds.
 fn own_wait(request: &RequestKind) -> Duration {
     let millis = match request {
         RequestKind::Produce(request) => request.timeout_ms,
@@ -147,7 +147,7 @@ impl Worker {
         if let Some(connection) = self.connection.as_mut().filter(|connection| !connection.is_broken()) {
             match connection.keep_login(login).await {
                 Ok(()) => return Ok(()),
-                Err(error) => tracing::debug!(address = self.address, ?error, "cannot log in again; connecting anew"),
+                Err(error) => tracing::debug!(address = self.address, ?error, "re-authentication failed; reconnecting"),
             }
         }
         self.connection = None;

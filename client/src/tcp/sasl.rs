@@ -33,7 +33,7 @@ impl SaslMechanism {
     }
 }
 
-/// Who logs in on every new connection.
+/// The credentials of every new connection.
 #[derive(Clone)]
 pub struct SaslCredentials {
     /// How.
@@ -45,13 +45,13 @@ pub struct SaslCredentials {
 }
 
 impl SaslCredentials {
-    /// A login by SCRAM-SHA-256.
+    /// Authentication by SCRAM-SHA-256.
     pub fn scram_sha_256(user: impl Into<String>, password: impl Into<String>) -> Self {
         let mechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
         Self { mechanism, user: user.into(), password: password.into() }
     }
 
-    /// A login by OAUTHBEARER, which needs no user name or password.
+    /// Authentication by OAUTHBEARER, which needs no user name or password.
     pub fn oauth_bearer(tokens: Arc<dyn TokenSource>) -> Self {
         Self { mechanism: SaslMechanism::OAuthBearer(tokens), user: String::new(), password: String::new() }
     }
@@ -67,7 +67,7 @@ impl std::fmt::Debug for SaslCredentials {
 /// Why a connection could not be opened.
 #[derive(Debug)]
 pub(super) enum OpenError {
-    /// The broker refused the login: trying again changes nothing.
+    /// The broker rejected the credentials: trying again changes nothing.
     SaslCredentials(String),
     /// Anything else.
     Other(String),
@@ -79,7 +79,7 @@ impl From<String> for OpenError {
     }
 }
 
-/// Logs in; gives when to do so again, where the broker says that the session ends.
+/// Authenticates; returns when to do so again, where the broker says that the session ends.
 pub(super) async fn log_in(connection: &mut Connection, login: &SaslCredentials) -> Result<Option<Instant>, OpenError> {
     let name = login.mechanism.name();
     let handshake = SaslHandshakeRequest { mechanism: name.to_owned() };
@@ -87,10 +87,14 @@ pub(super) async fn log_in(connection: &mut Connection, login: &SaslCredentials)
         ResponseKind::SaslHandshake(answer) if answer.error_code == 0 => {}
         ResponseKind::SaslHandshake(answer) if answer.error_code == ErrorCode::UnsupportedSaslMechanism.code() => {
             let enabled = answer.mechanisms.join(", ");
-            return Err(OpenError::SaslCredentials(format!("the broker does not take {name}; it takes {enabled}")));
+            return Err(OpenError::SaslCredentials(format!(
+                "the broker does not support {name}; it supports {enabled}"
+            )));
         }
         ResponseKind::SaslHandshake(answer) if answer.error_code == ErrorCode::IllegalSaslState.code() => {
-            return Err(OpenError::SaslCredentials("the broker takes no logins on this listener".to_owned()));
+            return Err(OpenError::SaslCredentials(
+                "the broker does not use SASL authentication on this listener".to_owned(),
+            ));
         }
         _ => return Err(unexpected(ApiKey::SaslHandshake)),
     }
@@ -118,7 +122,7 @@ pub(super) async fn log_in(connection: &mut Connection, login: &SaslCredentials)
             let (refusal, lifetime_ms) = authenticate(connection, token.first_message()).await?;
             // The broker answers a good token with nothing, and a bad one with the reason (RFC 7628).
             if !refusal.is_empty() {
-                return Err(OpenError::SaslCredentials(format!("the broker refuses the token: {refusal}")));
+                return Err(OpenError::SaslCredentials(format!("the broker rejects the token: {refusal}")));
             }
             lifetime_ms
         }
@@ -142,5 +146,5 @@ async fn authenticate(connection: &mut Connection, token: String) -> Result<(Str
 }
 
 fn unexpected(api: ApiKey) -> OpenError {
-    OpenError::Other(format!("{api} was answered with something else"))
+    OpenError::Other(format!("{api} got a response of another type"))
 }

@@ -1,15 +1,15 @@
-//! Tokens for logins by OAUTHBEARER (RFC 7628, KIP-255). The client's owner says where they come from.
+//! Tokens for authentication by OAUTHBEARER (RFC 7628, KIP-255). The client's owner says where they come from.
 
 use crate::BoxFuture;
 use std::fmt::{self, Write as _};
 
-/// Gives the token for each login. Connections ask often, so a source keeps its token for as long as that is valid.
+/// Gives the token for each authentication. Connections ask often, so a source keeps its token for as long as that is valid.
 pub trait TokenSource: fmt::Debug + Send + Sync {
     /// A token that is valid now.
     fn token(&self) -> BoxFuture<'_, Result<Token, TokenError>>;
 }
 
-/// What a login sends.
+/// What the client sends to authenticate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     /// The token itself.
@@ -18,10 +18,10 @@ pub struct Token {
     pub extensions: Vec<(String, String)>,
 }
 
-/// Why there is no token. The texts hold no secret.
+/// Why there is no token. The messages hold no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// The issuer refuses the client: trying again changes nothing.
+    /// The issuer rejects the client: trying again changes nothing.
     #[error("{0}")]
     Refused(String),
     /// A later try may work.
@@ -37,7 +37,7 @@ impl fmt::Debug for Token {
 }
 
 impl Token {
-    /// The client's first message of a login.
+    /// The client's first message of an exchange.
     pub(super) fn first_message(&self) -> String {
         let mut message = format!("n,,\x01auth=Bearer {}\x01", self.value);
         for (name, value) in &self.extensions {

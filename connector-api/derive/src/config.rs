@@ -70,7 +70,7 @@ fn rules(input: &DeriveInput) -> Result<Vec<Path>> {
     for attribute in input.attrs.iter().filter(|attribute| attribute.path().is_ident("config")) {
         attribute.parse_nested_meta(|meta| {
             if !meta.path.is_ident("rule") {
-                return Err(meta.error("the struct knows `rule = function` only"));
+                return Err(meta.error("the struct accepts only `rule = function`"));
             }
             rules.push(meta.value()?.parse()?);
             Ok(())

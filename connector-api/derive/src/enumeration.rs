@@ -29,7 +29,7 @@ fn text(variant: &Variant) -> Result<String> {
     for attribute in variant.attrs.iter().filter(|attribute| attribute.path().is_ident("config")) {
         attribute.parse_nested_meta(|meta| {
             if !meta.path.is_ident("name") {
-                return Err(meta.error("a variant knows `name = \"...\"` only"));
+                return Err(meta.error("a variant accepts `name = \"...\"` only"));
             }
             given = Some(meta.value()?.parse::<LitStr>()?.value());
             Ok(())

@@ -13,7 +13,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// Each field is a key. Its doc comment is the key's documentation; its type decides Connect's type
 /// (`String`, `bool`, `i16`, `i32`, `i64`, `f64`, `Duration` for milliseconds, `Vec<String>`,
 /// `Secret`, an enum with `ConfigEnum`, or an `Option` of one of them). A field that has no default
-/// and is no `Option` is required.
+/// and is not an `Option` is required.
 ///
 /// | attribute | meaning |
 /// | --- | --- |

@@ -12,7 +12,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// Runs `body` and puts its answer, or the text of its error or panic, into `out`.
+/// Runs `body` and puts its result, or the text of its error or panic, into `out`.
 ///
 /// # Safety
 /// `out` is null or points to a buffer that may be written; what it held needs no release.

@@ -93,7 +93,7 @@ extern \"C\" {
 ";
 
 const STATUSES: &str = "
-/* What calls answer. On LEVADA_OK `out` holds the answer, else an error text: the message, then after a
+/* What calls return. On LEVADA_OK `out` holds the result, else an error string: the message, then after a
  * zero byte each the causes underneath. CONFIG: the configuration is wrong. RETRIABLE: the same call may
  * work later. DATA: the input can't be handled. FATAL: anything else. CANCELLED: the task was asked to stop. */
 #define LEVADA_OK 0

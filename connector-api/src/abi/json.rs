@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// What can't be read as what it should be.
 fn misfit(what: &str) -> ConnectorError {
-    ConnectorError::fatal(format!("the other side of the plugin interface gave {what} in a form that can't be read"))
+    ConnectorError::fatal(format!("the other side of the plugin interface returned {what} in an unreadable form"))
 }
 
 /// Reads JSON of any bytes; no bytes are `empty`.
@@ -24,7 +24,7 @@ pub fn bytes(value: &Json) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// A configuration as a JSON object of texts.
+/// A configuration as a JSON object of strings.
 pub fn of_config(config: &Config) -> Json {
     Json::Object(config.iter().map(|(key, value)| (key.clone(), json!(value))).collect())
 }
@@ -209,12 +209,12 @@ pub fn of_key_errors(errors: &[KeyError]) -> Json {
 
 /// Reads [`of_key_errors`].
 pub fn to_key_errors(value: &Json) -> Result<Vec<KeyError>> {
-    let list = value.as_array().ok_or_else(|| misfit("what is wrong with a configuration"))?;
+    let list = value.as_array().ok_or_else(|| misfit("the errors of a configuration"))?;
     let error = |value: &Json| {
         let (key, message) = (text(value, "key"), text(value, "message"));
         key.zip(message).map(|(key, message)| KeyError { key, message })
     };
-    list.iter().map(|value| error(value).ok_or_else(|| misfit("what is wrong with a key"))).collect()
+    list.iter().map(|value| error(value).ok_or_else(|| misfit("the errors of a key"))).collect()
 }
 
 /// Pairs of partition and offset.

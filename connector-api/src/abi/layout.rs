@@ -9,7 +9,7 @@ use std::ffi::c_void;
 
 /// First eight bytes of the entry: `LEVADA` and two bytes that no text has.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
-/// The ABI's major version; a library with another one is refused. It stays 0 until a second placement
+/// The ABI's major version; a library with another one is rejected. It stays 0 until a second placement
 /// and a connector other than the file connectors have used it.
 pub const ABI_MAJOR: u16 = 0;
 /// The ABI's minor version; it grows with each addition at the end of a struct.
@@ -22,7 +22,7 @@ pub const KIND_SOURCE: u32 = 1;
 /// [`Connector::kind`] of a sink.
 pub const KIND_SINK: u32 = 2;
 
-/// What a call answers: 0, or how it failed, and maybe why ([`super::status`]).
+/// What a call returns: 0, or how it failed, and maybe why ([`super::status`]).
 pub type Status = i32;
 
 /// A `*const T` inside an array of pointers.
@@ -71,7 +71,7 @@ abi_struct! {
         /// Name of the connector; valid until `release`.
         connector: Slice,
     } calls {
-        /// Committed offsets. `partitions`: JSON array of source partitions. Answer: JSON array of as many
+        /// Committed offsets. `partitions`: JSON array of source partitions. Result: JSON array of as many
         /// offsets, null where there is none.
         offsets(handle: *mut c_void, partitions: Slice, out: *mut Buffer) -> i32;
         /// 1 once the task shall stop, 0 before. Long calls ask at least each 100 ms.
@@ -92,7 +92,7 @@ abi_struct! {
         /// [partition, offset] or null}; one without a text only tells a position.
         take_signals(handle: *mut c_void, out: *mut Buffer) -> i32;
         /// May be missing (minor version 6). What keeps the task from its work although no call fails: JSON array of
-        /// {"severity": "note", "degraded" or "stalled", "text": cause and mend}. It stands in the connector's health until
+        /// {"severity": "note", "degraded" or "stalled", "text": cause and fix}. It stands in the connector's health until
         /// the next call replaces it; an empty array says that all is well.
         problems(handle: *mut c_void, problems: Slice) -> ();
     }
@@ -120,24 +120,24 @@ abi_struct! {
         release(handle: *mut c_void) -> ();
         /// May be missing (minor version 2). Hands a record that can't be written to the connector's error handling:
         /// `record` is a sink batch of that record, `status` and `text` say how it failed, as a call of the task would.
-        /// With 0 the record counts as handled; another status, with its text in `out`, is for `put` to answer.
+        /// With 0 the record counts as handled; another status, with its text in `out`, is for `put` to return.
         report(handle: *mut c_void, record: Slice, status: i32, text: Slice, out: *mut Buffer) -> i32;
         /// May be missing (minor version 2). Tells how far the task has come: JSON object {"phase", "tables", "rows",
         /// "eta_ms", "lag_ms", "lag_bytes", "items"}, each of them optional (docs/reference/plugin-abi.md).
         progress(handle: *mut c_void, progress: Slice) -> ();
-        /// May be missing (minor version 3). To be called in `open` only: reading goes on at `offset` in a partition that
+        /// May be missing (minor version 3). To be called in `open` only: reading continues at `offset` in a partition that
         /// the call gives to the task, whatever its group has committed, once `open` returns 0. Another status than 0,
-        /// with its text in `out`, refuses.
+        /// with its text in `out`, rejects.
         seek(handle: *mut c_void, topic: Slice, partition: i32, offset: i64, out: *mut Buffer) -> i32;
         /// May be missing (minor version 5). Waits until the records that were reported, and those that a converter or
-        /// transform refused, are safe in the dead letter queue. A sink that keeps its offsets itself calls it before it
-        /// writes one that is past them; another status than 0, with its text in `out`, is for the task to answer.
+        /// transform rejected, are safe in the dead letter queue. A sink that keeps its offsets itself calls it before it
+        /// writes one that is past them; another status than 0, with its text in `out`, is for the task to return.
         flush_reports(handle: *mut c_void, out: *mut Buffer) -> i32;
         /// May be missing (minor version 6). As the source's.
         problems(handle: *mut c_void, problems: Slice) -> ();
         /// May be missing (minor version 6). The id of a topic that the task reads, as text; no bytes where it is not known.
         /// A topic that is deleted and made again has another: a sink that keeps its offsets itself keeps the id with them,
-        /// and refuses in `open` to go on in another topic.
+        /// and fails in `open` if the topic is another one.
         topic_id(handle: *mut c_void, topic: Slice, out: *mut Buffer) -> i32;
     }
 
@@ -148,7 +148,7 @@ abi_struct! {
         /// Zero.
         reserved: u32,
     } calls {
-        /// First call. `config`: JSON object of texts.
+        /// First call. `config`: JSON object of strings.
         start(task: *mut c_void, context: *const SourceContext, config: Slice, out: *mut Buffer) -> i32;
         /// Next records, as a source batch. Waits for some, but not much longer than `max_wait_ms`. No bytes
         /// at all mean: none yet.
@@ -170,7 +170,7 @@ abi_struct! {
         /// Zero.
         reserved: u32,
     } calls {
-        /// First call. `config`: JSON object of texts.
+        /// First call. `config`: JSON object of strings.
         start(task: *mut c_void, context: *const SinkContext, config: Slice, out: *mut Buffer) -> i32;
         /// May be null. Partitions gained and held: JSON object {"added": [{"topic", "partition", "offset" or
         /// null, "metadata"}], "owned": [{"topic", "partition"}]}.
@@ -178,10 +178,10 @@ abi_struct! {
         /// Takes a sink batch. The task may keep the buffer by copying the struct and setting the original to
         /// zeros; otherwise the caller releases it.
         put(task: *mut c_void, batch: *mut Buffer, out: *mut Buffer) -> i32;
-        /// Makes durable what was put. `consumed`: JSON array of {"topic", "partition", "offset"}. Answer: JSON
+        /// Makes durable what was put. `consumed`: JSON array of {"topic", "partition", "offset"}. Result: JSON
         /// array of {"topic", "partition", "offset", "metadata"} to commit; no bytes commit nothing.
         pre_commit(task: *mut c_void, consumed: Slice, out: *mut Buffer) -> i32;
-        /// May be null. The answer of the last `pre_commit` is committed.
+        /// May be null. The result of the last `pre_commit` is committed.
         committed(task: *mut c_void, out: *mut Buffer) -> i32;
         /// May be null. Partitions taken away: JSON array of {"topic", "partition"}. With `lost` 1 they belong to
         /// another owner already.
@@ -205,7 +205,7 @@ abi_struct! {
         /// First argument of the calls.
         handle: *mut c_void,
     } calls {
-        /// Asks for `task_configs` soon; then tasks whose configuration has changed start anew. Returns at once. It may get
+        /// Asks for `task_configs` soon; then tasks whose configuration has changed restart. Returns at once. It may get
         /// lost while much else happens, so who needs it asks again.
         request_task_reconfiguration(handle: *mut c_void) -> ();
         /// Gives the context back; nothing of it may be used after that.
@@ -230,9 +230,9 @@ abi_struct! {
         info(out: *mut Buffer) -> i32;
         /// Makes an instance.
         create(connector: *mut *mut c_void, out: *mut Buffer) -> i32;
-        /// Starts it. `config`: JSON object of texts, accepted by the keys and by `validate`.
+        /// Starts it. `config`: JSON object of strings, accepted by the keys and by `validate`.
         start(connector: *mut c_void, name: Slice, config: Slice, out: *mut Buffer) -> i32;
-        /// Task configurations: JSON array of objects of texts, at most `max_tasks`.
+        /// Task configurations: JSON array of objects of strings, at most `max_tasks`.
         task_configs(connector: *mut c_void, max_tasks: u32, out: *mut Buffer) -> i32;
         /// Makes a task, not started.
         create_task(connector: *mut c_void, task: *mut *mut c_void, out: *mut Buffer) -> i32;
@@ -245,7 +245,7 @@ abi_struct! {
         /// May be null, then no. Sources: 1 into `supported` when exactly-once works with `config`.
         exactly_once(connector: *mut c_void, config: Slice, supported: *mut i32, out: *mut Buffer) -> i32;
         /// May be null. Checks a change of offsets, JSON array of [partition, offset or null] pairs: 1 into
-        /// `vouched` when the connector vouches for it. An error refuses.
+        /// `vouched` when the connector vouches for it. An error rejects.
         alter_offsets(connector: *mut c_void, config: Slice, changes: Slice, vouched: *mut i32, out: *mut Buffer) -> i32;
         /// May be null or missing (minor version 5), then `start` is called. The same with what the daemon offers.
         start_in(connector: *mut c_void, context: *const ConnectorContext, name: Slice, config: Slice, out: *mut Buffer) -> i32;

@@ -72,12 +72,12 @@ pub(super) fn error_of(status: Status, text: &[u8]) -> ConnectorError {
     let mut parts = text.split('\0');
     let message = match parts.next().map(str::trim) {
         Some(message) if !message.is_empty() => message.to_owned(),
-        _ => format!("the connector gave status {status} without a text"),
+        _ => format!("the connector returned status {status} without a message"),
     };
     let (kind, first) = kinds_of(status);
     let mut causes: Vec<&str> = parts.take(MAX_CAUSES).collect();
     if first.is_some() && causes.is_empty() {
-        causes.push("its cause has no text");
+        causes.push("its cause has no message");
     }
     let mut error = ConnectorError::new(kind, message);
     let last = causes.len();
@@ -157,6 +157,6 @@ mod tests {
 
         let error = error_of(-77, b"\xFF\0\0");
         assert_eq!(error.kind, ErrorKind::Fatal);
-        assert_eq!(error_of(9, b"").message, "the connector gave status 9 without a text");
+        assert_eq!(error_of(9, b"").message, "the connector returned status 9 without a message");
     }
 }

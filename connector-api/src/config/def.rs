@@ -18,7 +18,7 @@ pub enum Type {
     Long,
     /// Double-precision number.
     Double,
-    /// Comma-separated texts.
+    /// Comma-separated strings.
     List,
     /// Name of a plugin class.
     Class,
@@ -27,7 +27,7 @@ pub enum Type {
 }
 
 impl Type {
-    /// Connect's name of it, as in its REST answers and error texts.
+    /// Connect's name of it, as in its REST responses and error messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -112,11 +112,11 @@ pub enum Check {
         /// Greatest value.
         max: Option<f64>,
     },
-    /// One of these texts; each of them, for a list.
+    /// One of these strings; each of them, for a list.
     OneOf(Vec<String>),
     /// Whatever the function accepts; its error says what is wrong.
     Custom(fn(&str) -> Result<(), String>),
-    /// All of these; the first that refuses is told.
+    /// All of these; the first that rejects is reported.
     All(Vec<Check>),
 }
 
@@ -175,7 +175,7 @@ impl Key {
     }
 }
 
-/// A rule over several keys; what it finds is told beside the errors of single keys.
+/// A rule over several keys; what it finds is reported beside the errors of single keys.
 #[derive(Clone)]
 pub struct Rule {
     check: Arc<RuleFn>,
@@ -190,7 +190,7 @@ impl Rule {
         Self { check: Arc::new(check), always: false }
     }
 
-    /// A rule that is always asked; what it says of a key that is wrong for itself is left out. For
+    /// A rule that is always asked; what it says of a key that is wrong for itself is skipped. For
     /// checks of single keys that live elsewhere, as those of a plugin library do.
     pub fn always(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
         Self { check: Arc::new(check), always: true }

@@ -8,7 +8,7 @@ use std::fmt;
 pub struct KeyError {
     /// Key.
     pub key: String,
-    /// Text that names the value (never a secret) and the mend.
+    /// Text that names the value (never a secret) and the fix.
     pub message: String,
 }
 

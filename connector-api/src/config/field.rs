@@ -76,7 +76,7 @@ impl ConfigField for Vec<String> {
     }
 }
 
-/// The texts of a list value.
+/// The strings of a list value.
 pub(super) fn list_items(text: &str) -> impl Iterator<Item = &str> {
     let text = text.trim();
     text.split(',').map(str::trim).filter(move |_| !text.is_empty())
@@ -129,7 +129,7 @@ impl ConfigField for Secret {
     }
 }
 
-/// An enum whose variants are named by texts; `#[derive(ConfigEnum)]` writes it.
+/// An enum whose variants are named by strings; `#[derive(ConfigEnum)]` writes it.
 pub trait ConfigEnum: Sized + Copy + 'static {
     /// Text and variant, in order of declaration.
     const VARIANTS: &'static [(&'static str, Self)];

@@ -27,7 +27,7 @@ impl Key {
 }
 
 impl KeyState<'_> {
-    /// Connect's pair of definition and value in a validation answer.
+    /// Connect's pair of definition and value in a validation response.
     pub fn info(&self) -> Json {
         json!({
             "definition": self.key.info(),

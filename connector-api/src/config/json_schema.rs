@@ -1,6 +1,6 @@
 //! The JSON Schema of a configuration, for editors, forms and completion.
 //!
-//! Connect posts numbers and booleans as JSON texts just as often as bare, so both are allowed.
+//! Connect posts numbers and booleans as JSON strings just as often as bare, so both are allowed.
 
 use super::{Check, ConfigDef, ConfigField, Key, Type};
 use serde_json::{Map, Value as Json, json};

@@ -1,10 +1,10 @@
 //! Configuration: the map a connector is posted with, and the definition of its keys.
 //!
 //! A definition is declared once, by `#[derive(ConnectorConfig)]` on the connector's config struct;
-//! from it come validation ([`ConfigDef::validate`]), Connect's ConfigDef answers ([`Key::info`]),
+//! from it come validation ([`ConfigDef::validate`]), Connect's ConfigDef responses ([`Key::info`]),
 //! the JSON Schema ([`ConfigDef::json_schema`]), and the reference docs ([`ConfigDef::reference`]).
 //!
-//! Invariants: every error of a configuration is told at once, and no text made here ever holds the
+//! Invariants: every error of a configuration is reported at once, and no text made here ever holds the
 //! value of a secret key (invariant 12).
 
 mod def;

@@ -1,4 +1,4 @@
-//! Checks a configuration against a definition, with the texts Kafka's own tools and users know.
+//! Checks a configuration against a definition, with the messages Kafka's own tools and users know.
 
 use super::{Check, Config, ConfigDef, ConfigErrors, ConfigField, Key, KeyError, Secret, Type, field::list_items};
 use indexmap::IndexMap;
@@ -13,7 +13,7 @@ pub struct KeyState<'a> {
     pub key: &'a Key,
     /// Given or default value as it may be shown; `None` when there is none or it is ill-typed.
     pub value: Option<String>,
-    /// Whole error texts.
+    /// Whole error messages.
     pub errors: Vec<String>,
 }
 

@@ -121,7 +121,7 @@ impl SourceContext {
         self.stop.ask();
     }
 
-    /// What the task told people.
+    /// What the task reported.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.warnings).clone()
     }
@@ -227,7 +227,7 @@ impl SinkContext {
         lock(&self.reported).clone()
     }
 
-    /// From now on, or no longer, the dead letter queue refuses what it was handed.
+    /// From now on, or no longer, the dead letter queue rejects what it was handed.
     pub fn lose_reports(&self, lose: bool) {
         self.lossy.store(lose, Ordering::SeqCst);
     }
@@ -262,7 +262,7 @@ impl SinkContext {
         self.commits.load(Ordering::SeqCst)
     }
 
-    /// What the task told people.
+    /// What the task reported.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.warnings).clone()
     }
@@ -293,7 +293,7 @@ impl SinkTaskContext for SinkContext {
 
     fn flush_reports(&self) -> Result<()> {
         if self.lossy.load(Ordering::SeqCst) && !lock(&self.reported).is_empty() {
-            return Err(ConnectorError::fatal("the dead letter queue refuses records"));
+            return Err(ConnectorError::fatal("the dead letter queue rejects records"));
         }
         Ok(())
     }

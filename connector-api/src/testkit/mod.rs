@@ -5,11 +5,13 @@
 //! over one behind a plugin boundary. Failures panic, as tests do.
 
 mod context;
+mod reference;
 mod sink;
 mod source;
 mod suite;
 
 pub use context::{Offsets, SinkContext, SourceContext};
+pub use reference::key_reference;
 pub use sink::{GroupOffsets, SinkRun, record};
 pub use source::SourceRun;
 pub use suite::{SinkCase, SourceCase, accept_sink, accept_source, check_info};

@@ -90,7 +90,7 @@ impl SinkRun {
         self.task.committed()
     }
 
-    /// Stops in order, without a last commit.
+    /// Stops gracefully, without a last commit.
     pub fn stop(mut self) {
         self.context.cancel();
         self.task.stop();

@@ -127,7 +127,7 @@ impl SourceRun {
         self.task.committed(&committed)
     }
 
-    /// Stops in order, without a last commit.
+    /// Stops gracefully, without a last commit.
     pub fn stop(mut self) {
         self.context.cancel();
         self.task.stop();

@@ -20,7 +20,7 @@ pub struct SourceCase<'a> {
     pub config: Config,
     /// One that is wrong in the keys of `wrong`.
     pub broken: Config,
-    /// Keys of `broken` that must all be told.
+    /// Keys of `broken` that must all be reported.
     pub wrong: &'a [&'a str],
     /// Adds that many records' worth of input to the outside world.
     pub feed: &'a mut dyn FnMut(usize),
@@ -34,7 +34,7 @@ pub struct SinkCase<'a> {
     pub config: Config,
     /// One that is wrong in the keys of `wrong`.
     pub broken: Config,
-    /// Keys of `broken` that must all be told.
+    /// Keys of `broken` that must all be reported.
     pub wrong: &'a [&'a str],
     /// A record of that partition and offset; no two may look the same to `read`.
     pub record: &'a dyn Fn(i32, i64) -> SinkRecord,
@@ -46,7 +46,7 @@ pub struct SinkCase<'a> {
     pub exactly_once: bool,
 }
 
-/// What a connector says of itself is whole and consistent, and a broken configuration is told with
+/// What a connector says of itself is whole and consistent, and a broken configuration is reported with
 /// all that is wrong with it at once.
 pub fn check_info(info: &ConnectorInfo, config: &Config, broken: &Config, wrong: &[&str]) {
     assert!(!info.class.is_empty() && !info.version.is_empty(), "class and version are given");
@@ -57,18 +57,18 @@ pub fn check_info(info: &ConnectorInfo, config: &Config, broken: &Config, wrong:
         assert!(!(key.required && key.default.is_some()), "{} is required and has a default", key.name);
         if key.default.is_some() {
             let state = key.state(None);
-            assert!(state.errors.is_empty(), "the default of {} is refused: {:?}", key.name, state.errors);
+            assert!(state.errors.is_empty(), "the default of {} is rejected: {:?}", key.name, state.errors);
         }
     }
     if let Err(errors) = info.config_def.check(config) {
-        panic!("the good configuration is refused: {errors}");
+        panic!("the valid configuration is rejected: {errors}");
     }
     let told: BTreeSet<String> = match info.config_def.check(broken) {
-        Ok(()) => panic!("the broken configuration is accepted"),
+        Ok(()) => panic!("the invalid configuration is accepted"),
         Err(errors) => errors.0.into_iter().map(|error| error.key).collect(),
     };
     for key in wrong {
-        assert!(told.contains(*key), "{key} is wrong but not told; told are {told:?}");
+        assert!(told.contains(*key), "{key} is invalid but not reported; reported are {told:?}");
     }
 }
 
@@ -87,7 +87,7 @@ pub fn accept_source(case: &mut SourceCase<'_>) {
 fn source_refuses_broken_configuration(case: &SourceCase<'_>) {
     let mut connector = (case.new)();
     let context = ConnectorContext::new("test");
-    assert!(connector.start(context, case.broken.clone()).is_err(), "start accepts a broken configuration");
+    assert!(connector.start(context, case.broken.clone()).is_err(), "start accepts an invalid configuration");
     connector.stop();
 }
 
@@ -147,13 +147,13 @@ fn source_vouches_for_its_own_offsets(case: &mut SourceCase<'_>) {
     run.stop();
     let connector = (case.new)();
     if let Err(error) = connector.alter_offsets(&case.config, &changes) {
-        panic!("the connector refuses an offset of its own: {error}");
+        panic!("the connector rejects an offset of its own: {error}");
     }
     for change in &mut changes {
         change.1 = None;
     }
     if let Err(error) = connector.alter_offsets(&case.config, &changes) {
-        panic!("the connector refuses to reset an offset of its own: {error}");
+        panic!("the connector rejects the reset of an offset of its own: {error}");
     }
 }
 
@@ -183,7 +183,7 @@ pub fn accept_sink(case: &SinkCase<'_>) {
     check_info(&info, &case.config, &case.broken, case.wrong);
     let mut connector = (case.new)();
     let context = ConnectorContext::new("test");
-    assert!(connector.start(context, case.broken.clone()).is_err(), "start accepts a broken configuration");
+    assert!(connector.start(context, case.broken.clone()).is_err(), "start accepts an invalid configuration");
     connector.stop();
 
     let mut sink = SinkStory { case, group: GroupOffsets::new(), next: [0, 0], expected: Vec::new() };
@@ -243,7 +243,7 @@ impl SinkStory<'_> {
         self.put(&mut run, 4);
         self.commit(&mut run);
         run.stop();
-        assert_eq!((self.case.read)(), self.expected, "a second task goes on where the first ended");
+        assert_eq!((self.case.read)(), self.expected, "a second task resumes where the first stopped");
     }
 
     fn survives_a_crash(&mut self) {
@@ -260,7 +260,7 @@ impl SinkStory<'_> {
         run.stop();
         let read = (self.case.read)();
         if self.case.exactly_once {
-            assert_eq!(read, self.expected, "nothing lost and nothing doubled by a crash");
+            assert_eq!(read, self.expected, "nothing lost and nothing duplicated by a crash");
         } else {
             let all = self.expected.iter().all(|line| read.contains(line));
             assert!(all, "nothing lost by a crash: {read:?}");

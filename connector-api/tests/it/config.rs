@@ -242,3 +242,20 @@ proptest! {
         prop_assert_eq!(TestConfig::parse(&given).is_err(), wrong);
     }
 }
+
+#[test]
+fn the_reference_lists_a_shared_key_once() {
+    let whole = TestConfig::config_def();
+    let mut part = TestConfig::config_def();
+    part.keys.retain(|key| key.name == "topic");
+    let page = "## A\n<!-- keys: a -->\nstale\n<!-- end -->\n## B\n<!-- keys: b -->\n<!-- end -->\n\
+                ## Shared keys\n<!-- shared keys -->\n<!-- end -->\n";
+    let generate = |page: &str| levada_connector_api::testkit::key_reference(page, [("b", &part), ("a", &whole)]);
+    let written = generate(page);
+    let (classes, shared) = written.split_once("## Shared keys").unwrap();
+    assert!(classes.contains("| `batch.size` |") && classes.contains("All its keys are"), "{classes}");
+    assert!(!classes.contains("| `topic` |") && !classes.contains("stale"), "{classes}");
+    assert!(shared.contains("### A, B\n") && !shared.contains("batch.size"), "{shared}");
+    assert_eq!(shared.matches("| `topic` |").count(), 1);
+    assert_eq!(generate(&written), written);
+}

@@ -35,18 +35,18 @@ pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str
     Some(match error {
         Error::Unreachable { .. } => {
             let place = if url.is_some() { keys.endpoint } else { keys.region };
-            (place, format!("check {place} and the network between"))
+            (place, format!("check {place} and the network path to it"))
         }
         Error::Rejected { code, status, .. } => match (code.as_str(), status) {
-            ("NoSuchBucket", _) => (keys.bucket, format!("make bucket {bucket}, or set {}", keys.bucket)),
+            ("NoSuchBucket", _) => (keys.bucket, format!("create bucket {bucket}, or set {}", keys.bucket)),
             ("InvalidAccessKeyId", _) => (keys.access_key, format!("set {} to a key that exists", keys.access_key)),
             ("SignatureDoesNotMatch", _) => {
                 (keys.secret_key, format!("set {} to the secret of {}", keys.secret_key, keys.access_key))
             }
             ("ExpiredToken" | "InvalidToken" | "TokenRefreshRequired", _) => {
-                (keys.access_key, "the temporary credentials have ended; give new ones".to_owned())
+                (keys.access_key, "the temporary credentials have expired; provide new ones".to_owned())
             }
-            ("RequestTimeTooSkewed", _) => (keys.endpoint, "set this machine's clock right".to_owned()),
+            ("RequestTimeTooSkewed", _) => (keys.endpoint, "correct this machine's clock".to_owned()),
             ("PermanentRedirect" | "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException", _)
             | (_, 301) => (keys.region, format!("set {} to the bucket's region", keys.region)),
             ("AccessDenied", _) | (_, 401 | 403) => {

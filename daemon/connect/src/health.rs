@@ -123,7 +123,7 @@ pub fn derive(
     findings.extend(tasks.iter().filter_map(|(number, health)| {
         let FailedRecords { total, stage, error, .. } = health.failed_records.as_ref().filter(|failed| !failed.most)?;
         let failed = counted(total, "record failed and was", "records failed and were");
-        Some(format!("task {number}: {failed} passed over, the last one in {stage}: {error}"))
+        Some(format!("task {number}: {failed} skipped, the last one in {stage}: {error}"))
     }));
     Health { state, causes, findings }
 }
@@ -171,14 +171,14 @@ fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = String> {
     let failed = failed.map(move |failed| {
         let FailedRecords { total, stage, error, .. } = failed;
         let mend = mend(*stage);
-        format!("task {number}: most records fail and are passed over ({total} so far), the last one in {stage}: {error}; {mend}")
+        format!("task {number}: most records fail and are skipped ({total} so far), the last one in {stage}: {error}; {mend}")
     });
     let lost = health.lost.iter().map(move |lost| {
         let LostRecords { partition: TopicPartition { topic, partition }, from, to } = lost;
         format!(
-            "task {number}: records of topic {topic}, partition {partition}, were deleted before they were read, between \
-             offsets {from} and {}; write them again if they are needed, raise retention.ms or retention.bytes of the topic, \
-             and restart the task to end this warning",
+            "task {number}: records of topic {topic}, partition {partition}, were deleted before they were read, \
+             between offsets {from} and {}; write them again if they are needed, raise retention.ms or \
+             retention.bytes of the topic, and restart the task to clear this warning",
             to - 1
         )
     });
@@ -191,9 +191,9 @@ fn mend(stage: Stage) -> &'static str {
         Stage::KeyConverter => "set key.converter and its schemas.enable to what the topic holds",
         Stage::ValueConverter => "set value.converter and its schemas.enable to what the topic holds",
         Stage::HeaderConverter => "set header.converter to what the topic's headers hold",
-        Stage::Transformation => "make the transforms fit the records",
-        Stage::KafkaProduce => "make the topic take such records, for example by max.message.bytes",
-        Stage::TaskPoll | Stage::TaskPut => "correct the records, or what they are written to",
+        Stage::Transformation => "adapt the transforms to the records",
+        Stage::KafkaProduce => "configure the topic to accept such records, for example with max.message.bytes",
+        Stage::TaskPoll | Stage::TaskPut => "correct the records, or the target system",
     }
 }
 

@@ -76,7 +76,7 @@ fn each_bad_library_is_told_with_its_reason_and_the_good_ones_with_their_classes
         ("a-text.so", "can't be loaded as a library"),
         ("b-other.so", "no symbol `levada_plugin_entry`"),
         ("c-version.so", "version 9.2 of the plugin interface"),
-        ("d-mark.so", "mark of a plugin entry"),
+        ("d-mark.so", "magic number of a plugin entry"),
         ("e-crash.so", "signal 11, SIGSEGV"),
         ("f-exit.so", "exit code 0"),
         ("g-talk.so", "printed more than"),

@@ -1,8 +1,8 @@
 //! The seams to the operating system: time, randomness, disk, network, threads and signals.
 //!
-//! Everything else in the workspace reaches the machine through an [`Env`], so that a whole broker can run in one thread on a simulated
-//! clock, disk and network ([`sim`]) with the same seed giving the same trace. This is the only crate that names `std::fs`, sockets,
-//! threads, `Instant::now`, `SystemTime` or a source of entropy.
+//! The broker, client, streams library and daemon reach the machine through an [`Env`], so that a whole broker can run in one thread on a simulated
+//! clock, disk and network ([`sim`]) with the same seed giving the same trace. They do not use `std::fs`, sockets, threads,
+//! `Instant::now`, `SystemTime` or a source of entropy themselves. Connectors and the HTTP client call the operating system directly.
 
 #![allow(clippy::disallowed_methods, reason = "this crate is where the banned operating-system calls live")]
 

@@ -152,7 +152,7 @@ struct SnappyReader<R> {
 
 impl<R: Read> Read for SnappyReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the file is no snappy of snappy-java");
+        let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the file is not in snappy-java's format");
         if !self.begun {
             let mut head = [0; SNAPPY_MAGIC.len()];
             self.input.read_exact(&mut head)?;
@@ -316,7 +316,7 @@ impl JsonReader {
         self.array = Some(false);
         match self.peek(0).map_err(|cause| failed(&cause))? {
             None => Ok(()),
-            Some(_) => Err(FormatError::file("there is more behind the list that holds the file's values")),
+            Some(_) => Err(FormatError::file("there is data after the list that holds the file's values")),
         }
     }
 
@@ -379,7 +379,7 @@ mod tests {
         assert_eq!(all(&ReadFormat::Json, b"").unwrap(), []);
         let error = all(&ReadFormat::Json, b"{\"a\":1}\n{oops}\n").unwrap_err().to_string();
         assert!(error.contains("not valid JSON"), "{error}");
-        for (text, reason) in [("[{\"a\":1}]\n[{\"a\":2}]\n", "more behind"), ("[{\"a\":1},\n", "ends inside")] {
+        for (text, reason) in [("[{\"a\":1}]\n[{\"a\":2}]\n", "data after"), ("[{\"a\":1},\n", "ends inside")] {
             let error = all(&ReadFormat::Json, text.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }

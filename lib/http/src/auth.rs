@@ -155,23 +155,24 @@ impl Credentials {
             }
             GrantError::Rejected(response) => {
                 let response = HttpResponse { body: self.hide_in(&response.body, &more), ..*response };
-                let text = format!("no OAuth token: {place} answers {}", response.text());
+                let text = format!("no OAuth token: {place} responds with {}", response.text());
                 if is_transient {
                     CallError::NoAnswer(text)
                 } else {
-                    CallError::Credentials(format!("{text}; check the oauth2 keys of id, secret, scope and URL"))
+                    CallError::Credentials(format!("{text}; check the OAuth 2 client id, secret, scope and token URL"))
                 }
             }
             GrantError::NoToken => {
                 let field = &settings.token_field;
-                CallError::Credentials(format!("no OAuth token: the answer of {place} has no text {field:?}"))
+                CallError::Credentials(format!("no OAuth token: the response of {place} has no string field {field:?}"))
             }
         }
     }
 }
 
 fn sensitive(text: &str) -> Result<HeaderValue, CallError> {
-    let wrong = |_| CallError::Credentials("the credentials hold characters that no header may have".to_owned());
+    let wrong =
+        |_| CallError::Credentials("the credentials contain characters that are not allowed in a header".to_owned());
     let mut value = HeaderValue::from_str(text).map_err(wrong)?;
     value.set_sensitive(true);
     Ok(value)

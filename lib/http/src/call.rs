@@ -121,8 +121,9 @@ impl HttpClient {
             }
             builder = builder.proxy(through);
         }
-        let client =
-            builder.build().map_err(|cause| ConnectorError::config(format!("no HTTP client can be made: {cause}")))?;
+        let client = builder
+            .build()
+            .map_err(|cause| ConnectorError::config(format!("cannot create the HTTP client: {cause}")))?;
         Ok(Self {
             client,
             credentials: Credentials::new(settings.auth.clone()),

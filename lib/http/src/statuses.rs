@@ -25,7 +25,7 @@ impl FromStr for StatusRanges {
         const FORM: &str = "expected status codes and ranges, as 408,429,500-599 or 500-";
         let code = |text: &str| {
             let code = text.trim().parse::<u16>().ok().filter(|code| (100..=599).contains(code));
-            code.ok_or_else(|| format!("{:?} is no status code; {FORM}", text.trim()))
+            code.ok_or_else(|| format!("{:?} is not a status code; {FORM}", text.trim()))
         };
         let range = |part: &str| match part.split_once('-') {
             None => code(part).map(|code| (code, code)),

@@ -19,13 +19,13 @@ impl fmt::Display for TransportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = &self.0;
         let what = if error.is_timeout() {
-            if error.is_connect() { "does not take a connection in time" } else { "does not answer in time" }
+            if error.is_connect() { "does not accept a connection in time" } else { "does not respond in time" }
         } else if error.is_connect() {
             "can't be reached"
         } else if error.is_redirect() {
-            "redirects to where this client does not follow"
+            "redirects to a location that this client does not follow"
         } else {
-            "broke off"
+            "closed the connection"
         };
         // The innermost cause is the one that a user can act on.
         let mut cause: &dyn Error = error;

@@ -131,14 +131,14 @@ impl Runtime {
                 }
             }
             if now - started >= GRACE && watch.observer.cancelled() {
-                return Err(unreachable("no response, and the request was given up"));
+                return Err(unreachable("no response, and the request was abandoned"));
             }
             match judge(now - moved_at, sent, self.timeout) {
                 Silence::TimedOut => return Err(unreachable("no response in time")),
                 Silence::Stalled if !stalled => {
                     stalled = true;
                     watch.reported.set(true);
-                    watch.observer.stalled(&format!("{peer} does not respond; check it and the network between"));
+                    watch.observer.stalled(&format!("{peer} does not respond; check it and the network path to it"));
                 }
                 Silence::Stalled | Silence::Normal => thread::park_timeout(CHECK_INTERVAL),
             }

@@ -43,7 +43,7 @@ impl KeyStore {
     /// PKCS#12 has one password for all: Java knows no other either.
     fn pkcs12(bytes: &[u8], password: &str) -> Result<Self, String> {
         let archive = Pkcs12Archive::from_pkcs12(bytes, password)
-            .map_err(|cause| format!("it cannot be read as PKCS#12, or its password is another one ({cause})"))?;
+            .map_err(|cause| format!("it cannot be read as PKCS#12, or its password is wrong ({cause})"))?;
         let der = |bag: &p12_keystore::CertificateBag| CertificateDer::from(bag.cert.as_der().to_vec());
         let certificates: Vec<_> = archive.certs.iter().map(der).collect();
         let identity = archive.keys.first().map(|key| {
@@ -62,14 +62,14 @@ impl KeyStore {
     }
 
     fn jks(bytes: &[u8], password: &str, key_password: &str) -> Result<Self, String> {
-        const BROKEN: &str = "it is a JKS file that breaks off";
+        const BROKEN: &str = "it is a truncated JKS file";
         let hashed = |password: &str| password.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
         let (password, key_password) = (hashed(password), hashed(key_password));
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.split_at_checked(end));
         let (content, hash) = content.ok_or(BROKEN)?;
         // Without a password Java reads certificates unchecked, too.
         if !password.is_empty() && sha1(&[&password, WHITENER, content]) != hash {
-            return Err("its password is another one, or it was changed".to_owned());
+            return Err("its password is wrong, or the file was modified".to_owned());
         }
         let mut reader = Reader(content);
         let (version, count) =
@@ -87,7 +87,7 @@ impl KeyStore {
             let chain = (0..length).map(|_| reader.certificate(version)).collect::<Option<Vec<_>>>().ok_or(BROKEN)?;
             store.certificates.extend(chain.iter().cloned());
             if store.identity.is_none() {
-                let key = reveal(hidden, &key_password).ok_or("the password of its private key is another one")?;
+                let key = reveal(hidden, &key_password).ok_or("the password of its private key is wrong")?;
                 store.identity = Some((chain, PrivatePkcs8KeyDer::from(key).into()));
             }
         }

@@ -30,7 +30,7 @@ fn private_key(text: &[u8], password: &str) -> Result<Option<PrivateKeyDer<'stat
     }
     let der = encrypted_key(text).ok_or("its encrypted private key cannot be read")?;
     let info = EncryptedPrivateKeyInfoRef::try_from(&*der).map_err(|cause| format!("its private key: {cause}"))?;
-    let plain = info.decrypt(password).map_err(|_| "the password of its private key is another one")?;
+    let plain = info.decrypt(password).map_err(|_| "the password of its private key is wrong")?;
     Ok(Some(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into()))
 }
 

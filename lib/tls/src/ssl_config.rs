@@ -144,7 +144,7 @@ impl SslConfig {
             given("ssl.keystore.certificate.chain"),
         ) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
-                errors.push("ssl.keystore.location and ssl.keystore.key exclude each other; keep one".to_owned());
+                errors.push("ssl.keystore.location and ssl.keystore.key are mutually exclusive; keep one".to_owned());
                 None
             }
             (Some(path), ..) => {
@@ -158,14 +158,17 @@ impl SslConfig {
             }),
             (None, None, None) => None,
             (None, ..) => {
-                errors.push("ssl.keystore.key and ssl.keystore.certificate.chain go together; set both".to_owned());
+                errors.push(
+                    "ssl.keystore.key and ssl.keystore.certificate.chain must be used together; set both".to_owned(),
+                );
                 None
             }
         };
         let truststore = match (given("ssl.truststore.location"), given("ssl.truststore.certificates")) {
             (Some(_), Some(_)) => {
                 errors.push(
-                    "ssl.truststore.location and ssl.truststore.certificates exclude each other; keep one".to_owned(),
+                    "ssl.truststore.location and ssl.truststore.certificates are mutually exclusive; keep one"
+                        .to_owned(),
                 );
                 None
             }
@@ -230,7 +233,7 @@ impl SslConfig {
         let identity = identity(store, read, &provider)?;
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
-            .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites do not fit: {cause}"))?;
+            .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites are incompatible: {cause}"))?;
         let builder = match self.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
             wanted => {
@@ -272,7 +275,7 @@ impl SslConfig {
         let (provider, versions) = self.provider()?;
         ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
-            .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites do not fit: {cause}"))
+            .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites are incompatible: {cause}"))
     }
 
     /// Whom outgoing connections trust, and what they show.
@@ -301,7 +304,7 @@ impl SslConfig {
             provider.cipher_suites.retain(|suite| self.suites.contains(&name(suite)));
             if provider.cipher_suites.is_empty() {
                 let known: Vec<String> = ring::ALL_CIPHER_SUITES.iter().map(name).collect();
-                return Err(format!("ssl.cipher.suites has none that is available; those are {}", known.join(", ")));
+                return Err(format!("ssl.cipher.suites names no available suite; available are {}", known.join(", ")));
             }
         }
         let wanted = |name: &str| self.protocols.is_empty() || self.protocols.iter().any(|protocol| protocol == name);

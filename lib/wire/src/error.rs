@@ -64,7 +64,7 @@ error_codes! {
     MessageTooLarge = 10, final, "a record batch is larger than the topic allows";
     StaleControllerEpoch = 11, final, "the controller has been replaced";
     OffsetMetadataTooLarge = 12, final, "the metadata of a committed offset is too long";
-    NetworkException = 13, retriable, "the connection broke before the answer";
+    NetworkException = 13, retriable, "the connection broke before the response";
     CoordinatorLoadInProgress = 14, retriable, "the coordinator is still loading";
     CoordinatorNotAvailable = 15, retriable, "the coordinator is not available";
     NotCoordinator = 16, retriable, "this broker is not the coordinator";
@@ -74,7 +74,7 @@ error_codes! {
     NotEnoughReplicasAfterAppend = 20, retriable, "appended, but on fewer in-sync replicas than required";
     InvalidRequiredAcks = 21, final, "acks must be -1, 0 or 1";
     IllegalGeneration = 22, final, "the group has moved on to another generation";
-    InconsistentGroupProtocol = 23, final, "the member's protocols do not fit the group's";
+    InconsistentGroupProtocol = 23, final, "the member's protocols do not match the group's";
     InvalidGroupId = 24, final, "the group id is not valid";
     UnknownMemberId = 25, final, "the group has no such member";
     InvalidSessionTimeout = 26, final, "the session timeout is outside the allowed range";
@@ -135,12 +135,12 @@ error_codes! {
     GroupMaxSizeReached = 81, final, "the group is full";
     FencedInstanceId = 82, final, "another member has taken over this group instance id";
     EligibleLeadersNotAvailable = 83, retriable, "no replica can become leader";
-    ElectionNotNeeded = 84, retriable, "the partition has the leader it should have";
+    ElectionNotNeeded = 84, retriable, "the partition already has its preferred leader";
     NoReassignmentInProgress = 85, final, "the partition is not being reassigned";
     GroupSubscribedToTopic = 86, final, "a member of the group is subscribed to the topic";
     InvalidRecord = 87, final, "a record breaks the rules of the format or the topic";
     UnstableOffsetCommit = 88, retriable, "a transaction's offsets are not decided yet";
-    ThrottlingQuotaExceeded = 89, retriable, "the quota is used up";
+    ThrottlingQuotaExceeded = 89, retriable, "the quota is exceeded";
     ProducerFenced = 90, final, "a newer producer with this transactional id exists";
     ResourceNotFound = 91, final, "no such resource";
     DuplicateResource = 92, final, "the resource is named twice";
@@ -155,7 +155,7 @@ error_codes! {
     DuplicateBrokerRegistration = 101, final, "another broker is registered under this id";
     BrokerIdNotRegistered = 102, final, "no broker is registered under this id";
     InconsistentTopicId = 103, retriable, "the topic has another id in the log";
-    InconsistentClusterId = 104, final, "the cluster id is another one";
+    InconsistentClusterId = 104, final, "the cluster id does not match";
     TransactionalIdNotFound = 105, final, "no such transactional id";
     FetchSessionTopicIdError = 106, retriable, "the fetch session can't switch between topic names and ids";
     IneligibleReplica = 107, final, "the replica may not join the in-sync replicas";
@@ -171,12 +171,12 @@ error_codes! {
     UnknownSubscriptionId = 117, final, "the telemetry subscription is out of date";
     TelemetryTooLarge = 118, final, "the telemetry is larger than allowed";
     InvalidRegistration = 119, final, "the broker's registration is not valid";
-    TransactionAbortable = 120, final, "the transaction must be aborted; the producer may go on";
+    TransactionAbortable = 120, final, "the transaction must be aborted; the producer may continue";
     InvalidRecordState = 121, final, "the record's state does not allow this";
     ShareSessionNotFound = 122, retriable, "no such share session";
     InvalidShareSessionEpoch = 123, retriable, "the share session's epoch does not follow the last one";
     FencedStateEpoch = 124, final, "the share state's epoch is out of date";
-    InvalidVoterKey = 125, final, "the voter's directory id is another one";
+    InvalidVoterKey = 125, final, "the voter's directory id does not match";
     DuplicateVoter = 126, final, "the voter is in the set already";
     VoterNotFound = 127, final, "no such voter";
     InvalidRegularExpression = 128, final, "the regular expression is not valid";
@@ -184,7 +184,7 @@ error_codes! {
     StreamsInvalidTopology = 130, final, "the topology is not valid";
     StreamsInvalidTopologyEpoch = 131, final, "the topology's epoch is not valid";
     StreamsTopologyFenced = 132, final, "the topology's epoch is out of date";
-    ShareSessionLimitReached = 133, retriable, "no room for another share session";
+    ShareSessionLimitReached = 133, retriable, "the share session limit is reached";
 }
 
 impl ErrorCode {

@@ -1,4 +1,4 @@
-//! `levada-streams-reset APPLICATION SERVERS [KEY=VALUE...] [--dry-run]`: lets an application begin anew, with its input from the start and without
+//! `levada-streams-reset APPLICATION SERVERS [KEY=VALUE...] [--dry-run]`: lets an application start over, with its input from the start and without
 //! state. Stop all its instances first. Settings are those of the application, such as `security.protocol`.
 
 use levada_streams::{Reset, StreamsConfig};

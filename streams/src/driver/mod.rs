@@ -105,7 +105,7 @@ impl TopologyTestDriver {
         Ok(found)
     }
 
-    /// Records that were left out, as Kafka Streams' metric `dropped-records-total`.
+    /// Records that were dropped, as Kafka Streams' metric `dropped-records-total`.
     pub fn dropped_records(&self) -> u64 {
         self.run.borrow().dropped()
     }

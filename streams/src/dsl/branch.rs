@@ -48,7 +48,7 @@ impl<K: 'static, V: 'static> BranchedKStream<K, V> {
         self.add(number)
     }
 
-    /// The records that no branch has accepted. Without this branch they are left out.
+    /// The records that no branch has accepted. Without this branch they are skipped.
     pub fn default_branch(mut self) -> KStream<K, V> {
         self.add(0)
     }

@@ -14,7 +14,7 @@ use crate::{
 };
 use std::{cell::RefCell, fmt, rc::Rc, sync::Arc};
 
-/// Records grouped by key. An aggregate makes a [`KTable`] of them; records with a null key or value are left out.
+/// Records grouped by key. An aggregate makes a [`KTable`] of them; records with a null key or value are skipped.
 pub struct KGroupedStream<K, V> {
     pub(super) stream: KStream<K, V>,
     /// What the user calls the topic between, if one is needed.

@@ -1,4 +1,4 @@
-//! A table grouped anew, and aggregates that follow its changes.
+//! A table grouped again, and aggregates that follow its changes.
 
 use super::{
     KTable, Materialized, Place,

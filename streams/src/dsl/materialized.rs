@@ -78,7 +78,7 @@ impl Materialized {
         let name = self.table_name(builder, prefix);
         if self.history.is_some() {
             let mistake =
-                format!("`{name}` can't have a history: only tables read from a topic or made by `to_table` can");
+                format!("`{name}` can't have a history: only tables read from a topic or created by `to_table` can");
             builder.borrow_mut().fail(TopologyError::Unsupported(mistake));
         }
         name

@@ -121,7 +121,7 @@ impl TopicNames {
     }
 }
 
-/// Adds filter, sink and source. Records with a null key are left out, unless a left join behind has a result for them.
+/// Adds filter, sink and source. Records with a null key are skipped, unless a left join behind has a result for them.
 pub(super) fn through_topic<K: Nullable, V: Nullable>(
     place: &Place,
     names: &TopicNames,

@@ -174,9 +174,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         let name = self.place.builder().name(named.as_deref(), prefix);
         let place = if let Some(grace) = self.place.next_grace.or(awaits_table.then_some(0)) {
             if !is_versioned {
-                let mistake = format!(
-                    "`{name}` can't let records wait: the table needs a history (`Materialized::with_history`)"
-                );
+                let mistake =
+                    format!("`{name}` can't buffer records: the table needs a history (`Materialized::with_history`)");
                 self.place.builder().fail(TopologyError::Unsupported(mistake));
             }
             let spec = Materialized::default().spec(format!("{name}-Buffer").into(), StoreKind::Buffer);

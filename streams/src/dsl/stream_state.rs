@@ -22,7 +22,7 @@ enum Detected<R, T> {
 }
 
 impl<K: Nullable, V: Nullable> KStream<K, V> {
-    /// Takes each record as an update of a table: null deletes a row, a record with a null key is left out.
+    /// Takes each record as an update of a table: null deletes a row, a record with a null key is skipped.
     pub fn to_table(&self, store: impl Into<Materialized>) -> KTable<K::NonNull, V::NonNull> {
         let store = store.into();
         let name = self.place.builder().name(self.place.next_name.as_deref(), "KSTREAM-TOTABLE-");

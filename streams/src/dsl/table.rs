@@ -108,7 +108,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         KStream::new(self.place.add("KTABLE-TOSTREAM-", pass_through()), false)
     }
 
-    /// Groups the rows anew, for an aggregate over the table. Rows whose mapped key or value is null are left out.
+    /// Groups the rows again, for an aggregate over the table. Rows whose mapped key or value is null are skipped.
     pub fn group_by<K2: Nullable, V2: Nullable>(
         &self,
         mapper: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
@@ -141,7 +141,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         }
         if suppressed.wait.is_none() && suppressed.buffer.when_full == WhenFull::Emit {
             let problem = format!(
-                "`{name}` waits for windows to close, so that its buffer must not send early: use `shut_down_when_full`"
+                "`{name}` waits for windows to close, so its buffer must not emit early: use `shut_down_when_full`"
             );
             self.place.builder().fail(TopologyError::Unsupported(problem));
         }

@@ -152,7 +152,7 @@ impl OldValues {
         self.on.load(Relaxed)
     }
 
-    /// Asks for them. With `force` a store is added where one is needed; without, the answer may be no.
+    /// Asks for them. With `force` a store is added where one is needed; without, the request may be declined.
     pub(crate) fn enable(&self, builder: &mut GraphBuilder, force: bool) -> bool {
         if self.are_sent() {
             return true;

@@ -88,7 +88,7 @@ impl<K: Nullable, V: Nullable> TimeWindowedKStream<K, V> {
         self.fold(store.into(), AGGREGATE, counting())
     }
 
-    /// Combines the values of each window into one. The first value is taken as it is; null values are left out.
+    /// Combines the values of each window into one. The first value is taken as it is; null values are skipped.
     pub fn reduce(
         &self,
         reducer: impl Fn(V::NonNull, &V::NonNull) -> V::NonNull + Send + Sync + 'static,
@@ -146,7 +146,7 @@ impl<K: Nullable, V: Nullable> SessionWindowedKStream<K, V> {
         self.fold(store.into(), AGGREGATE, counting(), Arc::new(|_, sum, more| Some(sum.unwrap_or(0) + more)))
     }
 
-    /// Combines the values of each session into one. The first value is taken as it is; null values are left out.
+    /// Combines the values of each session into one. The first value is taken as it is; null values are skipped.
     pub fn reduce(
         &self,
         reducer: impl Fn(V::NonNull, &V::NonNull) -> V::NonNull + Clone + Send + Sync + 'static,

@@ -18,7 +18,7 @@ struct GraceJoin<K, V> {
     buffer: StoreId,
     /// Largest timestamp of a record that has waited, in ms.
     stream_time: i64,
-    /// Tells records with equal times and keys apart, in the order in which they came; goes on after a restart.
+    /// Tells records with equal times and keys apart, in the order in which they came; continues after a restart.
     next: i64,
     types: PhantomData<fn() -> (K, V)>,
 }

@@ -24,7 +24,7 @@ pub enum ConfigError {
         /// What to write instead.
         mend: String,
     },
-    /// Keys of logins and encryption, whose values are not shown.
+    /// Keys of authentication and encryption, whose values are not shown.
     #[error("{0}")]
     Security(String),
 }
@@ -50,8 +50,8 @@ pub enum ConfigError {
 /// | `replication.factor` | -1 | of internal topics |
 /// | `deserialization.exception.handler` | `LogAndFail` | `LogAndContinue` leaves out records that can't be read |
 /// | `processing.exception.handler` | `LogAndFail` | `LogAndContinue` leaves out records that an operator fails on |
-/// | `errors.dead.letter.queue.topic.name` | | a topic for records that are left out, with the reason in headers; sets both handlers to `LogAndContinue` |
-/// | `ensure.explicit.internal.resource.naming` | `true` (Kafka Streams: `false`) | refuses stores and topics with numbered names |
+/// | `errors.dead.letter.queue.topic.name` | | a topic for records that are skipped, with the reason in headers; sets both handlers to `LogAndContinue` |
+/// | `ensure.explicit.internal.resource.naming` | `true` (Kafka Streams: `false`) | rejects stores and topics with numbered names |
 /// | `application.server` | | `host:port` under which the application serves queries; see [`crate::KafkaStreams::key_server`] |
 /// | `isolation.level` | `read_uncommitted` | always `read_committed` with `exactly_once_v2` |
 /// | `compression.type`, `batch.size`, `buffer.memory`, `max.in.flight.requests.per.connection` | `none`, 131072, 33554432, 5 | of the producer |
@@ -168,7 +168,7 @@ impl StreamsConfig {
         })
     }
 
-    /// Sets a key. A mistake is told when the application starts.
+    /// Sets a key. A mistake is reported when the application starts.
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         let value = value.to_string();
         if let Err(mend) = self.apply(key, value.trim()) {
@@ -222,7 +222,7 @@ impl StreamsConfig {
         self.exactly_once || self.reads_committed
     }
 
-    /// How connections are encrypted, and who logs in on them. Reads the files of certificates.
+    /// How connections are encrypted, and authenticated. Reads the files of certificates.
     pub(crate) fn security(&self) -> Result<ClientSecurity, ConfigError> {
         let get =
             |key: &str| self.security.iter().find(|(own, _)| unprefixed(own) == key).map(|(_, value)| value.0.clone());

@@ -93,7 +93,7 @@ impl Shared {
     /// Stops all threads. The first failure is kept.
     pub(super) fn stop(&self, failure: Option<StreamsError>) {
         if let Some(failure) = failure {
-            tracing::error!(application = self.config.application_id, error = %failure, "the application stops");
+            tracing::error!(application = self.config.application_id, error = %failure, "the application is stopping");
             self.failure.lock().get_or_insert(failure);
         }
         self.stopped.send_replace(true);
@@ -262,7 +262,7 @@ impl KafkaStreams {
         let (done, waiting) = std::sync::mpsc::channel::<()>();
         runtime.spawn(async move {
             tokio::select! {
-                signal = signal.recv() => tracing::info!(application, signal, "the application stops"),
+                signal = signal.recv() => tracing::info!(application, signal, "the application is stopping"),
                 _ = stopped.wait_for(|stopped| *stopped) => {}
             }
             drop(done);

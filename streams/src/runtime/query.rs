@@ -16,7 +16,7 @@ use std::{
 /// A question to a thread: it gets the thread's tasks.
 pub(super) type Question = Box<dyn FnOnce(&mut BTreeMap<TaskId, Running>) + Send>;
 
-/// Why a query has no answer.
+/// Why a query has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
     /// The topology has no such store.
@@ -24,7 +24,7 @@ pub enum QueryError {
     UnknownStore(String),
     /// Another instance has the key, or this one is restoring its state.
     #[error(
-        "partition {partition} of `{store}` is not on this instance now: ask the others, or try again after the rebalance"
+        "partition {partition} of `{store}` is not on this instance now: query the other instances, or try again after the rebalance"
     )]
     NotHere {
         /// The store.

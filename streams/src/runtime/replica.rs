@@ -70,7 +70,7 @@ impl Replica {
         let ends = self.reader.high_watermarks().await?;
         for ((topic, _, position), end) in positions.iter().zip(&ends) {
             if position.is_some_and(|position| position > *end) {
-                tracing::warn!(task = %self.id, %topic, "the changelog was made anew, and so is the store");
+                tracing::warn!(task = %self.id, %topic, "the changelog was recreated, so the store is rebuilt");
                 let store = self.changelogs.iter().find(|(_, name)| name == topic).map(|(store, _)| *store);
                 if let Some(state) = store.and_then(|store| self.store(store)) {
                     state.clear()?;

@@ -1,4 +1,4 @@
-//! Resets an application, so that it begins anew: its input from the start, its state empty.
+//! Resets an application, so that it starts over: its input from the start, its state empty.
 
 use super::{StreamsConfig, StreamsError, instance::connect};
 use levada_client::{

@@ -1,4 +1,4 @@
-//! Standby replicas: copies of stores of tasks that run elsewhere. They follow the changelogs, so that a task whose instance is lost goes on here
+//! Standby replicas: copies of stores of tasks that run elsewhere. They follow the changelogs, so that a task whose instance is lost continues here
 //! with little to restore.
 
 use super::{StreamsError, assign::TaskId, instance::Shared, replica::Replica};
@@ -85,7 +85,7 @@ pub(super) async fn run(shared: &Shared) -> Result<(), StreamsError> {
             match Replica::open(shared, task).await {
                 Ok(replica) => *copy = Some(replica),
                 Err(error) => {
-                    tracing::warn!(%task, %error, "a standby replica can't be opened, and is tried again");
+                    tracing::warn!(%task, %error, "a standby replica can't be opened; retrying");
                     shared.standbys.copies.lock().remove(&task);
                 }
             }

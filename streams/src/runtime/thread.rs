@@ -198,7 +198,7 @@ impl StreamThread {
         until_tick.min(until_commit).min(MAX_WAIT)
     }
 
-    /// New partitions: makes their tasks, or goes on with those that stayed.
+    /// New partitions: makes their tasks, or continues with those that stayed.
     async fn assigned(&mut self, partitions: Vec<Added>) -> Result<(), StreamsError> {
         let mut wanted: BTreeMap<TaskId, Vec<Added>> = BTreeMap::new();
         for partition in partitions {
@@ -272,7 +272,7 @@ impl StreamThread {
             metrics.is_running.store(false, Relaxed);
         }
         if lost {
-            tracing::warn!(thread = self.number + 1, "the thread has lost its partitions; its tasks begin anew");
+            tracing::warn!(thread = self.number + 1, "the thread has lost its partitions; its tasks restart");
             if self.shared.config.exactly_once {
                 return self.roll_back().await;
             }

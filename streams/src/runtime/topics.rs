@@ -87,7 +87,7 @@ async fn make(
         }
         // `false`: another instance was quicker. Either way not every broker may know the topic at once.
         if admin.create_topic(&topic, Some(partitions), config.replication, configs).await? {
-            tracing::info!(%topic, partitions, "made an internal topic");
+            tracing::info!(%topic, partitions, "created an internal topic");
         } else if started.elapsed() > config.request_timeout {
             return Err(ClientError::UnknownTopic { topic }.into());
         } else {

@@ -16,12 +16,12 @@ const FORMAT: &[u8] = &[1];
 /// Most bytes of a key: the database's limit, less the byte that [`to_stored`] may add.
 const LONGEST_KEY: usize = 65_534;
 
-/// Refuses a key that is too long for the database, before the changelog gets it.
+/// Rejects a key that is too long for the database, before the changelog gets it.
 fn check_key(key: &[u8]) -> Result<(), StoreError> {
     let size = key.len();
     if size > LONGEST_KEY {
         return Err(StoreError(format!(
-            "a key has {size} bytes, and a store on disk takes {LONGEST_KEY}: shorten the key, or keep the store in memory"
+            "a key has {size} bytes, and a store on disk accepts at most {LONGEST_KEY}: shorten the key, or keep the store in memory"
         )));
     }
     Ok(())

@@ -52,7 +52,7 @@ impl<'t> Context<'t> {
     /// Counts a record that this operator leaves out, as Kafka Streams does.
     pub(crate) fn dropped(self, reason: &str) {
         self.graph.dropped.set(self.graph.dropped.get() + 1);
-        tracing::debug!(node = %self.name(), reason, "a record is left out");
+        tracing::debug!(node = %self.name(), reason, "a record is dropped");
     }
 
     /// Wall time in ms.

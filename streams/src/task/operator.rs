@@ -29,7 +29,7 @@ pub(crate) trait Operator: Send {
         None
     }
 
-    /// Goes on from the [`Operator::window_time`] of the last commit. Windows that had closed by then stay closed, and their results
+    /// Continues from the [`Operator::window_time`] of the last commit. Windows that had closed by then stay closed, and their results
     /// were sent.
     fn resume(&mut self, _ctx: Context<'_>, _time: i64) -> Result<(), ProcessError> {
         Ok(())

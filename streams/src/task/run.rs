@@ -212,7 +212,7 @@ impl Task {
         self.graph.outputs.get_mut()
     }
 
-    /// Records that were left out.
+    /// Records that were dropped.
     pub(crate) fn dropped(&self) -> u64 {
         self.graph.dropped.get()
     }

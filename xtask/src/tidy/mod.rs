@@ -2,9 +2,10 @@
 //!
 //! The layers inside the broker, the rule that only `env` names
 //! the operating system, file sizes, module headers, names that say nothing, invariants that are cited but not listed,
-//! import circles, and types that are implemented over many files.
+//! import circles, types that are implemented over many files, and the vocabulary of the Markdown files.
 
 mod circles;
+mod glossary;
 mod invariants;
 mod layers;
 mod source;
@@ -33,6 +34,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         findings.extend(layers::check_modules(file));
     }
     findings.extend(invariants::check(root, &files)?);
+    findings.extend(glossary::check(root)?);
     let structure = structure::check(&files);
     for note in &structure.notes {
         eprintln!("note: {note}");

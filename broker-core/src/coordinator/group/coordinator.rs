@@ -142,7 +142,7 @@ async fn rewrite(inner: Arc<Inner>, index: usize) {
         match done.await.unwrap_or(Err(GroupError::CoordinatorNotAvailable)) {
             Ok(()) => return,
             Err(error) => {
-                tracing::error!(partition = index, %error, "groups and offsets are in memory only: __consumer_offsets can't be written anew");
+                tracing::error!(partition = index, %error, "groups and offsets are in memory only: __consumer_offsets can't be recreated");
             }
         }
         sleep(REWRITE_DELAY).await;

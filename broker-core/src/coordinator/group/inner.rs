@@ -185,7 +185,7 @@ impl Inner {
                         enqueue(self, &self.shard_of(entry.group.id()), Box::new(write));
                     }
                     Err(error) => {
-                        tracing::warn!(group = entry.group.id(), %error, "the group has no record form");
+                        tracing::warn!(group = entry.group.id(), %error, "the group cannot be encoded as a record");
                         let outputs = entry.group.persisted(token, Err(GroupError::RecordRefused), self.now());
                         self.carry_out(entry, outputs);
                     }

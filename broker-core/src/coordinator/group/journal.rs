@@ -123,7 +123,7 @@ impl Write<Inner> for JournalWrite {
             encode_records(&entry.group, &taken.unwritten)
         });
         records.unwrap_or(Ok(Vec::new())).unwrap_or_else(|error| {
-            tracing::warn!(group = self.group, %error, "the group has no record form");
+            tracing::warn!(group = self.group, %error, "the group cannot be encoded as a record");
             self.encoded = Err(GroupError::RecordRefused);
             Vec::new()
         })

@@ -151,7 +151,7 @@ fn let_go<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
     for write in writes {
         write.done(service, Err(Fault::NotCoordinator.into()));
     }
-    tracing::info!(partition = shard.index, "another broker coordinates now");
+    tracing::info!(partition = shard.index, "another broker is now the coordinator");
 }
 
 /// Loads one partition, trying again while it can't be read. Ends when it is loaded, is another broker's, or the coordinator stops.

@@ -175,7 +175,7 @@ async fn drain<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>) {
 /// Tells the first `count` writes how they ended, unless this broker has let go of the partition: then nothing of them is applied.
 fn finish<S: Service>(taken: &mut Taken<S>, term: u64, count: usize, result: Result<(), LogFault>) {
     let result = result.map_err(|error| {
-        tracing::warn!(partition = taken.shard.index, %error, "write of a coordinator failed");
+        tracing::warn!(partition = taken.shard.index, %error, "a coordinator write failed");
         match error {
             LogFault::TooLarge => Fault::Refused,
             LogFault::NotLeader => Fault::NotCoordinator,

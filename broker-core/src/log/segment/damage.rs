@@ -144,7 +144,7 @@ impl Segment {
                 (at, rest, next) = (found.end(), behind, found.header.next_offset());
             }
             if at < to && rest.len() == buffer.len() && at + rest.len() as u64 == to {
-                let text = format!("{} bytes at position {at} are no batch", rest.len());
+                let text = format!("{} bytes at position {at} are not a valid batch", rest.len());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             // A batch that does not fit is read whole with the next window.

@@ -62,8 +62,8 @@ pub(crate) fn withdraw(image: &MetadataImage, broker: i32, incomplete: &[(Arc<st
 pub(crate) enum AdmissionError {
     /// The broker whose id or address it has runs.
     #[error(
-        "node {0} runs, and has the id or the address of the new one: give the new one another address and no node.id, or stop that node and \
-         try again in a few seconds"
+        "node {0} is running, and has the id or the address of the new one: give the new one another address and \
+         no node.id, or stop that node and try again in a few seconds"
     )]
     Running(i32),
     /// The broker whose address it has is the last one with all records of a partition.

@@ -17,7 +17,7 @@ pub(crate) enum ElectionError {
     #[error("the preferred leader is not available")]
     PreferredNotAvailable,
     /// No replica is there.
-    #[error("no replica may lead")]
+    #[error("no replica is eligible as leader")]
     NoneEligible,
     /// A replica that may have the most records has not reported its log yet.
     #[error("not all running replicas have reported their logs yet; try again")]

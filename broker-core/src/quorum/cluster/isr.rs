@@ -53,10 +53,10 @@ pub(crate) enum IsrError {
     #[error("the partition has changed")]
     InvalidUpdateVersion,
     /// The request makes no sense.
-    #[error("not a leader's request, or not its replicas")]
+    #[error("the request is not from the leader, or names other replicas")]
     InvalidRequest,
     /// A wanted member is not there, about to stop, or not the one that the leader knows.
-    #[error("broker {0} may not be in sync")]
+    #[error("broker {0} is not eligible for the ISR")]
     IneligibleReplica(i32),
 }
 

@@ -48,7 +48,7 @@ fn begin(image: &MetadataImage, old: &PartitionImage, target: &[i32]) -> Result<
             return refuse(format!("broker {id} does not exist"));
         }
         if target[..at].contains(id) {
-            return refuse(format!("broker {id} is there twice"));
+            return refuse(format!("broker {id} is listed twice"));
         }
     }
     let original: Vec<i32> = old.replicas.iter().copied().filter(|id| !old.adding.contains(id)).collect();
@@ -59,7 +59,7 @@ fn begin(image: &MetadataImage, old: &PartitionImage, target: &[i32]) -> Result<
     let isr: Vec<i32> = old.isr.iter().copied().filter(|id| replicas.contains(id)).collect();
     if isr.is_empty() && !old.isr.is_empty() {
         return refuse(
-            "only replicas that the running move adds are in sync: wait for it, or keep one of them".to_owned(),
+            "only replicas that the ongoing reassignment adds are in sync: wait for it, or keep one of them".to_owned(),
         );
     }
     let eligible = eligible_of(old, &replicas);

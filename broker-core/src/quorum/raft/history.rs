@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entries::NodeId;
 use super::log_store::LogStore;
-use super::quorum::{RaftError, refused};
+use super::quorum::{RaftError, to_raft_error};
 use super::state_machine::StateMachine;
 use crate::quorum::image::MetadataImage;
 
@@ -69,11 +69,11 @@ impl StoredLog {
     pub(crate) async fn open(env: &Env, dir: &Path) -> Result<Self, RaftError> {
         let mut log = LogStore::open(env, dir).await?;
         let mut machine = StateMachine::open(env, dir, MetadataImage::default(), None).await?;
-        let snapshot_index = machine.applied_state().await.map_err(refused)?.0.map(|last| last.index);
+        let snapshot_index = machine.applied_state().await.map_err(to_raft_error)?.0.map(|last| last.index);
         let next = snapshot_index.map_or(0, |index| index + 1);
         if let Some(committed) = log.committed_index().filter(|committed| *committed >= next) {
-            let entries = log.try_get_log_entries(next..=committed).await.map_err(refused)?;
-            machine.apply(entries).await.map_err(refused)?;
+            let entries = log.try_get_log_entries(next..=committed).await.map_err(to_raft_error)?;
+            machine.apply(entries).await.map_err(to_raft_error)?;
         }
         let image = machine.applied().committed.load_full();
         let addresses =
@@ -105,8 +105,8 @@ impl StoredLog {
             );
         }
         // First: a former leader would otherwise resume its term without an election, and with a log that no longer justifies it.
-        if let Some(vote) = self.log.read_vote().await.map_err(refused)? {
-            self.log.save_vote(&Vote { committed: false, ..vote }).await.map_err(refused)?;
+        if let Some(vote) = self.log.read_vote().await.map_err(to_raft_error)? {
+            self.log.save_vote(&Vote { committed: false, ..vote }).await.map_err(to_raft_error)?;
         }
         Ok(self.log.rewind(index).await?)
     }

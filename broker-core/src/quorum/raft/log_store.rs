@@ -191,7 +191,7 @@ fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     if at < bytes.len() {
-        tracing::warn!(file = %path.display(), offset = at, "the end of the metadata log is torn, as after a crash, and is cut off");
+        tracing::warn!(file = %path.display(), offset = at, "the end of the metadata log is torn, as after a crash, and is truncated");
         inner.file.truncate(at as u64)?;
         inner.file.sync_all()?;
     }

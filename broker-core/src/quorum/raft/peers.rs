@@ -41,7 +41,7 @@ pub enum PeerAnswer {
 
 /// No answer came; whether the request arrived is unknown.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("node {address} does not answer: {cause}")]
+#[error("node {address} does not respond: {cause}")]
 pub struct PeerError {
     /// The node.
     pub address: String,
@@ -92,7 +92,7 @@ impl Connection {
             Some(Err(error)) => Err(RPCError::RemoteError(RemoteError::new(self.id, error))),
             None => {
                 let error =
-                    PeerError { address: self.member.address.clone(), cause: "answer of another kind".to_owned() };
+                    PeerError { address: self.member.address.clone(), cause: "unexpected response type".to_owned() };
                 Err(RPCError::Network(NetworkError::new(&error)))
             }
         }

@@ -99,7 +99,7 @@ enum Maker {
     Me,
 }
 
-pub(super) fn refused(error: impl std::fmt::Display) -> RaftError {
+pub(super) fn to_raft_error(error: impl std::fmt::Display) -> RaftError {
     RaftError::Refused(error.to_string())
 }
 
@@ -140,38 +140,43 @@ impl RaftQuorum {
             snapshot_max_chunk_size: SNAPSHOT_CHUNK,
             ..Config::default()
         };
-        let config = Arc::new(config.validate().map_err(refused)?);
-        let raft =
-            Raft::new(options.id, config, Connections(peers.clone()), log.clone(), machine).await.map_err(refused)?;
+        let config = Arc::new(config.validate().map_err(to_raft_error)?);
+        let raft = Raft::new(options.id, config, Connections(peers.clone()), log.clone(), machine)
+            .await
+            .map_err(to_raft_error)?;
         Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, peers, loyalty: 2 * options.election }))
     }
 
     /// Makes this node the first and only member, and its metadata that of the cluster.
     pub async fn found(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
-        self.raft.initialize(BTreeMap::from([(id, member)])).await.map_err(refused)?;
+        self.raft.initialize(BTreeMap::from([(id, member)])).await.map_err(to_raft_error)?;
         let import = Change::Import(StoredImage::of(&self.applied.committed.load()));
-        self.decide(import, Maker::Leader).await.map(drop).map_err(refused)
+        self.decide(import, Maker::Leader).await.map(drop).map_err(to_raft_error)
     }
 
     /// Adds a member that copies and has no vote. Resolves once it has caught up.
     #[cfg(test)]
     pub(crate) async fn add_observer(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
-        self.raft.add_learner(id, member, true).await.map(drop).map_err(refused)
+        self.raft.add_learner(id, member, true).await.map(drop).map_err(to_raft_error)
     }
 
     /// Adds a member that copies and has no vote, and does not wait for it: it may not run yet.
     pub(crate) async fn invite(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
-        self.raft.add_learner(id, member, false).await.map(drop).map_err(refused)
+        self.raft.add_learner(id, member, false).await.map(drop).map_err(to_raft_error)
     }
 
     /// Takes members without a vote out.
     pub(crate) async fn remove_observers(&self, ids: BTreeSet<NodeId>) -> Result<(), RaftError> {
-        self.raft.change_membership(ChangeMembers::RemoveNodes(ids), true).await.map(drop).map_err(refused)
+        self.raft.change_membership(ChangeMembers::RemoveNodes(ids), true).await.map(drop).map_err(to_raft_error)
     }
 
     /// Makes these members the ones that vote; others stay as observers.
     pub(crate) async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), RaftError> {
-        self.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true).await.map(drop).map_err(refused)
+        self.raft
+            .change_membership(ChangeMembers::ReplaceAllVoters(voters), true)
+            .await
+            .map(drop)
+            .map_err(to_raft_error)
     }
 
     /// The member that leads, as far as this node knows.
@@ -207,7 +212,7 @@ impl RaftQuorum {
         if self.vote_renewed().await == Some(heard)
             && let Err(error) = self.raft.trigger().elect().await
         {
-            tracing::debug!(%error, "cannot call an election");
+            tracing::debug!(%error, "cannot start an election");
         }
     }
 
@@ -235,7 +240,7 @@ impl RaftQuorum {
     pub fn failure(&self) -> Option<String> {
         if self.is_forked.load(Ordering::Acquire) {
             return Some(
-                "the controller has other metadata than was committed here, as after a restore from a backup"
+                "the controller has metadata that differs from what was committed here, as after a restore from a backup"
                     .to_owned(),
             );
         }
@@ -323,7 +328,7 @@ impl RaftQuorum {
     /// Leaves the consensus. Waits until its files are closed.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "the metadata quorum did not stop in order");
+            tracing::warn!(%error, "the metadata quorum did not shut down gracefully");
         }
     }
 

@@ -15,7 +15,7 @@ use openraft::{CommittedLeaderId, LogId, Membership, RaftLogReader, SnapshotMeta
 use super::entries::Member;
 use super::frames;
 use super::log_store::LogStore;
-use super::quorum::{RaftError, refused};
+use super::quorum::{RaftError, to_raft_error};
 use super::snapshot::{Snapshot, StoredImage};
 use super::state_machine::StateMachine;
 use crate::quorum::image::MetadataImage;
@@ -31,9 +31,9 @@ impl Survivor {
     pub(crate) async fn open(env: &Env, dir: &Path) -> Result<Self, RaftError> {
         let mut log = LogStore::open(env, dir).await?;
         let mut machine = StateMachine::open(env, dir, MetadataImage::default(), None).await?;
-        let next = machine.applied_state().await.map_err(refused)?.0.map_or(0, |last| last.index + 1);
-        let entries = log.try_get_log_entries(next..).await.map_err(refused)?;
-        machine.apply(entries).await.map_err(refused)?;
+        let next = machine.applied_state().await.map_err(to_raft_error)?.0.map_or(0, |last| last.index + 1);
+        let entries = log.try_get_log_entries(next..).await.map_err(to_raft_error)?;
+        machine.apply(entries).await.map_err(to_raft_error)?;
         Ok(Self { log, machine })
     }
 
@@ -44,8 +44,8 @@ impl Survivor {
 
     /// Replaces the metadata with `image`, and all members with `member`.
     pub(crate) async fn become_only_voter(&mut self, member: Member, image: &MetadataImage) -> Result<(), RaftError> {
-        let last = self.machine.applied_state().await.map_err(refused)?.0.unwrap_or_default();
-        let vote = self.log.read_vote().await.map_err(refused)?.unwrap_or_default();
+        let last = self.machine.applied_state().await.map_err(to_raft_error)?.0.unwrap_or_default();
+        let vote = self.log.read_vote().await.map_err(to_raft_error)?.unwrap_or_default();
         let (id, term) = (member.id, vote.leader_id.term.max(last.leader_id.term) + 1);
         let log_id = LogId::new(CommittedLeaderId::new(term, id), last.index + 1);
         let membership = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
@@ -57,9 +57,9 @@ impl Survivor {
         let mut bytes = Vec::new();
         frames::put(&mut bytes, &Snapshot { meta: meta.clone(), image: StoredImage::of(image) })?;
         // First: no entry may have a later term than the vote.
-        self.log.save_vote(&Vote::new(term, id)).await.map_err(refused)?;
-        self.machine.install_snapshot(&meta, Box::new(Cursor::new(bytes))).await.map_err(refused)?;
-        self.log.purge(log_id).await.map_err(refused)?;
-        self.log.save_committed(Some(log_id)).await.map_err(refused)
+        self.log.save_vote(&Vote::new(term, id)).await.map_err(to_raft_error)?;
+        self.machine.install_snapshot(&meta, Box::new(Cursor::new(bytes))).await.map_err(to_raft_error)?;
+        self.log.purge(log_id).await.map_err(to_raft_error)?;
+        self.log.save_committed(Some(log_id)).await.map_err(to_raft_error)
     }
 }

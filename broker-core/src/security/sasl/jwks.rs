@@ -88,7 +88,7 @@ impl Jwks {
         known.tried = Some(now);
         match fetched {
             Ok(keys) => (known.keys, known.fetched) = (keys.into(), Some(now)),
-            Err(cause) => tracing::error!(url = self.config.jwks_url, cause, "the keys of OAUTHBEARER cannot be read"),
+            Err(cause) => tracing::error!(url = self.config.jwks_url, cause, "the OAUTHBEARER keys cannot be read"),
         }
     }
 
@@ -100,7 +100,7 @@ impl Jwks {
                 let path = if url.starts_with("file://") { format!("/{path}") } else { path.to_owned() };
                 let disk = self.env.disk.clone();
                 let read = run(&*self.env.disk, IoClass::Read, move || disk.read_file(Path::new(&path), LONGEST)).await;
-                read.map_err(|_| "the broker stops".to_owned())?.map_err(|cause| cause.to_string())?
+                read.map_err(|_| "the broker is shutting down".to_owned())?.map_err(|cause| cause.to_string())?
             }
             None => {
                 let client = self.client.as_ref().ok_or("this broker has no HTTP client; use a file: URL")?;

@@ -149,8 +149,8 @@ impl Logins {
                 Some(jwks) => Box::pin(exchange.step(jwks, token)).await,
                 None => Step::Denied(Denied {
                     user: None,
-                    reason: "there are no keys to check tokens by".to_owned(),
-                    message: "OAUTHBEARER is not set up".to_owned(),
+                    reason: "there are no keys to verify tokens with".to_owned(),
+                    message: "OAUTHBEARER is not configured".to_owned(),
                 }),
             },
         };
@@ -160,7 +160,7 @@ impl Logins {
             {
                 Step::Denied(Denied {
                     user: Some(accepted.principal.name.to_string()),
-                    reason: "this name is Levada's own".to_owned(),
+                    reason: "this user name is reserved for Levada".to_owned(),
                     message: "Authentication failed".to_owned(),
                 })
             }

@@ -26,7 +26,7 @@ impl OauthExchange {
                         let principal = Principal::user(&claims.subject);
                         return Step::Done(Accepted { principal, answer: Vec::new(), lifetime: Some(claims.lifetime) });
                     }
-                    Ok(_) => "the client asks to act as somebody else".to_owned(),
+                    Ok(_) => "the client requests the authorization id of another user".to_owned(),
                     Err(reason) => reason,
                 },
             },

@@ -4,12 +4,12 @@
 pub(super) fn parse(token: &[u8]) -> Result<(&str, &str), &'static str> {
     let text = std::str::from_utf8(token).map_err(|_| "the PLAIN token is not UTF-8")?;
     let parts: Vec<&str> = text.split('\0').collect();
-    let [authorization, user, password] = parts[..] else { return Err("the PLAIN token has not three parts") };
+    let [authorization, user, password] = parts[..] else { return Err("the PLAIN token does not have three parts") };
     if user.is_empty() || password.is_empty() {
         return Err("the PLAIN token has no user or no password");
     }
     if !authorization.is_empty() && authorization != user {
-        return Err("the client asks to act as somebody else");
+        return Err("the client requests the authorization id of another user");
     }
     Ok((user, password))
 }

@@ -84,7 +84,10 @@ impl ScramExchange {
         let user = attribute(fields.next(), 'n').and_then(unescape).filter(|user| !user.is_empty()).ok_or(odd)?;
         let client_nonce = attribute(fields.next(), 'r').filter(|nonce| !nonce.is_empty()).ok_or(odd)?;
         if !authorization.is_empty() && attribute(Some(authorization), 'a').and_then(unescape).as_ref() != Some(&user) {
-            return Err(Failure { user: Some(user), reason: "the client asks to act as somebody else" });
+            return Err(Failure {
+                user: Some(user),
+                reason: "the client requests the authorization id of another user",
+            });
         }
         let credentials = find(&user);
         let (salt, iterations) = match credentials.first() {
@@ -116,7 +119,7 @@ impl Awaited {
             let proof = BASE64_STANDARD.decode(proof).map_err(|_| odd)?;
             let mut fields = without_proof.split(',');
             if attribute(fields.next(), 'c') != Some(&*channel) || !attribute(fields.next(), 'r').is_some_and(is_ours) {
-                return Err("the last SCRAM message belongs to another login");
+                return Err("the last SCRAM message belongs to another authentication exchange");
             }
             if credentials.is_empty() {
                 return Err("there is no such user with this mechanism");
@@ -194,7 +197,7 @@ mod tests {
         let failure = |reason| Err(Failure { user: Some("user".to_owned()), reason });
         assert_eq!(awaited().check(&proof.replace("p=dH", "p=eH")), failure("wrong password"));
         let other = awaited().check(&proof.replace("biws", "eSws"));
-        assert_eq!(other, failure("the last SCRAM message belongs to another login"));
+        assert_eq!(other, failure("the last SCRAM message belongs to another authentication exchange"));
     }
 
     #[test]
@@ -215,8 +218,8 @@ mod tests {
         for (nonce, reason) in [
             ("abcbm9uY2U=", "wrong password"),
             ("abcabcbm9uY2U=", "wrong password"),
-            ("bm9uY2U=", "the last SCRAM message belongs to another login"),
-            ("xyzabcbm9uY2U=", "the last SCRAM message belongs to another login"),
+            ("bm9uY2U=", "the last SCRAM message belongs to another authentication exchange"),
+            ("xyzabcbm9uY2U=", "the last SCRAM message belongs to another authentication exchange"),
         ] {
             let mut exchange = ScramExchange::default();
             first(&mut exchange, "n,,n=user,r=abc");

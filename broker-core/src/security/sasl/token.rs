@@ -57,7 +57,8 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 impl Key {
     /// All keys of a document; those of unknown kinds are passed over.
     pub(crate) fn parse_set(document: &[u8]) -> Result<Vec<Self>, String> {
-        let document: Value = serde_json::from_slice(document).map_err(|cause| format!("it is no JSON: {cause}"))?;
+        let document: Value =
+            serde_json::from_slice(document).map_err(|cause| format!("it is not valid JSON: {cause}"))?;
         let keys = document.get("keys").and_then(Value::as_array).ok_or("it has no list `keys`")?;
         let keys: Vec<Self> = keys.iter().filter_map(Self::parse).collect();
         if keys.is_empty() { Err("it has no key that can be used".to_owned()) } else { Ok(keys) }
@@ -111,7 +112,7 @@ impl Key {
 impl Token {
     /// Takes a token apart. Nothing of it is believed yet.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
-        let odd = "the token is no signed JWT";
+        let odd = "the token is not a signed JWT";
         let (signed, signature) = text.rsplit_once('.').ok_or(odd)?;
         let (header, claims) = signed.split_once('.').ok_or(odd)?;
         let json = |part: &str| decode(part).and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
@@ -146,12 +147,12 @@ impl Token {
             return Err("the token has expired".to_owned());
         }
         if issued - skew > now || seconds("nbf").is_some_and(|from| from - skew > now) {
-            return Err("the token is of the future".to_owned());
+            return Err("the token is not valid yet".to_owned());
         }
         if let Some(issuer) = &config.issuer
             && self.claims.get("iss").and_then(Value::as_str) != Some(issuer.as_str())
         {
-            return Err("the token is of another issuer than sasl.oauthbearer.expected.issuer".to_owned());
+            return Err("the token has an issuer other than sasl.oauthbearer.expected.issuer".to_owned());
         }
         let audience: Vec<&str> = match self.claims.get("aud") {
             Some(Value::String(one)) => vec![one],
@@ -161,7 +162,9 @@ impl Token {
         let is_meant = config.audiences.iter().any(|wanted| audience.contains(&wanted.as_str()));
         let is_for_all = config.audiences.is_empty() && audience.is_empty();
         if !is_meant && !is_for_all {
-            return Err("the token is for others: its aud has none of sasl.oauthbearer.expected.audience".to_owned());
+            return Err(
+                "the token is for another audience: its aud has none of sasl.oauthbearer.expected.audience".to_owned()
+            );
         }
         let subject =
             self.claims.get(&config.subject_claim).and_then(Value::as_str).filter(|name| !name.trim().is_empty());

@@ -65,10 +65,10 @@ impl Tables {
         }
         let (found, version) = (reader.u8()?, reader.u8()?);
         if found != kind {
-            return Err(reader.broken("it is of the other kind of connector"));
+            return Err(reader.broken("it is for the other kind of connector"));
         }
         if version != VERSION {
-            let text = format!("record batches of layout version {version} are not known here");
+            let text = format!("record batches of layout version {version} are not supported");
             return Err(ConnectorError::fatal(text));
         }
         if [reader.u8()?, reader.u8()?] != [0, 0] {
@@ -83,7 +83,7 @@ impl Tables {
 
     fn topic(&self, reader: &mut Reader) -> Result<Arc<str>> {
         let index = reader.u32()?;
-        self.topics.get(index as usize).cloned().ok_or_else(|| reader.broken("there is no topic of that index"))
+        self.topics.get(index as usize).cloned().ok_or_else(|| reader.broken("there is no topic with that index"))
     }
 
     fn source_record(&self, reader: &mut Reader) -> Result<SourceRecord> {
@@ -157,7 +157,7 @@ fn checkpoints(reader: &mut Reader, records: usize) -> Result<Vec<Checkpoint>> {
         }
         last = after;
         let partition = partitions.get(index as usize).cloned();
-        let partition = partition.ok_or_else(|| reader.broken("there is no partition of that index"))?;
+        let partition = partition.ok_or_else(|| reader.broken("there is no partition with that index"))?;
         let offset = object(reader)?;
         let reach = match reader.u8()? {
             0 => Reach::All,
@@ -171,5 +171,5 @@ fn checkpoints(reader: &mut Reader, records: usize) -> Result<Vec<Checkpoint>> {
 
 fn object(reader: &mut Reader) -> Result<SourceOffset> {
     let bytes = reader.bytes()?;
-    serde_json::from_slice(&bytes).map_err(|_| reader.broken("a source partition or offset is no JSON object"))
+    serde_json::from_slice(&bytes).map_err(|_| reader.broken("a source partition or offset is not a JSON object"))
 }

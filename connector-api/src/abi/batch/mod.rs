@@ -57,7 +57,7 @@ mod write;
 pub use decode::{read_sink, read_source};
 pub use encode::{write_sink, write_source};
 
-/// Values and schemas nested deeper than this are refused, since they are read, compared and dropped
+/// Values and schemas nested deeper than this are rejected, since they are read, compared and dropped
 /// by recursion.
 pub const MAX_DEPTH: u32 = 128;
 /// Nodes a schema may have when written out as a tree; shared parts of schemas count as often as they

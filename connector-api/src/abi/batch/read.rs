@@ -1,4 +1,4 @@
-//! Reads numbers, texts and values out of bytes that nobody vouches for.
+//! Reads numbers, strings and values out of bytes that nobody vouches for.
 
 use super::{MAX_DEPTH, NONE, read_schema::SchemaTable};
 use crate::{ConnectorError, Result, Schema, Str, Value};
@@ -19,7 +19,7 @@ impl Reader {
 
     /// The error for what is wrong here.
     pub(super) fn broken(&self, what: &str) -> ConnectorError {
-        ConnectorError::fatal(format!("the record batch breaks its layout at byte {}: {what}", self.at))
+        ConnectorError::fatal(format!("the record batch is malformed at byte {}: {what}", self.at))
     }
 
     /// Bytes that are left.
@@ -29,7 +29,7 @@ impl Reader {
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let found = self.bytes.get(self.at..).and_then(|rest| rest.first_chunk::<N>()).copied();
-        let array = found.ok_or_else(|| self.broken("it ends too soon"))?;
+        let array = found.ok_or_else(|| self.broken("it is truncated"))?;
         self.at += N;
         Ok(array)
     }
@@ -58,7 +58,7 @@ impl Reader {
     pub(super) fn bytes(&mut self) -> Result<Bytes> {
         let len = self.u32()? as usize;
         if len > self.left() {
-            return Err(self.broken("a length is over the bytes that are left"));
+            return Err(self.broken("a length exceeds the remaining bytes"));
         }
         let bytes = self.bytes.slice(self.at..self.at + len);
         self.at += len;
@@ -68,7 +68,7 @@ impl Reader {
     /// Length and UTF-8.
     pub(super) fn text(&mut self) -> Result<Str> {
         let bytes = self.bytes()?;
-        Str::from_utf8(bytes).map_err(|_| self.broken("a text is not UTF-8"))
+        Str::from_utf8(bytes).map_err(|_| self.broken("a string is not valid UTF-8"))
     }
 
     /// Count of items of at least `least` bytes each: never more than the bytes that are left can hold,
@@ -76,7 +76,7 @@ impl Reader {
     pub(super) fn count(&mut self, least: usize) -> Result<usize> {
         let count = self.u32()? as usize;
         if count > self.left() / least.max(1) {
-            return Err(self.broken("a count is over what the bytes that are left can hold"));
+            return Err(self.broken("a count exceeds what the remaining bytes can hold"));
         }
         Ok(count)
     }
@@ -85,7 +85,7 @@ impl Reader {
     pub(super) fn end(&mut self) -> Result<usize> {
         let len = self.u32()? as usize;
         if len > self.left() {
-            return Err(self.broken("a length is over the bytes that are left"));
+            return Err(self.broken("a length exceeds the remaining bytes"));
         }
         Ok(self.at + len)
     }
@@ -95,7 +95,7 @@ impl Reader {
         end.saturating_sub(self.at)
     }
 
-    /// Goes on to the end of a part; what is unknown there is skipped.
+    /// Continues to the end of a part; what is unknown there is skipped.
     pub(super) fn leave(&mut self, end: usize) -> Result<()> {
         if self.at > end {
             return Err(self.broken("a part is longer than its length"));
@@ -110,7 +110,7 @@ impl Reader {
         if index == NONE {
             return Ok(None);
         }
-        let schema = schemas.get(index).ok_or_else(|| self.broken("there is no schema of that index"))?;
+        let schema = schemas.get(index).ok_or_else(|| self.broken("there is no schema with that index"))?;
         Ok(Some(Arc::clone(schema)))
     }
 

@@ -100,7 +100,7 @@ impl SchemaTable {
         if index == NONE {
             return Ok(None);
         }
-        let part = self.get(index).ok_or_else(|| reader.broken("there is no earlier schema of that index"))?;
+        let part = self.get(index).ok_or_else(|| reader.broken("there is no earlier schema with that index"))?;
         extent.add(self.extent(part), 1);
         Ok(Some(Arc::clone(part)))
     }

@@ -89,7 +89,7 @@ impl Schemas {
     }
 }
 
-/// Texts seen so far, each written once: topics, and source partitions.
+/// Strings seen so far, each written once: topics, and source partitions.
 #[derive(Default)]
 pub(super) struct Texts<K> {
     last: Option<(K, u32)>,
@@ -123,7 +123,7 @@ impl<K: Copy + Eq + std::hash::Hash> Texts<K> {
         Ok(next)
     }
 
-    /// Number of texts and their bytes.
+    /// Number of strings and their bytes.
     pub(super) fn finish(self) -> (usize, Vec<u8>) {
         (self.by_text.len(), self.table)
     }

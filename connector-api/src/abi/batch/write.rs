@@ -1,9 +1,9 @@
-//! Writes numbers, texts and values.
+//! Writes numbers, strings and values.
 
 use super::{MAX_DEPTH, schemas::Schemas};
 use crate::{ConnectorError, Result, Value};
 
-/// A count or length, refused when it does not fit.
+/// A count or length, rejected when it does not fit.
 pub(super) fn count(out: &mut Vec<u8>, count: usize) -> Result<()> {
     let count = u32::try_from(count).map_err(|_| ConnectorError::data("a record is over 4 GiB"))?;
     out.extend_from_slice(&count.to_le_bytes());

@@ -16,7 +16,7 @@ pub(super) struct Instance(pub Handle);
 // SAFETY: calls to one instance come one at a time but from whatever thread, by contract of the tables.
 unsafe impl Send for Instance {}
 
-/// Makes a call with a place for its answer; an error has the library's kind and text.
+/// Makes a call with a place for its result; an error has the library's kind and text.
 ///
 /// # Safety
 /// `body` gives the place to a call of a library's table and to nothing else.
@@ -28,7 +28,7 @@ pub(super) unsafe fn call(body: impl FnOnce(*mut Buffer) -> Status) -> Result<Ow
     if status == status::OK { Ok(answer) } else { Err(status::error_of(status, answer.as_ref())) }
 }
 
-/// A call that the table leaves out though it must not; loading refuses such tables.
+/// A call that the table leaves out though it must not; loading rejects such tables.
 pub(super) fn missing(call: &str) -> ConnectorError {
     ConnectorError::fatal(format!("the library has no `{call}`"))
 }

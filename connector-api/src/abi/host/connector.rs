@@ -35,7 +35,7 @@ impl HostConnector {
         // SAFETY: the places go to the table's call.
         unsafe { call(|out| create(&raw mut handle, out)) }?;
         if handle.is_null() {
-            return Err(ConnectorError::fatal(format!("the library of {} made no instance", info.class)));
+            return Err(ConnectorError::fatal(format!("the library of {} created no instance", info.class)));
         }
         Ok(Self { table, instance: Mutex::new(Instance(handle)), info })
     }
@@ -74,7 +74,7 @@ impl HostConnector {
         // SAFETY: the instance is of this table, and the places go to its call.
         unsafe { call(|out| create_task(instance.0, &raw mut task, out)) }?;
         if task.is_null() {
-            return Err(ConnectorError::fatal(format!("the library of {} made no task", self.info.class)));
+            return Err(ConnectorError::fatal(format!("the library of {} created no task", self.info.class)));
         }
         Ok(Instance(task))
     }
@@ -108,7 +108,7 @@ impl HostConnector {
         let instance = self.instance();
         // SAFETY: the instance is of this table.
         if let Err(error) = unsafe { call(|out| stop(instance.0, out)) } {
-            tracing::warn!(class = self.info.class, %error, "connector did not stop in order");
+            tracing::warn!(class = self.info.class, %error, "connector did not shut down gracefully");
         }
     }
 }
@@ -149,7 +149,7 @@ impl SourceConnector for HostConnector {
             Ok(true) => ExactlyOnceSupport::Supported,
             Ok(false) => ExactlyOnceSupport::Unsupported,
             Err(error) => {
-                tracing::warn!(class = self.info.class, %error, "connector could not tell whether exactly-once works");
+                tracing::warn!(class = self.info.class, %error, "connector could not report whether it supports exactly-once");
                 ExactlyOnceSupport::Unsupported
             }
         }
@@ -200,7 +200,7 @@ struct NoTask(Option<ConnectorError>);
 
 impl NoTask {
     fn error(&mut self) -> ConnectorError {
-        self.0.take().unwrap_or_else(|| ConnectorError::fatal("the task was never made"))
+        self.0.take().unwrap_or_else(|| ConnectorError::fatal("the task was never created"))
     }
 }
 

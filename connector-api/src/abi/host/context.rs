@@ -245,7 +245,7 @@ unsafe extern "C" fn report(handle: *mut c_void, record: Slice, status: i32, tex
         let (context, record, text) = unsafe { (sink_context(handle)?, record.bytes(), text.bytes()) };
         let records = batch::read_sink(Bytes::copy_from_slice(record))?;
         let [record] = &records[..] else {
-            return Err(ConnectorError::fatal("a report is of one record"));
+            return Err(ConnectorError::fatal("a report must hold exactly one record"));
         };
         context.report(record, status::error_of(status, text))?;
         Ok(Vec::new())
@@ -258,7 +258,7 @@ unsafe extern "C" fn seek(handle: *mut c_void, topic: Slice, partition: i32, off
     let body = || {
         // SAFETY: the handle is one of ours, the slice lives as long as this call.
         let (context, topic) = unsafe { (sink_context(handle)?, topic.bytes()) };
-        let topic = std::str::from_utf8(topic).map_err(|_| ConnectorError::fatal("a topic is no UTF-8"))?;
+        let topic = std::str::from_utf8(topic).map_err(|_| ConnectorError::fatal("a topic is not valid UTF-8"))?;
         context.seek(&TopicPartition { topic: topic.into(), partition }, offset)?;
         Ok(Vec::new())
     };
@@ -292,7 +292,7 @@ unsafe fn read_progress(progress: Slice) -> Result<Progress> {
     // SAFETY: by contract.
     let bytes = unsafe { progress.bytes() };
     let json: serde_json::Map<String, serde_json::Value> =
-        serde_json::from_slice(bytes).map_err(|_| ConnectorError::fatal("a progress is no JSON object"))?;
+        serde_json::from_slice(bytes).map_err(|_| ConnectorError::fatal("a progress report is not a JSON object"))?;
     Ok(Progress::from_json(&json))
 }
 

@@ -17,21 +17,21 @@ use std::mem::offset_of;
 /// Connectors that one library may have.
 const MAX_CONNECTORS: u32 = 1024;
 
-/// Why a library can't be used. The texts stand in logs and in the list of plugins.
+/// Why a library can't be used. The messages appear in logs and in the list of plugins.
 #[derive(Debug, thiserror::Error)]
 pub enum LibraryError {
     /// The file could not be loaded.
     #[error("it can't be loaded as a library: {0}")]
     Load(String),
     /// It is a library of something else.
-    #[error("it has no symbol `levada_plugin_entry`, so it is no connector library")]
+    #[error("it has no symbol `levada_plugin_entry`, so it is not a connector library")]
     NoEntry,
     /// The symbol is something else.
-    #[error("its `levada_plugin_entry` does not start with the mark of a plugin entry")]
+    #[error("its `levada_plugin_entry` does not start with the magic number of a plugin entry")]
     Magic,
     /// Made for another interface.
     #[error(
-        "it was made for version {major}.{minor} of the plugin interface; this daemon has {ABI_MAJOR}.{ABI_MINOR}: build it against the daemon's version"
+        "it was built for version {major}.{minor} of the plugin interface; this daemon has {ABI_MAJOR}.{ABI_MINOR}: build it against the daemon's version"
     )]
     Version {
         /// Its major version.
@@ -61,7 +61,7 @@ pub enum LibraryError {
     #[error("it has {0} connectors; 1 to {MAX_CONNECTORS} are possible")]
     Count(u32),
     /// A connector does not say what it is.
-    #[error("connector {index} does not say what it is: {cause}")]
+    #[error("connector {index} does not describe itself: {cause}")]
     Info {
         /// Place in the list of connectors.
         index: u32,
@@ -210,7 +210,7 @@ impl LibraryConnector {
     pub fn source(&self) -> Result<Box<dyn SourceConnector>> {
         match self.info.kind {
             ConnectorKind::Source => Ok(Box::new(HostConnector::create(self.table, self.info.clone())?)),
-            ConnectorKind::Sink => Err(ConnectorError::fatal(format!("{} is no source", self.info.class))),
+            ConnectorKind::Sink => Err(ConnectorError::fatal(format!("{} is not a source", self.info.class))),
         }
     }
 
@@ -218,7 +218,7 @@ impl LibraryConnector {
     pub fn sink(&self) -> Result<Box<dyn SinkConnector>> {
         match self.info.kind {
             ConnectorKind::Sink => Ok(Box::new(HostConnector::create(self.table, self.info.clone())?)),
-            ConnectorKind::Source => Err(ConnectorError::fatal(format!("{} is no sink", self.info.class))),
+            ConnectorKind::Source => Err(ConnectorError::fatal(format!("{} is not a sink", self.info.class))),
         }
     }
 }
@@ -228,7 +228,7 @@ fn ask_info(table: &'static Connector) -> Result<ConnectorInfo> {
     // SAFETY: the place goes to the table's call.
     let answer = unsafe { call(|out| info(out)) }?;
     let kind = if table.kind == KIND_SOURCE { ConnectorKind::Source } else { ConnectorKind::Sink };
-    let mut info = json::to_info(&json::parse(answer.as_ref(), "what it is")?, kind)?;
+    let mut info = json::to_info(&json::parse(answer.as_ref(), "its description")?, kind)?;
     if table.validate.is_some() {
         let first = info.config_def.keys.first().map(|key| key.name.clone());
         info.config_def.rules.push(Rule::always(move |config| {
@@ -249,5 +249,5 @@ fn validate(table: &Connector, config: &[u8]) -> Result<Vec<KeyError>> {
     if answer.as_ref().is_empty() {
         return Ok(Vec::new());
     }
-    json::to_key_errors(&json::parse(answer.as_ref(), "what is wrong with a configuration")?)
+    json::to_key_errors(&json::parse(answer.as_ref(), "the errors of a configuration")?)
 }

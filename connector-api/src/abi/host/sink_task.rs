@@ -80,7 +80,7 @@ impl SinkTask for HostSinkTask {
         let Some(stop) = self.table.stop else { return };
         // SAFETY: the instance is of this table.
         if let Err(error) = unsafe { call(|out| stop(self.instance.0, out)) } {
-            tracing::warn!(%error, "sink task did not stop in order");
+            tracing::warn!(%error, "sink task did not shut down gracefully");
         }
     }
 

@@ -55,7 +55,7 @@ impl SourceTask for HostSourceTask {
         let Some(stop) = self.table.stop else { return };
         // SAFETY: the instance is of this table.
         if let Err(error) = unsafe { call(|out| stop(self.instance.0, out)) } {
-            tracing::warn!(%error, "source task did not stop in order");
+            tracing::warn!(%error, "source task did not shut down gracefully");
         }
     }
 

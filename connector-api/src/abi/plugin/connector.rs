@@ -32,7 +32,7 @@ unsafe fn instance<'a, C>(handle: Handle) -> Result<&'a mut C> {
 /// `place` is null or may be written.
 unsafe fn put<T>(place: *mut T, value: T) -> Result<Vec<u8>> {
     if place.is_null() {
-        return Err(ConnectorError::fatal("the place for an answer is null"));
+        return Err(ConnectorError::fatal("the output pointer is null"));
     }
     // SAFETY: by contract, and it is not null.
     unsafe { place.write(value) };
@@ -48,7 +48,7 @@ fn validated(info: &ConnectorInfo, config: &[u8]) -> Result<Vec<u8>> {
     Ok(json::bytes(&json::of_key_errors(&info.config_def.validate(&config).errors())))
 }
 
-/// The calls that sources and sinks answer alike, for a connector type `$c` of trait `$trait`.
+/// The calls that sources and sinks implement alike, for a connector type `$c` of trait `$trait`.
 macro_rules! common_calls {
     ($module:ident, $trait:ident) => {
         /// Shims of one kind. Each is called with what [`Connector`] documents: that is its safety contract.

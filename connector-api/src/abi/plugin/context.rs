@@ -52,7 +52,7 @@ macro_rules! context {
                 let table = unsafe { copied(raw, $least) };
                 // A daemon of an earlier minor version has no calls after the first ones.
                 let table = table
-                    .map_err(|_| ConnectorError::fatal("the daemon's context is older than this library knows"))?;
+                    .map_err(|_| ConnectorError::fatal("the daemon's context is older than this library supports"))?;
                 // SAFETY: the name is valid until `release`.
                 let connector = String::from_utf8_lossy(unsafe { table.connector.bytes() }).into_owned();
                 let task = table.task as usize;
@@ -145,7 +145,7 @@ impl SourceTaskContext for SourceContext {
         }
         let offsets = json::to_objects(json::parse(answer.as_ref(), "offsets")?, "offsets")?;
         if offsets.len() != partitions.len() {
-            return Err(ConnectorError::fatal("the daemon gave another number of offsets than was asked for"));
+            return Err(ConnectorError::fatal("the daemon returned a different number of offsets than requested"));
         }
         Ok(offsets)
     }

@@ -119,7 +119,7 @@ fn what_is_wrong_is_told() {
         (b"PK\x03\x04".to_vec(), "LVB1"),
         (b"LVB1\x02\x01\0\0".to_vec(), "other kind"),
         (b"LVB1\x01\x02\0\0".to_vec(), "layout version 2"),
-        (b"LVB1\x01\x01\0".to_vec(), "ends too soon"),
+        (b"LVB1\x01\x01\0".to_vec(), "is truncated"),
         (batch_with(&[&[0; 16], b"x"]), "after its end"),
     ] {
         let message = error_of(bytes);

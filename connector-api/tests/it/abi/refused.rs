@@ -55,7 +55,7 @@ fn refused_entry(entry: PluginEntry) -> String {
 fn entries_that_are_none() {
     let entry = || PluginEntry::new("x", "1", &[]);
     for (entry, told) in [
-        (PluginEntry { magic: 7, ..entry() }, "mark"),
+        (PluginEntry { magic: 7, ..entry() }, "magic number"),
         (PluginEntry { abi_major: 7, abi_minor: 3, ..entry() }, "version 7.3"),
         (PluginEntry { struct_size: 24, ..entry() }, "24 bytes"),
         (entry(), "0 connectors"),
@@ -85,8 +85,8 @@ fn tables_that_contradict_themselves() {
         (refused(|table| table.kind = KIND_SINK), "no table of tasks"),
         (refused(|table| table.source_task = ptr::null()), "no table of tasks"),
         (refused(|table| table.create = None), "`create` is missing"),
-        (refused(|_| ()), "does not say what it is: panicked: no connector today"),
-        (refused(|table| table.info = Some(bad_info)), "form that can't be read"),
+        (refused(|_| ()), "does not describe itself: panicked: no connector today"),
+        (refused(|table| table.info = Some(bad_info)), "unreadable form"),
     ] {
         assert!(text.contains(told), "{text}");
     }

@@ -475,7 +475,7 @@ fn a_sink_task_reports_records_and_both_tell_their_progress() {
     assert_eq!((format!("{:?}", reported[0].0), reported[0].1.as_str()), (format!("{bad:?}"), "row refused"));
     context.lose_reports(true);
     let error = task.put(std::slice::from_ref(&bad)).unwrap_err();
-    assert_eq!(error.message, "the dead letter queue refuses records");
+    assert_eq!(error.message, "the dead letter queue rejects records");
     task.stop();
     let (mut task, context) = started("").unwrap();
     assert_eq!((context.progress(), context.problems()), (Some(progress()), vec![Problem::stalled("no änswer")]));

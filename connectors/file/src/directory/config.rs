@@ -23,7 +23,7 @@ pub(super) struct DirectorySinkConfig {
     /// Level of the compression; -1 for its default. Levels above 19 count as 19.
     #[config(key = "compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "Format")]
     pub level: i32,
-    /// Wait before a file is written again that could not be written, as on a full disk.
+    /// Delay before a failed file write is retried, as on a full disk.
     #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "Directory")]
     pub retry_backoff: Duration,
     /// What is in the files.

@@ -26,7 +26,7 @@ pub(super) struct Directory {
 /// Says what is wrong with a directory to write below.
 pub(super) fn check(root: &Path) -> Result<(), String> {
     match fs::metadata(root) {
-        Ok(metadata) if !metadata.is_dir() => return Err("it is no directory; name one".to_owned()),
+        Ok(metadata) if !metadata.is_dir() => return Err("it is not a directory; name one".to_owned()),
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err("there is no such directory; create it".to_owned());
@@ -35,7 +35,7 @@ pub(super) fn check(root: &Path) -> Result<(), String> {
     }
     let wanted = rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK;
     rustix::fs::access(root, wanted).map_err(|error| {
-        format!("it can't be written ({error}); give the user that the daemon runs as the right to write it")
+        format!("it can't be written ({error}); give the user that the daemon runs as permission to write to it")
     })
 }
 
@@ -46,7 +46,7 @@ impl Directory {
         local_files::check(&root.join(PARTS)).map_err(|error| error.to_string())?;
         match fs::create_dir(root.join(PARTS)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                Err(format!("no directory can be made there: {error}"))
+                Err(format!("a directory can't be created there: {error}"))
             }
             _ => Ok(Self { root: root.to_owned() }),
         }
@@ -64,7 +64,7 @@ impl Target for Directory {
         for path in entries.flatten().map(|entry| entry.path()) {
             let Ok(file) = File::open(&path) else { continue };
             if file.try_lock().is_ok() && fs::remove_file(&path).is_ok() {
-                tracing::info!(path = %path.display(), "a file that was never completed is removed");
+                tracing::info!(path = %path.display(), "removing an incomplete file");
             }
         }
     }

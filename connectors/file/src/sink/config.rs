@@ -18,8 +18,8 @@ pub(super) struct FileStreamSinkConfig {
     /// Destination file. Without it lines go to the standard output.
     #[config(importance = "high")]
     pub file: Option<String>,
-    /// Whether a crash may double no line: the length of the file is stored with the offsets, and on
-    /// start what is behind that length is cut off. No other program may write to the file then.
+    /// Whether lines are written exactly once, even after a crash: the length of the file is stored with the offsets,
+    /// and on start the file is truncated to that length. No other program may write to the file then.
     #[config(key = "exactly.once", default = "false")]
     pub exactly_once: bool,
     /// What is common to the sinks.
@@ -33,8 +33,8 @@ pub(super) struct FileSinkConfig {
     /// Destination file. Its directory must exist.
     #[config(importance = "high", non_empty, required)]
     pub path: String,
-    /// Whether a crash may double no line: the length of the file is stored with the offsets, and on
-    /// start what is behind that length is cut off. No other program may write to the file then.
+    /// Whether lines are written exactly once, even after a crash: the length of the file is stored with the offsets,
+    /// and on start the file is truncated to that length. No other program may write to the file then.
     #[config(key = "exactly.once", default = "true")]
     pub exactly_once: bool,
     /// What is common to the sinks.
@@ -45,15 +45,15 @@ pub(super) struct FileSinkConfig {
 /// Keys of appending, common to the sinks.
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct AppendingConfig {
-    /// With `exactly.once`: what is done when the file is not the one that the committed offsets
-    /// speak of, or its content is not. `fail` fails the task; `append` goes on at the end of the
-    /// file as it is, where lines may then be doubled or missing.
+    /// With `exactly.once`: what is done when the file is not the one that the committed offsets refer to, or its
+    /// content is not. `fail` fails the task; `append` continues at the end of the file as it is, where lines may then
+    /// be duplicated or missing.
     #[config(key = "on.mismatch", default = "fail", importance = "low")]
     pub on_mismatch: OnMismatch,
-    /// Bytes that are gathered before they are written.
+    /// Bytes that are buffered before they are written.
     #[config(key = "buffer.bytes", default = "1048576", min = 1, max = 67108864, importance = "low")]
     pub buffer_bytes: i32,
-    /// Bytes after which the sink asks for a commit before its time.
+    /// Bytes after which the sink requests an early commit.
     #[config(key = "commit.bytes", default = "67108864", min = 1, importance = "low")]
     pub commit_bytes: i32,
 }
@@ -61,7 +61,11 @@ pub(super) struct AppendingConfig {
 fn exactly_once_needs_file(config: &Config) -> Vec<KeyError> {
     let on = config.get("exactly.once").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     if on && config.get("file").is_none_or(|file| file.trim().is_empty()) {
-        return vec![KeyError::invalid("exactly.once", "true", "the standard output can't be; set `file`")];
+        return vec![KeyError::invalid(
+            "exactly.once",
+            "true",
+            "the standard output can't be written exactly once; set `file`",
+        )];
     }
     Vec::new()
 }

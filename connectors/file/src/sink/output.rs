@@ -60,7 +60,7 @@ pub(crate) fn file_error(key: &str, path: &Path, error: &io::Error) -> Connector
     let what = format!("`{key}` names {shown}");
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ConnectorError::retriable(format!(
-            "{what}, whose disk or quota is full; free some space, and the task goes on by itself"
+            "{what}, whose disk or quota is full; free some space, and the task resumes automatically"
         )),
         io::ErrorKind::NotFound => {
             let directory = path.parent().unwrap_or(path).display();
@@ -70,10 +70,10 @@ pub(crate) fn file_error(key: &str, path: &Path, error: &io::Error) -> Connector
             ConnectorError::config(format!("{what}, which is a directory; name a file in it"))
         }
         io::ErrorKind::ReadOnlyFilesystem => ConnectorError::retriable(format!(
-            "{what}, whose file system is read-only; mount it writable, and the task goes on by itself"
+            "{what}, whose file system is read-only; mount it writable, and the task resumes automatically"
         )),
         io::ErrorKind::PermissionDenied => ConnectorError::config(format!(
-            "{what}, which can't be written ({error}); give the user that the daemon runs as the right to write it"
+            "{what}, which can't be written ({error}); give the user that the daemon runs as permission to write to it"
         )),
         _ => ConnectorError::fatal(format!("{what}, which can't be written: {error}")),
     }
@@ -138,7 +138,7 @@ impl Destination {
         let metadata = file.metadata().map_err(fail)?;
         if alone && !metadata.is_file() {
             return Err(ConnectorError::config(format!(
-                "`{key}` names {}, which is no regular file; only those can be exactly-once",
+                "`{key}` names {}, which is not a regular file; only those can be exactly-once",
                 path.display()
             )));
         }
@@ -288,8 +288,8 @@ impl Destination {
 
     fn sync_failed(&mut self, what: &str, error: &io::Error) -> ConnectorError {
         let text = format!(
-            "`{}` names {}: {what} could not be synced to disk: {error}; restart the task once the disk is well, it \
-             starts from what was committed last",
+            "`{}` names {}: {what} could not be synced to disk: {error}; restart the task once the disk is \
+             healthy; it starts from what was committed last",
             self.key,
             self.path.display()
         );

@@ -106,7 +106,7 @@ pub(super) enum Mismatch {
     #[error("it does not exist, but the committed offsets say that {0} bytes were written to it")]
     Gone(u64),
     /// Another file is in its place.
-    #[error("it is not the file that the committed offsets were made with (device {}, inode {}, was device {}, inode {})",
+    #[error("it is not the file that the committed offsets refer to (device {}, inode {}, was device {}, inode {})",
         found.dev, found.inode, expected.dev, expected.inode)]
     OtherFile {
         /// The file that is there.
@@ -126,10 +126,10 @@ pub(super) enum Mismatch {
     #[error("its content before byte {0}, where the committed offsets end, is not what was written")]
     Changed(u64),
     /// The partitions disagree.
-    #[error("the committed offsets of its partitions speak of different files")]
+    #[error("the committed offsets of its partitions refer to different files")]
     Conflict,
     /// Some partitions have a mark of the file, another has an offset without one.
-    #[error("some of its partitions have a committed offset that says nothing of this file, beside others that do")]
+    #[error("some of its partitions have a committed offset that does not refer to this file, while others do")]
     Unmarked,
     /// The mark can't be read.
     #[error("the committed offsets hold a state that this version can't read: {0}")]

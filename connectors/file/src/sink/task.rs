@@ -133,8 +133,8 @@ impl SinkTask for FileSinkTask {
             (running.taken, running.written) = (BTreeMap::new(), BTreeMap::new());
         } else if running.settings.exactly_once && running.uncommitted > 0 {
             running.failed = Some(
-                "some of the task's partitions went to another member before their lines were committed, and \
-                 those lines stand between others; restart the task, it starts from what was committed last"
+                "some of the task's partitions went to another member before their lines were committed, and those \
+                 lines are interleaved with others; restart the task, it starts from what was committed last"
                     .to_owned(),
             );
         }
@@ -254,7 +254,7 @@ impl Running {
             Whereabouts::Moved => "was moved away",
             Whereabouts::Deleted => "was deleted",
         };
-        self.context.warn(&format!("{path} {what} while it was written to: going on in a new file at that path"));
+        self.context.warn(&format!("{path} {what} while it was written to: continuing in a new file at that path"));
     }
 
     fn committed(&mut self) {
@@ -303,22 +303,24 @@ impl Running {
             Ok(Start::Cut(len)) => {
                 let over = present.map_or(0, |present| present.len - len);
                 if over > 0 {
-                    let text = format!("{shown}: cut {over} bytes that no committed offset covers; they come again");
+                    let text = format!(
+                        "{shown}: truncated {over} bytes that no committed offset covers; they are written again"
+                    );
                     self.context.warn(&text);
                 }
                 Some(len)
             }
             Err(Mismatch::Gone(_) | Mismatch::OtherFile { .. }) if self.end_moved_file(&stored, &path)? => None,
             Err(mismatch) if self.settings.on_mismatch == OnMismatch::Append => {
-                self.context.warn(&format!(
-                    "`{key}` names {shown}: {mismatch}; appending to it all the same, as `on.mismatch` says"
-                ));
+                self.context
+                    .warn(&format!("`{key}` names {shown}: {mismatch}; appending to it anyway, as `on.mismatch` says"));
                 None
             }
             Err(mismatch) => {
                 return Err(ConnectorError::data(format!(
                     "`{key}` names {shown}: {mismatch}. Nothing was changed. Put the right file back, or set \
-                     `on.mismatch` to append once, or stop the connector and reset its offsets to write all again"
+                     `on.mismatch` to append once, or stop the connector and reset its offsets to write everything \
+                     again"
                 )));
             }
         };
@@ -341,11 +343,11 @@ impl Running {
             Destination::open(self.settings.key, &moved, true, Some(len))?.sync()?;
         }
         self.context.warn(&format!(
-            "{} was moved to {}: going on in a new file at that path{}",
+            "{} was moved to {}: continuing in a new file at that path{}",
             path.display(),
             moved.display(),
             if over > 0 {
-                format!("; cut {over} bytes that no committed offset covers, they come again")
+                format!("; truncated {over} bytes that no committed offset covers, they are written again")
             } else {
                 String::new()
             }

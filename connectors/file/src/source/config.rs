@@ -21,10 +21,10 @@ pub(super) struct FileStreamSourceConfig {
     /// Topic that lines are written to.
     #[config(importance = "high", non_empty, required)]
     pub topic: String,
-    /// Most records of one poll; at most 500,000 take effect.
+    /// Maximum records per poll; at most 500,000 take effect.
     #[config(key = "batch.size", default = "2000", importance = "low")]
     pub batch_size: i32,
-    /// What becomes of a line over `max.line.bytes`: `fail` fails the task, `split` makes several
+    /// How to handle a line over `max.line.bytes`: `fail` fails the task, `split` makes several
     /// records, each with the header `file.line.part`, and `truncate` one, with the header
     /// `file.line.truncated`.
     #[config(key = "long.lines", default = "fail", importance = "low")]
@@ -51,10 +51,10 @@ pub(super) struct FileSourceConfig {
     /// Files and directories may appear later.
     #[config(importance = "high", non_empty, required, check = check_path, group = "Files")]
     pub path: String,
-    /// Pattern of files to leave out.
+    /// Pattern of files to exclude.
     #[config(check = check_glob, group = "Files")]
     pub exclude: Option<String>,
-    /// Most files that the pattern may match; a task fails above it.
+    /// Maximum number of files that the pattern may match; a task fails above it.
     #[config(key = "max.files", default = "100000", min = 1, importance = "low", group = "Files")]
     pub max_files: i32,
     /// Topic that lines are written to.
@@ -63,10 +63,10 @@ pub(super) struct FileSourceConfig {
     /// Key of the records: `none` or `filename`.
     #[config(default = "none", group = "Records")]
     pub key: RecordKey,
-    /// Most records of one poll; at most 500,000 take effect.
+    /// Maximum records per poll; at most 500,000 take effect.
     #[config(key = "batch.size", default = "4096", min = 1, importance = "low", group = "Records")]
     pub batch_size: i32,
-    /// What becomes of a line over `max.line.bytes`: `split` makes several records, each with the
+    /// How to handle a line over `max.line.bytes`: `split` makes several records, each with the
     /// header `file.line.part`, `truncate` makes one, with the header `file.line.truncated`, and
     /// `fail` fails the task.
     #[config(key = "long.lines", default = "split", importance = "low", group = "Lines")]
@@ -80,14 +80,14 @@ pub(super) struct FileSourceConfig {
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct FollowingConfig {
     /// Encoding of the files: `utf-8`, `utf-16le`, `utf-16be`, `latin1`, or a WHATWG name of one that
-    /// is a superset of ASCII. Where a file starts with a byte order mark, the mark says the encoding.
+    /// is a superset of ASCII. Where a file starts with a byte order mark, the mark determines the encoding.
     #[config(default = "utf-8", check = Encoding::check, group = "Lines")]
     pub encoding: String,
-    /// What becomes of bytes that are no text of the encoding: `replace` puts U+FFFD in their place,
+    /// How to handle bytes that are invalid in the encoding: `replace` puts U+FFFD in their place,
     /// `fail` fails the task.
     #[config(key = "invalid.text", default = "replace", importance = "low", group = "Lines")]
     pub invalid_text: InvalidText,
-    /// Most bytes of a line, its end not counted.
+    /// Maximum bytes per line, excluding the line break.
     #[config(
         key = "max.line.bytes",
         default = "1000000",
@@ -97,14 +97,13 @@ pub(super) struct FollowingConfig {
         group = "Lines"
     )]
     pub max_line_bytes: i32,
-    /// Half a line at the end of a file is given out when nothing was added for so long; 0 waits for
-    /// its end for ever.
+    /// An incomplete last line is emitted when nothing was appended for this long; 0 waits indefinitely for its end.
     #[config(key = "idle.flush.ms", default = "0", importance = "low", group = "Lines")]
     pub idle_flush: Duration,
     /// Bytes of text after which a poll takes no more lines; at most 64 MiB take effect.
     #[config(key = "batch.bytes", default = "1048576", min = 1, importance = "low", group = "Records")]
     pub batch_bytes: i32,
-    /// Longest time between two looks at the files. Most changes are noticed at once; this is for
+    /// Maximum interval between scans of the files. Most changes are noticed at once; this is for
     /// where the system sends no notice, as on network mounts.
     #[config(key = "scan.interval.ms", default = "1000", min = 10, importance = "low", group = "Rotation")]
     pub scan_interval: Duration,
@@ -114,7 +113,7 @@ pub(super) struct FollowingConfig {
     /// How long a file that was deleted is watched for late lines.
     #[config(key = "delete.wait.ms", default = "1000", importance = "low", group = "Rotation")]
     pub delete_wait: Duration,
-    /// Most open files; those read longest ago are closed first, and opened again when they change.
+    /// Maximum number of open files; the least recently read are closed first, and opened again when they change.
     #[config(key = "max.open.files", default = "512", min = 1, importance = "low", group = "Files")]
     pub max_open_files: i32,
 }
@@ -126,7 +125,7 @@ fn check_path(path: &str) -> std::result::Result<(), String> {
 fn exclude_needs_pattern(config: &Config) -> Vec<KeyError> {
     match (config.get("exclude"), config.get("path")) {
         (Some(exclude), Some(path)) if !is_pattern(path) => {
-            vec![KeyError::invalid("exclude", exclude, "it only works beside a `path` that is a pattern")]
+            vec![KeyError::invalid("exclude", exclude, "it only works with a `path` that is a pattern")]
         }
         _ => Vec::new(),
     }

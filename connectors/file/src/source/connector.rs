@@ -122,11 +122,11 @@ fn check_changes(changes: &[OffsetChange]) -> Result<bool> {
 
 fn check_change(partition: &OffsetMap, offset: &OffsetMap) -> std::result::Result<(), &'static str> {
     if !partition.get("filename").is_some_and(serde_json::Value::is_string) {
-        return Err("its partition has no text `filename`");
+        return Err("its partition has no string `filename`");
     }
     match offset.get("position").map(serde_json::Value::as_i64) {
         None => Err("it is neither null nor has a `position`"),
-        Some(None) => Err("its `position` is no whole number"),
+        Some(None) => Err("its `position` is not an integer"),
         Some(Some(position)) if position < 0 => Err("its `position` is below 0"),
         Some(Some(_)) => Ok(()),
     }

@@ -81,7 +81,7 @@ pub(super) struct DirectoryConfig {
     /// Whether directories below `input.path` are watched too.
     #[config(key = "input.path.walk.recursively", default = "false", importance = "low", group = "File System")]
     pub recursive: bool,
-    /// What becomes of a file that was read: `NONE`, `DELETE`, `MOVE` or `MOVEBYDATE`.
+    /// How to handle a file that was read: `NONE`, `DELETE`, `MOVE` or `MOVEBYDATE`.
     #[config(key = "cleanup.policy", default = "MOVE", group = "File System")]
     pub cleanup: CleanupPolicy,
     /// Whether files keep their directory below `input.path` where they are moved to.
@@ -98,7 +98,7 @@ pub(super) struct DirectoryConfig {
     /// How long a file must be unchanged before it is read.
     #[config(key = "file.minimum.age.ms", default = "0", importance = "low", group = "File System")]
     pub minimum_age: Duration,
-    /// Ending of the marker that stands beside a file while it is read.
+    /// Extension of the marker file that is kept beside a file while it is read.
     #[config(
         key = "processing.file.extension",
         default = ".PROCESSING",
@@ -110,10 +110,10 @@ pub(super) struct DirectoryConfig {
     /// Order in which files are read: `NameAsc`, `NameDesc`, `LengthAsc`, `LengthDesc`, `LastModifiedAsc`, `LastModifiedDesc`.
     #[config(key = "files.sort.attributes", default = "NameAsc", importance = "low", check = check_sorting, group = "File System")]
     pub sorting: Vec<String>,
-    /// Most records of one poll. A poll also ends at 8 MiB.
+    /// Maximum records per poll. A poll also ends at 8 MiB.
     #[config(key = "batch.size", default = "1000", min = 1, importance = "low", group = "General")]
     pub batch_size: i32,
-    /// Wait between two looks at an empty directory.
+    /// Interval between scans of an empty directory.
     #[config(key = "empty.poll.wait.ms", default = "500", min = 1, importance = "low", group = "General")]
     pub empty_wait: Duration,
     /// Largest record (line, row, document or binary file) after decompression. A file with a larger one goes to `error.path`.
@@ -143,7 +143,8 @@ pub(super) struct TypedConfig {
     /// Schema of the values, in JSON. Not needed with `schema.generation.enabled`.
     #[config(key = "value.schema", default = "", importance = "high", check = check_schema, group = "Schema")]
     pub value_schema: String,
-    /// Whether the schema is made from the names in each file: all fields are optional strings, or have the types of a worksheet's cells.
+    /// Whether the schema is generated from the names in each file: all fields are optional strings, or have the types
+    /// of a worksheet's cells.
     #[config(key = "schema.generation.enabled", default = "false", group = "Schema Generation")]
     pub generation: bool,
     /// Fields of the key, with `schema.generation.enabled`.
@@ -172,7 +173,7 @@ pub(super) struct TypedConfig {
     /// Time zone of dates and times without one.
     #[config(key = "parser.timestamp.timezone", default = "UTC", importance = "low", check = check_zone, group = "Timestamps")]
     pub zone: String,
-    /// How dates and times are written, as Java's SimpleDateFormat has it; the first that fits counts.
+    /// How dates and times are written, as patterns of Java's SimpleDateFormat; the first that matches is used.
     #[config(key = "parser.timestamp.date.formats", default = "yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss", importance = "low", check = check_dates, group = "Timestamps")]
     pub date_formats: String,
     /// What separates the fraction of a number: `.` or `,`. The other one may separate thousands.
@@ -203,7 +204,8 @@ pub(super) struct CsvConfig {
     /// Whether the first row has the names of the fields.
     #[config(key = "csv.first.row.as.header", default = "false", group = "CSV Parsing")]
     pub header: bool,
-    /// Lines to leave out at the start. Without it a title above the header is skipped, and a file that may or may not have one is rejected.
+    /// Lines to skip at the start. Without it a title above the header is skipped, and a file that may or may not have
+    /// one is rejected.
     #[config(key = "csv.skip.lines", min = 0, importance = "low", group = "CSV Parsing")]
     pub skip_lines: Option<i32>,
     /// Which empty fields are null: `NEITHER`, `EMPTY_SEPARATORS` (those without quotes), `EMPTY_QUOTES`, `BOTH`.
@@ -212,7 +214,7 @@ pub(super) struct CsvConfig {
     /// Whether only what is in quotes counts.
     #[config(key = "csv.strict.quotes", default = "false", importance = "low", group = "CSV Parsing")]
     pub strict_quotes: bool,
-    /// Whether blanks before an opening quote are left out.
+    /// Whether blanks before an opening quote are ignored.
     #[config(key = "csv.ignore.leading.whitespace", default = "true", importance = "low", group = "CSV Parsing")]
     pub ignore_leading_blanks: bool,
     /// Whether quotes are text.
@@ -221,7 +223,7 @@ pub(super) struct CsvConfig {
     /// Whether a carriage return at the end of a line belongs to the text. Otherwise CRLF inside quotes becomes LF, as in SpoolDir.
     #[config(key = "csv.keep.carriage.return", default = "false", importance = "low", group = "CSV Parsing")]
     pub keep_carriage_return: bool,
-    /// Whether names of columns and of the schema's fields are compared with their case.
+    /// Whether names of columns and of the schema's fields are compared case-sensitively.
     #[config(key = "csv.case.sensitive.field.names", default = "false", importance = "low", group = "CSV Parsing")]
     pub case_sensitive: bool,
     /// Whether a quote is escaped by doubling it alone, and `csv.escape.char` is text.

@@ -149,11 +149,11 @@ impl DirectorySettings {
         for (key, path) in [("input.path", &self.input), ("error.path", &self.error)].into_iter().chain(finished) {
             let shown = path.display();
             if !path.is_dir() {
-                return Err(format!("`{key}` names {shown}, which is no directory: create it, or correct `{key}`"));
+                return Err(format!("`{key}` names {shown}, which is not a directory: create it, or correct `{key}`"));
             }
             let probe = path.join(format!(".levada-{}", uuid::Uuid::new_v4()));
             File::create(&probe).and_then(|_| fs::remove_file(&probe)).map_err(|error| {
-                format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as the right to")
+                format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as write permission")
             })?;
         }
         Ok(())

@@ -63,15 +63,15 @@ pub(crate) enum LineError {
         limit: usize,
     },
     /// Not text of any encoding.
-    #[error("the line at byte {at} is binary, not text: leave the file out, or set `invalid.text` to replace")]
+    #[error("the line at byte {at} is binary, not text: exclude the file, or set `invalid.text` to replace")]
     Binary {
         /// Where the line starts.
         at: u64,
     },
     /// Not text of the encoding.
     #[error(
-        "the line at byte {at} is no text of the declared `encoding`; it is likely to be {likely}: set `encoding` to what it \
-         is, or `invalid.text` to replace"
+        "the line at byte {at} is not valid text in the declared `encoding`; it is likely to be {likely}: set \
+         `encoding` to what it is, or `invalid.text` to replace"
     )]
     Invalid {
         /// Where the line starts.

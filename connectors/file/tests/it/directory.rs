@@ -228,7 +228,7 @@ fn a_directory_that_cant_be_used_is_named() {
     };
     let (missing, file) = (errors(&world.text("missing")), errors(&world.text("file")));
     assert!(missing.contains("path") && missing.contains("create it"), "{missing}");
-    assert!(file.contains("no directory"), "{file}");
+    assert!(file.contains("not a directory"), "{file}");
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn what_no_offset_covers_is_cut_after_a_crash() {
     world.append("out", "0:5 and a ha");
     let mut run = exact(&world, &group, &[]).unwrap();
     assert_eq!(read(&world), text(0, 0..3));
-    assert!(run.context.warnings()[0].contains("cut"), "{:?}", run.context.warnings());
+    assert!(run.context.warnings()[0].contains("truncated"), "{:?}", run.context.warnings());
     run.put(&records(0, 3..6)).unwrap();
     run.commit(&mut group).unwrap();
     assert_eq!(read(&world), text(0, 0..6));
@@ -197,7 +197,7 @@ fn beside_marks_an_offset_without_one_is_never_cut_past() {
     world.append("out", "more\n");
     group.insert(partitions()[1].clone(), (7, String::new()));
     let error = exact(&world, &group, &[]).err().unwrap();
-    assert!(error.kind == ErrorKind::Data && error.message.contains("says nothing of this file"), "{error}");
+    assert!(error.kind == ErrorKind::Data && error.message.contains("does not refer to this file"), "{error}");
     assert_eq!(read(&world), text(0, 0..3) + "more\n");
 }
 

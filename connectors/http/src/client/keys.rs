@@ -32,9 +32,9 @@ pub(crate) fn headers<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<
             return Err("a header has no colon between its name and its value".to_owned());
         };
         let name = name.trim();
-        let parsed = HeaderName::try_from(name).map_err(|_| format!("{name:?} is no name of a header"))?;
+        let parsed = HeaderName::try_from(name).map_err(|_| format!("{name:?} is not a valid header name"))?;
         let value = HeaderValue::from_str(value.trim())
-            .map_err(|_| format!("the value of header {name} holds characters that no header may have"))?;
+            .map_err(|_| format!("the value of header {name} contains characters that are not allowed in a header"))?;
         headers.append(parsed, value);
     }
     Ok(headers)
@@ -44,7 +44,7 @@ pub(crate) fn headers<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = auth_rule)]
 pub(crate) struct AuthKeys {
-    /// How requests say who sends them: `none`, `basic`, `bearer`, `api_key` or `oauth2`, in any case.
+    /// Authentication type: `none`, `basic`, `bearer`, `api_key` or `oauth2`, in any case.
     #[config(key = "auth.type", default = "none", check = check_auth_type, importance = "high", group = "Authentication")]
     auth_type: String,
     /// `basic`: user.
@@ -71,7 +71,7 @@ pub(crate) struct AuthKeys {
         group = "Authentication"
     )]
     api_key_location: String,
-    /// `oauth2`: URL that gives tokens for client credentials.
+    /// `oauth2`: Token endpoint for the client credentials grant.
     #[config(key = "oauth2.token.url", check = check_optional_url, group = "Authentication")]
     token_url: Option<String>,
     /// `oauth2`: id of the client.
@@ -80,10 +80,10 @@ pub(crate) struct AuthKeys {
     /// `oauth2`: secret of the client.
     #[config(key = "oauth2.client.secret", group = "Authentication")]
     client_secret: Option<Secret>,
-    /// `oauth2`: scope; none is asked for where it is empty.
+    /// `oauth2`: scope; none is requested if it is empty.
     #[config(key = "oauth2.client.scope", default = "any", importance = "low", group = "Authentication")]
     scope: String,
-    /// `oauth2`: field of the answer that holds the token.
+    /// `oauth2`: field of the response that holds the token.
     #[config(
         key = "oauth2.token.property",
         default = "access_token",
@@ -140,14 +140,15 @@ impl AuthKeys {
                 Ok(Auth::Parameter(self.api_key_name, secret(self.api_key)))
             }
             "api_key" => {
-                let wrong = |_| ConnectorError::config("api.key.name: it is no name of a header");
+                let wrong = |_| ConnectorError::config("api.key.name: it is not a valid header name");
                 let name = HeaderName::try_from(self.api_key_name.as_str()).map_err(wrong)?;
                 Ok(Auth::Header(name, secret(self.api_key)))
             }
             "oauth2" => {
                 let url = self.token_url.unwrap_or_default();
-                let url = Url::parse(&url)
-                    .map_err(|cause| ConnectorError::config(format!("oauth2.token.url: it is no URL: {cause}")))?;
+                let url = Url::parse(&url).map_err(|cause| {
+                    ConnectorError::config(format!("oauth2.token.url: it is not a valid URL: {cause}"))
+                })?;
                 let (id, client_secret) = (self.client_id.unwrap_or_default(), secret(self.client_secret));
                 Ok(Auth::Oauth(Box::new(OauthSettings {
                     authentication: if self.client_mode.eq_ignore_ascii_case("url") {
@@ -173,10 +174,10 @@ pub(crate) struct ConnectionKeys {
     /// Port of the proxy.
     #[config(key = "http.proxy.port", default = "0", min = 0, max = 65535, group = "Connection")]
     proxy_port: i32,
-    /// User at the proxy.
+    /// Proxy user name.
     #[config(key = "http.proxy.user", default = "", importance = "low", group = "Connection")]
     proxy_user: String,
-    /// Password at the proxy.
+    /// Proxy password.
     #[config(key = "http.proxy.password", importance = "low", group = "Connection")]
     proxy_password: Option<Secret>,
     /// File with the certificates to trust instead of the system's: PEM, PKCS#12 or JKS.

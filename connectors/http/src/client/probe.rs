@@ -46,7 +46,7 @@ fn ask(
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return Err(Probed::Passing(format!("no runtime can be started: {error}"))),
+        Err(error) => return Err(Probed::Passing(format!("cannot start the async runtime: {error}"))),
     };
     let asked = runtime.block_on(async { Box::pin(work(&client)).await });
     // The look-up of a host's name may still be under way.

@@ -81,7 +81,7 @@ pub(super) fn write<'a>(settings: &Settings, records: impl Iterator<Item = (usiz
 fn packed(body: &[u8]) -> Result<Bytes> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
     let packed = packer.write_all(body).and_then(|()| packer.finish());
-    packed.map(Bytes::from).map_err(|cause| ConnectorError::fatal("a body can't be packed").caused_by(cause))
+    packed.map(Bytes::from).map_err(|cause| ConnectorError::fatal("a body can't be compressed").caused_by(cause))
 }
 
 fn value(settings: &Settings, record: &SinkRecord, out: &mut Vec<u8>) -> Result<()> {
@@ -96,7 +96,7 @@ fn value(settings: &Settings, record: &SinkRecord, out: &mut Vec<u8>) -> Result<
         Value::Null => return Err(ConnectorError::data("Record value must not be null")),
         _ if settings.strict => {
             return Err(ConnectorError::data(
-                "the record's value is neither a text nor a map nor a struct; convert it by a transform, or set \
+                "the record's value is not a string, map or struct; convert it with a transform, or set \
                  value.converter to org.apache.kafka.connect.storage.StringConverter",
             ));
         }
@@ -116,11 +116,13 @@ fn write_json(value: &Value, schema: Option<&Schema>, numeric_decimals: bool, ou
 
 fn replace(replacements: &[Replacement], start: usize, out: &mut Vec<u8>) -> Result<()> {
     let mut text = String::from_utf8(out.split_off(start)).map_err(|_| {
-        ConnectorError::data("the record's value is no text, and regex.patterns replaces in texts only")
+        ConnectorError::data("the record's value is not a string, and regex.patterns applies only to strings")
     })?;
     for Replacement { pattern, with } in replacements {
         let replaced = pattern.replace_all(&text, with);
-        let failed = |cause| ConnectorError::data("regex.patterns: no end in the record's value").caused_by(cause);
+        let failed = |cause| {
+            ConnectorError::data("regex.patterns: matching exceeded its limit on the record's value").caused_by(cause)
+        };
         text = replaced.map_err(failed)?;
     }
     out.extend_from_slice(text.as_bytes());

@@ -40,9 +40,9 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     // OPTIONS changes nothing on any server. Few know it, so only what concerns the way there counts.
     let call = Call { method: Method::OPTIONS, url, headers: HeaderMap::new(), body: bytes::Bytes::new() };
     match probe(&settings.client, &call, 1024) {
-        Probed::Passing(text) => vec![finding(key, format!("{text}; records wait until it answers"))],
+        Probed::Passing(text) => vec![finding(key, format!("{text}; records wait until it responds"))],
         Probed::HttpResponse(answer) if matches!(answer.status.as_u16(), 401 | 407) => {
-            vec![finding(key, format!("{} answers {}; check the keys of credentials", shown(&call.url), answer.text()))]
+            vec![finding(key, format!("{} responds with {}; check the credentials", shown(&call.url), answer.text()))]
         }
         _ => Vec::new(),
     }

@@ -83,7 +83,7 @@ impl Plan {
                 (true, NullBehavior::Log) => {
                     tracing::warn!(
                         topic = %record.topic, partition = record.partition, offset = record.offset,
-                        "a record without a value is left out"
+                        "skipping a record without a value"
                     );
                     continue;
                 }
@@ -143,7 +143,7 @@ impl Lane {
 
 fn parse_url(text: &str) -> Result<Url> {
     // The text may hold a secret parameter: only the reason is repeated.
-    Url::parse(text).map_err(|cause| ConnectorError::data(format!("the record's URL is none: {cause}")))
+    Url::parse(text).map_err(|cause| ConnectorError::data(format!("the record's URL is invalid: {cause}")))
 }
 
 /// URL and group of a record.

@@ -154,7 +154,7 @@ impl Sender {
     fn unsuccessful(&self, request: &mut Request, answered: Result<HttpResponse, CallError>) -> Result<Option<End>> {
         let (status, asked, text) = match &answered {
             Ok(answer) => {
-                let text = format!("{} answers {}", shown(&request.url), answer.text());
+                let text = format!("{} responds with {}", shown(&request.url), answer.text());
                 (Some(answer.status.as_u16()), answer.retry_after(SystemTime::now()), text)
             }
             Err(CallError::NoAnswer(text)) => (None, None, text.clone()),
@@ -177,9 +177,7 @@ impl Sender {
                 }
                 Err(ConnectorError::retries_used_up(text.clone(), ConnectorError::retriable(text)))
             }
-            Verdict::Credentials => {
-                Err(ConnectorError::config(format!("{text}; check the connector's keys of credentials")))
-            }
+            Verdict::Credentials => Err(ConnectorError::config(format!("{text}; check the connector's credentials"))),
             Verdict::Refused => {
                 let mend = match status {
                     Some(300..=399) => "; set the new URL, or redirect.follow=true for 307 and 308",

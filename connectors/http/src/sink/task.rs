@@ -56,7 +56,7 @@ impl SinkTask for HttpSinkTask {
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
-            runtime.map_err(|error| ConnectorError::retriable("no runtime can be started").caused_by(error))?;
+            runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
         self.running = Some(Running { runtime, context, sender: Sender::new(settings)?, plan: None });
         Ok(())
     }
@@ -190,7 +190,7 @@ impl Running {
             ErrorBehavior::Fail => return self.context.report(record, error),
             ErrorBehavior::Log => tracing::warn!(
                 connector = self.context.connector(), task = self.context.task(), topic = %record.original_topic(),
-                partition = record.partition, offset = record.offset, %error, "a refused record is left out"
+                partition = record.partition, offset = record.offset, %error, "skipping a rejected record"
             ),
             ErrorBehavior::Ignore => {}
         }

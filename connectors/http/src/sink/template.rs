@@ -31,13 +31,13 @@ impl Template {
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, behind)) = rest.split_once("${") {
             let Some((name, after)) = behind.split_once('}') else {
-                return Err("a ${ has no } behind it".to_owned());
+                return Err("a ${ has no closing }".to_owned());
             };
             if !before.is_empty() {
                 parts.push(Part::Text(before.to_owned()));
             }
             parts.push(match name.trim() {
-                "" => return Err("${} names nothing; use ${topic}, ${key} or a field".to_owned()),
+                "" => return Err("${} is empty; use ${topic}, ${key} or a field".to_owned()),
                 "topic" => Part::Topic,
                 "key" => Part::Key,
                 field => Part::Field(field.to_owned()),
@@ -90,7 +90,7 @@ impl Template {
                 }
                 Part::Topic => record.topic.to_string(),
                 Part::Key if record.key.is_null() => {
-                    return Err(ConnectorError::data("the record has no key to put in the place of ${key}"));
+                    return Err(ConnectorError::data("the record has no key to substitute for ${key}"));
                 }
                 Part::Key => record.key.to_text(record.key_schema.as_deref()),
                 Part::Field(name) => field(record, name)?,
@@ -133,11 +133,11 @@ fn inside<'a>(value: &'a Value, schema: Option<&'a Schema>, name: &str) -> Optio
 fn missing(record: &SinkRecord, name: &str) -> ConnectorError {
     let mend = match record.value {
         Value::String(_) | Value::Bytes(_) => {
-            "; its value is a text without fields: set value.converter to org.apache.kafka.connect.json.JsonConverter"
+            "; its value is a string without fields: set value.converter to org.apache.kafka.connect.json.JsonConverter"
         }
         _ => "",
     };
-    ConnectorError::data(format!("the record has no field to put in the place of ${{{name}}}{mend}"))
+    ConnectorError::data(format!("the record has no field to substitute for ${{{name}}}{mend}"))
 }
 
 #[cfg(test)]

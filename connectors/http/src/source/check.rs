@@ -47,7 +47,7 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     }
     let answer = match probe(&settings.client, &call, settings.max_bytes) {
         Probed::Passing(text) if passing => {
-            return vec![finding(key, format!("{text}; it is asked again until it answers"))];
+            return vec![finding(key, format!("{text}; the request is retried until it responds"))];
         }
         Probed::Lasting(text) if !passing => return vec![finding(key, text)],
         Probed::HttpResponse(answer) => answer,
@@ -55,19 +55,19 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     };
     let (place, status) = (shown(&call.url), answer.status.as_u16());
     if matches!(status, 401 | 407) {
-        let text = format!("{place} answers {}; check the keys of credentials", answer.text());
+        let text = format!("{place} responds with {}; check the credentials", answer.text());
         return if passing { Vec::new() } else { vec![finding(key, text)] };
     }
     if !passing {
         return Vec::new();
     }
     if !settings.process.as_ref().map_or(answer.status.is_success(), |codes| codes.contains(status)) {
-        return vec![finding(key, format!("{place} answers {}", answer.text()))];
+        return vec![finding(key, format!("{place} responds with {}", answer.text()))];
     }
     let rows = response::text(&answer.headers, &answer.body).and_then(|body| {
         let found = settings.reading.rows(&body)?;
         Ok(if found.missing {
-            Some("it has nothing where its records should be; check the JSON pointer")
+            Some("it has no records at the expected location; check the JSON pointer")
         } else {
             None
         })
@@ -77,5 +77,5 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
         Ok(Some(text)) => text.to_owned(),
         Err(reason) => reason,
     };
-    vec![finding(key, format!("the answer of {place}: {text}"))]
+    vec![finding(key, format!("the response of {place}: {text}"))]
 }

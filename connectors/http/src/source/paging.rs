@@ -154,7 +154,7 @@ fn number(position: &Position, first: i64) -> Option<i64> {
 /// The next page's URL. Credentials go along, so it must be on the same host.
 fn resolve(page: &Page<'_>, text: &str) -> Result<String, String> {
     let from = page.url;
-    let mut url = from.join(text).map_err(|cause| format!("the next page's URL is none: {cause}"))?;
+    let mut url = from.join(text).map_err(|cause| format!("the next page's URL is invalid: {cause}"))?;
     if url.origin() != from.origin() {
         return Err(format!(
             "the next page is on another host, {}; credentials are not sent there",

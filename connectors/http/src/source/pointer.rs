@@ -13,7 +13,7 @@ impl Pointer {
         match text.strip_prefix('/') {
             None if text.is_empty() => Ok(Self::default()),
             Some("") => Ok(Self::default()),
-            None => Err(format!("{text:?} is no JSON pointer; it begins with /, as /data/items")),
+            None => Err(format!("{text:?} is not a JSON pointer; it must begin with /, as in /data/items")),
             Some(steps) => Ok(Self(steps.split('/').map(|step| step.replace("~1", "/").replace("~0", "~")).collect())),
         }
     }

@@ -75,14 +75,16 @@ impl RequestTemplate {
         }
         let url = match &position.at {
             Some(url) if is_url(url) && matches!(paging, Paging::Link | Paging::NextUrl(_) | Paging::Cursor(_)) => {
-                Url::parse(url).map_err(|cause| format!("the stored URL of the next page is none: {cause}"))?
+                Url::parse(url).map_err(|cause| format!("the stored URL of the next page is invalid: {cause}"))?
             }
             _ => self.url(&variables, paging)?,
         };
         let mut headers = HeaderMap::new();
         for (name, text) in &self.headers {
             let value = HeaderValue::from_str(&text.fill(&variables, false));
-            let value = value.map_err(|_| format!("the value of header {name} holds characters that none may have"))?;
+            let value = value.map_err(|_| {
+                format!("the value of header {name} contains characters that are not allowed in a header")
+            })?;
             headers.append(name, value);
         }
         for (name, value) in [(IF_NONE_MATCH, &position.etag), (IF_MODIFIED_SINCE, &position.modified)] {
@@ -96,7 +98,7 @@ impl RequestTemplate {
 
     pub(super) fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, String> {
         let mut url =
-            Url::parse(&self.url.fill(variables, true)).map_err(|cause| format!("the URL is none: {cause}"))?;
+            Url::parse(&self.url.fill(variables, true)).map_err(|cause| format!("the URL is invalid: {cause}"))?;
         let mut more: Vec<(&str, String)> =
             self.parameters.iter().map(|(name, text)| (name.as_str(), text.fill(variables, false))).collect();
         if let (Some(name), Some(at)) = (&self.position, variables.get("offset")) {

@@ -120,12 +120,12 @@ pub(super) fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<Cow<'a, st
     let encoding =
         Encoding::for_label(label.as_bytes()).ok_or_else(|| format!("its charset {label:?} is not known"))?;
     let (text, used, bad) = encoding.decode(body);
-    if bad { Err(format!("it is no text in {}", used.name())) } else { Ok(text) }
+    if bad { Err(format!("it is not valid text in {}", used.name())) } else { Ok(text) }
 }
 
 /// A text as one JSON document.
 pub(crate) fn parse(text: &str) -> Result<&RawValue, String> {
-    serde_json::from_str(text).map_err(|cause| format!("it is no JSON: {cause}"))
+    serde_json::from_str(text).map_err(|cause| format!("it is not valid JSON: {cause}"))
 }
 
 impl Reading {
@@ -179,7 +179,7 @@ impl Reading {
                 return Ok(SourceRecord { value_schema: Some(Arc::clone(&TEXT)), ..record });
             }
         };
-        let value = self.value.find(raw).ok_or("a record has nothing where its value should be")?;
+        let value = self.value.find(raw).ok_or("a record has no value at the expected location")?;
         let key = self.marks.as_ref().map_or_else(|| self.key.as_ref()?.text(raw), |marks| marks.key(raw));
         let timestamp = match self.time(raw) {
             Some((text, None)) => {
@@ -263,7 +263,7 @@ fn structured(raw: &RawValue) -> Result<Value, String> {
             limits.values()
         ));
     }
-    serde_json::from_str(raw.get()).map(value_of).map_err(|cause| format!("a record is no JSON: {cause}"))
+    serde_json::from_str(raw.get()).map(value_of).map_err(|cause| format!("a record is not valid JSON: {cause}"))
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ impl PendingPage {
         for span in self.rows.by_ref() {
             let record = settings.reading.record(&self.topic, settings.reading.row(&self.body, span));
             let record =
-                record.map_err(|reason| ConnectorError::data(format!("the answer of {}: {reason}", self.url)))?;
+                record.map_err(|reason| ConnectorError::data(format!("the response of {}: {reason}", self.url)))?;
             bytes +=
                 ValueSize::of(&record.key).memory() + ValueSize::of(&record.value).memory() + RECORD_OVERHEAD_BYTES;
             batch.records.push(record);
@@ -133,7 +133,7 @@ impl SourceTask for HttpSourceTask {
         let settings = Settings::read(self.dialect, &config, now_ms())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
-            runtime.map_err(|error| ConnectorError::retriable("no runtime can be started").caused_by(error))?;
+            runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
         let written =
             |key: &str| context.unresolved_value(key).or_else(|| config.get(key).cloned()).unwrap_or_default();
         let written = ["url", "http.request.parameters", "entity.names"].map(written).join(" ");
@@ -282,7 +282,7 @@ impl Reader {
             settings.process.as_ref().map_or(status.is_success(), |codes| codes.contains(status.as_u16()));
         if !has_records && status != StatusCode::NOT_MODIFIED {
             let answer = HttpResponse { body: client.without_credentials(&asked.call, &answer.body), ..answer };
-            let text = format!("{} answers {}", shown(&asked.call.url), answer.text());
+            let text = format!("{} responds with {}", shown(&asked.call.url), answer.text());
             if settings.skip.contains(status.as_u16()) {
                 self.due = now + asked_for.unwrap_or_default().max(settings.interval);
                 return Ok(None);
@@ -294,8 +294,8 @@ impl Reader {
                 // Cursors are kept for as long as the connector rests, and many servers forget them.
                 let kept = matches!(settings.paging, Paging::Cursor(_) | Paging::Link | Paging::NextUrl(_));
                 let mend = if kept && self.position.at.is_some() {
-                    "; if the server does not know this page any more, stop the connector, DELETE its offsets, and resume it to \
-                     read from the begin"
+                    "; if the server does not know this page any more, stop the connector, DELETE its offsets, and \
+                     resume it to read from the beginning"
                 } else {
                     ""
                 };
@@ -307,12 +307,12 @@ impl Reader {
             return Ok(None);
         }
         if answer.cut {
-            let text = format!("the answer of {} has more than {} bytes", shown(&asked.call.url), settings.max_bytes);
-            return Err(ConnectorError::config(format!("{text}; set response.max.bytes, or ask for smaller pages")));
+            let text = format!("the response of {} has more than {} bytes", shown(&asked.call.url), settings.max_bytes);
+            return Err(ConnectorError::config(format!("{text}; set response.max.bytes, or request smaller pages")));
         }
         (self.failures, self.trouble) = (0, None);
         let unreadable =
-            |reason: String| ConnectorError::data(format!("the answer of {}: {reason}", shown(&asked.call.url)));
+            |reason: String| ConnectorError::data(format!("the response of {}: {reason}", shown(&asked.call.url)));
         let body = response::text(&answer.headers, &answer.body).map_err(unreadable)?;
         let (rows, step) = self.read(settings, asked, &answer, &body).map_err(unreadable)?;
         let last_time = rows.last().and_then(|last| settings.reading.time(last.json(&body)?)?.1);
@@ -344,7 +344,7 @@ impl Reader {
             settings.reading.rows(body)?
         };
         if found.missing {
-            let text = format!("the answer of {} has nothing where its records should be", shown(&asked.call.url));
+            let text = format!("the response of {} has no records at the expected location", shown(&asked.call.url));
             self.trouble = Some(Problem::note(format!("{text}; check the JSON pointer")));
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
@@ -403,7 +403,7 @@ impl Reader {
         }
         if more && !self.walk.insert(position.at.clone().unwrap_or_default()) {
             context
-                .warn("the pages lead back to one that was read already; the next one is asked for after the interval");
+                .warn("the pages lead back to one that was read already; the next one is requested after the interval");
             more = false;
         }
         if !more {
@@ -434,7 +434,7 @@ impl Reader {
         let backoff = settings.tries.backoff;
         let grown = Backoff::new(backoff, LONGEST_GROWN.max(backoff)).delay(self.failures - 1);
         let wait = asked_for.unwrap_or(grown);
-        tracing::warn!(error = %text, wait_ms = wait.as_millis() as u64, "a request failed and is tried again");
+        tracing::warn!(error = %text, wait_ms = wait.as_millis() as u64, "a request failed; retrying");
         self.trouble = Some(Problem::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
         self.due = Instant::now() + wait;
         Ok(None)

@@ -62,7 +62,7 @@ impl Text {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, behind)) = rest.split_once("${") {
-            let Some((name, after)) = behind.split_once('}') else { return Err("a ${ has no } behind it".to_owned()) };
+            let Some((name, after)) = behind.split_once('}') else { return Err("a ${ has no closing }".to_owned()) };
             if !before.is_empty() {
                 parts.push(Part::Fixed(before.to_owned()));
             }

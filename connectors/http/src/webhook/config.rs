@@ -24,27 +24,28 @@ pub(super) enum SignatureKind {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = secret_rule)]
 pub(super) struct WebhookConfig {
-    /// Address to listen on, `HOST:PORT`. A port alone is one of the loopback interface, which only this machine reaches.
+    /// Address to listen on, `HOST:PORT`. A port alone listens on the loopback interface, which only this machine can
+    /// reach.
     #[config(key = "webhook.listen", default = "127.0.0.1:8090", check = check_listen, importance = "high", group = "Webhook")]
     pub listen: String,
     /// Path that requests must have.
     #[config(key = "webhook.path", default = "/", check = check_path, importance = "high", group = "Webhook")]
     pub path: String,
-    /// How requests prove who sends them: `github` (X-Hub-Signature-256), `stripe` (Stripe-Signature, not older than five
+    /// How requests are authenticated: `github` (X-Hub-Signature-256), `stripe` (Stripe-Signature, not older than five
     /// minutes), `bearer` (Authorization: Bearer SECRET), or `none`.
     #[config(key = "webhook.signature", default = "none", importance = "high", group = "Webhook")]
     pub signature: SignatureKind,
-    /// The secret that both sides know.
+    /// The shared secret.
     #[config(key = "webhook.secret", importance = "high", group = "Webhook")]
     pub secret: Option<Secret>,
-    /// Largest request, unpacked and as a record. A topic takes records up to its `max.message.bytes`, 1048588 unless it is
-    /// set.
+    /// Maximum size of a request, after decompression and as a record. A topic accepts records up to its
+    /// `max.message.bytes`, 1048588 unless it is set.
     #[config(key = "webhook.max.bytes", default = "1000000", min = 1, max = 1073741824, group = "Webhook")]
     pub max_bytes: i64,
-    /// Time after which a request whose record is not in the log yet is answered with 503.
+    /// Time after which a request whose record is not in the log yet gets the status 503.
     #[config(key = "webhook.timeout.ms", default = "8000", min = 10, importance = "low", group = "Webhook")]
     pub timeout: Duration,
-    /// Bytes of requests that are held until their records are in the log. With more a request is answered with 429.
+    /// Bytes of requests that are held until their records are in the log. With more a request gets the status 429.
     #[config(key = "webhook.queue.bytes", default = "33554432", min = 1, importance = "low", group = "Webhook")]
     pub queue_bytes: i64,
     /// Headers of requests that become headers of records.
@@ -60,8 +61,8 @@ pub(super) struct WebhookConfig {
     /// JSON pointer from the body to the record's key.
     #[config(key = "record.key.pointer", check = Pointer::check, group = "Records")]
     pub key: Option<String>,
-    /// Values of JSON bodies as `text`, as it came, or as structured data (`json`). `auto` is text where `value.converter`
-    /// is the StringConverter or the ByteArrayConverter.
+    /// Values of JSON bodies as `text`, as received, or as structured data (`json`). `auto` is text where
+    /// `value.converter` is the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }
@@ -106,7 +107,7 @@ pub(super) fn advice(config: &Config) -> Vec<KeyError> {
     let listen = config.get("webhook.listen").and_then(|text| address(text).ok());
     let open = listen.is_some_and(|address| !address.ip().is_loopback());
     let unsigned = config.get("webhook.signature").is_none_or(|text| text.trim() == "none");
-    let message = "whoever reaches this address can write to the topic; set webhook.signature and webhook.secret";
+    let message = "anyone who can reach this address can write to the topic; set webhook.signature and webhook.secret";
     let found =
         (open && unsigned).then(|| KeyError { key: "webhook.signature".to_owned(), message: message.to_owned() });
     found.into_iter().collect()

@@ -69,7 +69,7 @@ impl Listener {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).thread_name("webhook").enable_all().build();
         let runtime =
-            runtime.map_err(|cause| ConnectorError::retriable("no runtime can be started").caused_by(cause))?;
+            runtime.map_err(|cause| ConnectorError::retriable("cannot start the async runtime").caused_by(cause))?;
         let listener = runtime.block_on(bind(keys.address()?))?;
         let (end, ends) = watch::channel(false);
         let connections = Arc::new(Semaphore::new(CONNECTIONS as usize));
@@ -85,7 +85,7 @@ impl Drop for Listener {
         if let Some(runtime) = self.runtime.take() {
             let all =
                 runtime.block_on(async { timeout(END_TIME, self.connections.acquire_many(CONNECTIONS)).await.is_ok() });
-            tracing::debug!(all, "the webhook's listener has ended");
+            tracing::debug!(all, "the webhook's listener has stopped");
             runtime.shutdown_background();
         }
     }
@@ -100,7 +100,7 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             Err(cause) => {
-                let text = format!("webhook.listen: {address} can't be listened on: {cause}");
+                let text = format!("webhook.listen: cannot listen on {address}: {cause}");
                 let passing = cause.kind() == ErrorKind::AddrInUse;
                 return Err(if passing { ConnectorError::retriable(text) } else { ConnectorError::config(text) });
             }
@@ -150,7 +150,7 @@ async fn serve(stream: TcpStream, shared: Arc<(Rules, Arc<Inbox>)>, mut ends: wa
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection of the webhook broke");
+        tracing::debug!(%error, "a webhook connection failed");
     }
 }
 
@@ -164,7 +164,7 @@ async fn answer(
         Err(refusal) => refusal,
     };
     if status != 200 {
-        tracing::debug!(status, text, "a request to the webhook is refused");
+        tracing::debug!(status, text, "rejected a webhook request");
     }
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -187,7 +187,7 @@ impl Rules {
             return refuse(404, "there is no webhook at this path");
         }
         if !matches!(*request.method(), Method::POST | Method::PUT) {
-            return refuse(405, "a webhook takes POST and PUT");
+            return refuse(405, "a webhook accepts only POST and PUT");
         }
         let encoding = request.headers().get(CONTENT_ENCODING).map_or(&b"identity"[..], |value| value.as_bytes());
         let packed = match encoding.to_ascii_lowercase().as_slice() {
@@ -198,13 +198,13 @@ impl Rules {
         let (head, body) = request.into_parts();
         let mut held = inbox.hold();
         let read = timeout(READ_TIME, self.read(body, inbox, &mut held)).await;
-        let mut body = read.unwrap_or_else(|_| refuse(408, "the body did not come in time"))?;
+        let mut body = read.unwrap_or_else(|_| refuse(408, "timed out reading the body"))?;
         if packed {
             body = unpack(&body, self.max_bytes)?;
         }
         // What is made of the body takes room beside it.
         if !inbox.grow(&mut held, body.len()) {
-            return refuse(429, "too many requests wait for the log");
+            return refuse(429, "too many requests are waiting for the log");
         }
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let signed = self.signature.check(&head.headers, &body, i64::try_from(now).unwrap_or(i64::MAX));
@@ -215,8 +215,8 @@ impl Rules {
         inbox.push(Delivery { record, answer, held });
         match timeout(self.timeout, done).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => refuse(503, "the webhook is ending; send it again"),
-            Err(_) => refuse(503, "the record is not in the log yet; send it again"),
+            Ok(Err(_)) => refuse(503, "the webhook is shutting down; resend the request"),
+            Err(_) => refuse(503, "the record is not in the log yet; resend the request"),
         }
     }
 
@@ -232,13 +232,13 @@ impl Rules {
         }
         let mut read = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            let Ok(frame) = frame else { return refuse(400, "the body broke off") };
+            let Ok(frame) = frame else { return refuse(400, "the body is truncated") };
             let Ok(data) = frame.into_data() else { continue };
             if read.len() + data.len() > self.max_bytes {
                 return too_large();
             }
             if !inbox.grow(held, data.len()) {
-                return refuse(429, "too many requests wait for the log");
+                return refuse(429, "too many requests are waiting for the log");
             }
             read.extend_from_slice(&data);
         }
@@ -251,9 +251,9 @@ fn unpack(body: &[u8], most: usize) -> std::result::Result<Bytes, Refusal> {
     let mut unpacked = Vec::new();
     let read = MultiGzDecoder::new(body).take(most as u64 + 1).read_to_end(&mut unpacked);
     match read {
-        Err(_) => refuse(400, "the body is not packed by gzip, as its Content-Encoding says"),
+        Err(_) => refuse(400, "the body is not valid gzip, although its Content-Encoding is gzip"),
         Ok(length) if length > most => {
-            refuse(413, format!("unpacked the body has more than webhook.max.bytes={most} bytes"))
+            refuse(413, format!("the decompressed body has more than webhook.max.bytes={most} bytes"))
         }
         Ok(_) => Ok(unpacked.into()),
     }

@@ -24,7 +24,7 @@ impl Maker {
             let parsed = HeaderName::try_from(name.as_str());
             parsed
                 .map(|header| (header, Str::from(name.as_str())))
-                .map_err(|_| format!("webhook.headers: {name:?} is no name"))
+                .map_err(|_| format!("webhook.headers: {name:?} is not a valid header name"))
         };
         let key = keys.key.as_deref().filter(|key| !key.trim().is_empty()).map(Pointer::parse).transpose()?;
         Ok(Self {
@@ -49,7 +49,7 @@ impl Maker {
         let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         let mut record = if kind == "application/json" || kind.ends_with("+json") {
             let bad = |reason: String| (400, format!("the body can't be read: {reason}"));
-            let text = std::str::from_utf8(body).map_err(|_| bad("it is no text in UTF-8".to_owned()))?;
+            let text = std::str::from_utf8(body).map_err(|_| bad("it is not valid text in UTF-8".to_owned()))?;
             let root = parse(text).map_err(bad)?;
             self.reading.record(&self.topic, Row::Json(root)).map_err(bad)?
         } else {

@@ -31,18 +31,18 @@ impl Signature {
                 let given = header("x-hub-signature-256").ok_or("the header X-Hub-Signature-256 is missing")?;
                 let tag = given.trim().strip_prefix("sha256=").and_then(|tag| hex::decode(tag).ok());
                 let right = tag.is_some_and(|tag| verify(&self.key, body, &tag).is_ok());
-                if right { Ok(()) } else { Err("the signature is not that of the secret") }
+                if right { Ok(()) } else { Err("the signature does not match the secret") }
             }
             SignatureKind::Stripe => {
                 let given = header("stripe-signature").ok_or("the header Stripe-Signature is missing")?;
                 let parts: Vec<_> = given.split(',').filter_map(|part| part.trim().split_once('=')).collect();
                 let time = parts.iter().find(|(name, _)| *name == "t").map(|(_, time)| *time);
-                let time = time.ok_or("the header Stripe-Signature has no time")?;
+                let time = time.ok_or("the header Stripe-Signature has no timestamp")?;
                 let signed = [time.as_bytes(), b".", body].concat();
                 let tags = parts.iter().filter(|(name, _)| *name == "v1").filter_map(|(_, tag)| hex::decode(tag).ok());
                 // While a secret is changed there are several.
                 if !tags.into_iter().any(|tag| verify(&self.key, &signed, &tag).is_ok()) {
-                    return Err("the signature is not that of the secret");
+                    return Err("the signature does not match the secret");
                 }
                 let fresh = time.parse::<i64>().is_ok_and(|time| now.abs_diff(time) <= TOLERANCE.unsigned_abs());
                 if fresh { Ok(()) } else { Err("the signature is older than five minutes") }
@@ -53,7 +53,7 @@ impl Signature {
                 // Both signed by the same key: equal in constant time only if the texts are equal.
                 let expected = ring::hmac::sign(&self.key, self.secret.reveal().as_bytes());
                 let right = verify(&self.key, token, expected.as_ref()).is_ok();
-                if right { Ok(()) } else { Err("the bearer token is not the secret") }
+                if right { Ok(()) } else { Err("the bearer token does not match the secret") }
             }
         }
     }

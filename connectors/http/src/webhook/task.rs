@@ -53,7 +53,9 @@ impl SourceTask for WebhookTask {
         let keys = WebhookConfig::parse(&config)?;
         let (waker, told) = (context.waker(), context.tell_acknowledged());
         if !told {
-            context.warn("requests are answered at the next commit of offsets: this runtime tells of no earlier time");
+            context.warn(
+                "responses are sent at the next offset commit: this runtime does not acknowledge records earlier",
+            );
         }
         let wakes = waker.is_some();
         let inbox = Arc::new(Inbox::new(usize::try_from(keys.queue_bytes).unwrap_or(usize::MAX), waker));

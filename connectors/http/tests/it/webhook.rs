@@ -179,7 +179,7 @@ fn at_the_end_who_waits_is_told_and_the_address_is_free() {
     hook.run.take(2).unwrap();
     let port = hook.port;
     let error = try_start(port, &[]).err().unwrap();
-    assert!(error.to_string().contains(&format!("webhook.listen: 127.0.0.1:{port} can't be listened on")), "{error}");
+    assert!(error.to_string().contains(&format!("webhook.listen: cannot listen on 127.0.0.1:{port}")), "{error}");
     let since = Instant::now();
     hook.run.stop();
     assert!(since.elapsed() < Duration::from_secs(2));

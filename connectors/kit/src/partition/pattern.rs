@@ -17,7 +17,7 @@ impl DatePattern {
         tokenize(pattern, "YyxMwDdaKhHkmsSEeCGZ").map(Self).map_err(|error| {
             FormatError::Config(match error {
                 PatternError::IllegalLetter(letter) => format!(
-                    "{letter:?} in {pattern:?} stands for no part of a date; put text in single quotes, as in \
+                    "{letter:?} in {pattern:?} is not a date pattern letter; put text in single quotes, as in \
                      'year'=YYYY/'month'=MM/'day'=dd"
                 ),
                 PatternError::UnterminatedQuote => format!("a quote in {pattern:?} is not closed"),

@@ -27,7 +27,7 @@ pub(crate) fn text(row: &SimpleQueryRow, index: usize) -> Result<&str> {
 }
 
 pub(crate) fn number<T: std::str::FromStr>(row: &SimpleQueryRow, index: usize) -> Result<T> {
-    text(row, index)?.parse().map_err(|_| Error::Protocol("something else than a number".to_owned()))
+    text(row, index)?.parse().map_err(|_| Error::Protocol("something other than a number".to_owned()))
 }
 
 fn optional(row: &SimpleQueryRow, index: usize) -> Option<&str> {

@@ -116,7 +116,7 @@ impl Publication {
         }
         let stored = if version >= 180_000 { "pubgencols = 's'" } else { "false" };
         let query = format!("SELECT oid, {stored} FROM pg_publication WHERE pubname = {}", literal(&self.name));
-        let row = sql.row("the publication can't be looked at", &query).await?;
+        let row = sql.row("the publication can't be inspected", &query).await?;
         self.number = row.as_ref().map(|row| number(row, 0)).transpose()?;
         self.stored = row.as_ref().map(|row| text(row, 1)).transpose()? == Some("t");
         self.by_root = self.state(sql, version).await?.is_some_and(|state| state.via_root);
@@ -127,7 +127,7 @@ impl Publication {
         let name = identifier(&self.name);
         let with = if self.via_root && version >= 130_000 { " WITH (publish_via_partition_root = true)" } else { "" };
         let state = self.state(sql, version).await?;
-        let action = format!("publication {} can't be made", self.name);
+        let action = format!("publication {} can't be created", self.name);
         match (self.mode, state) {
             (PublicationMode::Disabled, None) => Err(Error::Setup(format!(
                 "publication {} does not exist and publication.autocreate.mode is disabled; run: CREATE PUBLICATION \
@@ -148,7 +148,7 @@ impl Publication {
                 sql.execute(&action, &format!("CREATE PUBLICATION {name}{with}")).await
             }
             (PublicationMode::Filtered, _) if captured.is_empty() => Err(Error::Setup(
-                "no table is chosen by the include and exclude lists, so there is nothing to publish; check \
+                "no table is selected by the include and exclude lists, so there is nothing to publish; check \
                  table.include.list"
                     .to_owned(),
             )),
@@ -206,9 +206,9 @@ impl Publication {
             let (table, root) = (id(&row, 0)?, id(&row, 2)?);
             if !captured.contains(&table) && !captured.contains(&root) {
                 return Err(Error::Setup(format!(
-                    "publish.via.partition.root=true, and publication {} shows partitions by themselves. It is not altered, \
-                     as it has tables that this connector does not capture ({table}): give this connector a publication.name \
-                     of its own, or run: {set}",
+                    "publish.via.partition.root=true, and publication {} publishes partitions individually. It is \
+                     not altered, as it has tables that this connector does not capture ({table}): give this \
+                     connector a publication.name of its own, or run: {set}",
                     self.name
                 )));
             }

@@ -90,7 +90,7 @@ impl Slot {
              FROM pg_replication_slots WHERE slot_name = {}",
             literal(&self.name)
         );
-        let Some(row) = sql.row("the replication slot can't be looked at", &query).await? else { return Ok(None) };
+        let Some(row) = sql.row("the replication slot can't be inspected", &query).await? else { return Ok(None) };
         Ok(Some(SlotState {
             plugin: optional(&row, 0).unwrap_or_default().to_owned(),
             database: optional(&row, 1).unwrap_or_default().to_owned(),
@@ -106,7 +106,7 @@ impl Slot {
 
     /// Makes it, with a snapshot of its moment when that is asked for.
     pub(crate) async fn create(&self, session: &mut Replication, version: u32, export: bool) -> Result<NewSlot> {
-        let action = format!("the replication slot {} can't be made", self.name);
+        let action = format!("the replication slot {} can't be created", self.name);
         let snapshot = if export { "export" } else { "nothing" };
         let failover = if self.failover && version >= 170_000 { ", FAILOVER true" } else { "" };
         let sql = if version >= 150_000 {
@@ -124,7 +124,7 @@ impl Slot {
             ));
         };
         let rows = rows?;
-        let row = rows.first().ok_or_else(|| Error::Protocol("no answer to CREATE_REPLICATION_SLOT".to_owned()))?;
+        let row = rows.first().ok_or_else(|| Error::Protocol("no response to CREATE_REPLICATION_SLOT".to_owned()))?;
         let field = |index: usize| row.get(index).and_then(|field| field.as_deref());
         let start = field(1).and_then(|lsn| lsn.parse().ok());
         let start = start.ok_or_else(|| Error::Protocol("a slot without a position".to_owned()))?;
@@ -173,8 +173,8 @@ fn new_enough(version: u32) -> Result<u32> {
     }
     let major = version / 10_000;
     Err(Error::Setup(format!(
-        "database.hostname: the server is PostgreSQL {major}, and changes are read from PostgreSQL 12 on; upgrade the server, or \
-         read its tables by the query source"
+        "database.hostname: the server is PostgreSQL {major}, and CDC needs PostgreSQL 12 or later; upgrade the \
+         server, or read its tables with the query source"
     )))
 }
 

@@ -242,7 +242,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ANY ({oids})"
     );
     let mut infos = HashMap::new();
-    for row in sql.rows("tables can't be looked at", &query).await? {
+    for row in sql.rows("tables can't be inspected", &query).await? {
         // A table that was dropped since the snapshot began is in the catalog still, and has no size.
         if optional(&row, 6).is_none() {
             continue;

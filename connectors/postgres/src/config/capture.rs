@@ -9,7 +9,7 @@ use levada_java::regex::PatternList;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct CaptureConfig {
-    /// Name of this database in topics, schemas and offsets. Changing it starts anew.
+    /// Name of this database in topics, schemas and offsets. Changing it discards the stored position.
     #[config(key = "topic.prefix", importance = "high", required, check = check_prefix, group = "Topics")]
     pub topic_prefix: String,
     /// How topics are named; only Debezium's default and its table strategy are known.
@@ -21,7 +21,7 @@ pub(crate) struct CaptureConfig {
         group = "Topics"
     )]
     pub naming_strategy: String,
-    /// Between the parts of a topic's name.
+    /// Separator between the parts of a topic's name.
     #[config(key = "topic.delimiter", default = ".", importance = "low", check = check_delimiter, group = "Topics")]
     pub topic_delimiter: String,
     /// Last part of the name of the topic of transactions.
@@ -39,32 +39,32 @@ pub(crate) struct CaptureConfig {
     /// Schemas to capture: regular expressions that match the whole name, any case.
     #[config(key = "schema.include.list", check = check_patterns, group = "Tables")]
     pub schema_include: Option<PatternList>,
-    /// Schemas to leave out.
+    /// Schemas to exclude.
     #[config(key = "schema.exclude.list", check = check_patterns, group = "Tables")]
     pub schema_exclude: Option<PatternList>,
     /// Tables to capture: regular expressions that match all of `schema.table`.
     #[config(key = "table.include.list", check = check_patterns, importance = "high", group = "Tables")]
     pub table_include: Option<PatternList>,
-    /// Tables to leave out.
+    /// Tables to exclude.
     #[config(key = "table.exclude.list", check = check_patterns, group = "Tables")]
     pub table_exclude: Option<PatternList>,
     /// Columns to capture: regular expressions that match all of `schema.table.column`. Key columns stay in the key.
     #[config(key = "column.include.list", check = check_patterns, group = "Tables")]
     pub column_include: Option<PatternList>,
-    /// Columns to leave out.
+    /// Columns to exclude.
     #[config(key = "column.exclude.list", check = check_patterns, group = "Tables")]
     pub column_exclude: Option<PatternList>,
-    /// Columns whose texts become so many asterisks.
+    /// Columns whose values are masked with this many asterisks.
     #[config(key = "column.mask.with.(d+).chars", group = "Tables")]
     pub masked: KeyFamily,
-    /// Columns whose texts are cut to so many characters.
+    /// Columns whose values are truncated to this many characters.
     #[config(key = "column.truncate.to.(d+).chars", group = "Tables")]
     pub truncated: KeyFamily,
-    /// Columns whose texts become their digest: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text.
+    /// Columns whose values are replaced with their hash: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text.
     #[config(key = "column.mask.hash.v2.([^.]+).with.salt.(.+)", group = "Tables")]
     pub hashed_plainly: KeyFamily,
-    /// Columns whose texts become their digest: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text as Java serializes
-    /// it.
+    /// Columns whose values are replaced with their hash: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text
+    /// as Java serializes it.
     #[config(key = "column.mask.hash.([^.]+).with.salt.(.+)", group = "Tables")]
     pub hashed: KeyFamily,
     /// Keys of tables instead of their primary keys: `schema.table:column,column;...`, the table a regular expression.
@@ -76,16 +76,17 @@ pub(crate) struct CaptureConfig {
     /// Types, as `schema.table.TYPE` patterns, whose columns' database type goes into the parameters of their schema.
     #[config(key = "datatype.propagate.source.type", check = check_patterns, importance = "low", group = "Tables")]
     pub datatype_propagate: Option<PatternList>,
-    /// How names of schemas are made fit for a format.
+    /// How names of schemas are adjusted for a format.
     #[config(key = "schema.name.adjustment.mode", default = "none", importance = "low", group = "Topics")]
     pub schema_names: NameAdjustment,
-    /// How names of fields are made fit for a format.
+    /// How names of fields are adjusted for a format.
     #[config(key = "field.name.adjustment.mode", default = "none", importance = "low", group = "Topics")]
     pub field_names: NameAdjustment,
-    /// Most tables to capture; 0 is any number.
+    /// Maximum number of tables to capture; 0 for no limit.
     #[config(key = "guardrail.collections.max", default = "0", min = 0, importance = "low", group = "Tables")]
     pub max_tables: i32,
-    /// What to do about more tables than `guardrail.collections.max`: `warn` captures them and says so, `fail` fails the task.
+    /// What to do about more tables than `guardrail.collections.max`: `warn` captures them and logs a warning, `fail`
+    /// fails the task.
     #[config(key = "guardrail.collections.limit.action", default = "warn", importance = "low", group = "Tables")]
     pub max_tables_action: GuardrailAction,
 }
@@ -103,5 +104,5 @@ fn check_delimiter(delimiter: &str) -> Result<(), String> {
     if delimiter.chars().all(fine) {
         return Ok(());
     }
-    Err("it must be of letters, digits, '.', '_' and '-'".to_owned())
+    Err("it must consist of letters, digits, '.', '_' and '-'".to_owned())
 }

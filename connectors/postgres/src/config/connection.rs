@@ -52,7 +52,7 @@ pub(crate) struct ConnectionConfig {
     /// Password of the client's key. Encrypted keys are not read yet.
     #[config(key = "database.sslpassword", group = "Connection")]
     pub sslpassword: Option<Secret>,
-    /// File of the certificates that the server's must come from, PEM.
+    /// File of the CA certificates that the server's certificate is verified against, PEM.
     #[config(key = "database.sslrootcert", group = "Connection")]
     pub sslrootcert: Option<String>,
     /// A Java class; has no effect.
@@ -64,7 +64,7 @@ pub(crate) struct ConnectionConfig {
     /// SQL for each new connection that reads tables, separated by `;` (`;;` is a semicolon).
     #[config(key = "database.initial.statements", importance = "low", group = "Connection")]
     pub initial_statements: Option<String>,
-    /// Longest time that one query, or the next row of a snapshot, may take; 0 is without end.
+    /// Longest time that one query, or the next row of a snapshot, may take; 0 for no limit.
     #[config(key = "database.query.timeout.ms", default = "600000", importance = "low", group = "Connection")]
     pub query_timeout: Duration,
 }

@@ -13,10 +13,10 @@ pub(crate) struct EventsConfig {
     /// After the event of a deleted row a record of its key without a value, for compaction.
     #[config(key = "tombstones.on.delete", default = "true", group = "Events")]
     pub tombstones_on_delete: bool,
-    /// Operations that are left out: `c`, `u`, `d`, `t`, or `none`.
+    /// Operations that are skipped: `c`, `u`, `d`, `t`, or `none`.
     #[config(key = "skipped.operations", default = "t", one_of("c", "u", "d", "t", "none"), group = "Events")]
     pub skipped: Vec<String>,
-    /// Leave out updates that change none of the captured columns; needs replica identity FULL.
+    /// Skip updates that change none of the captured columns; needs replica identity FULL.
     #[config(key = "skip.messages.without.change", default = "false", group = "Events")]
     pub skip_unchanged: bool,
     /// Begin and end of transactions in a topic of their own, and each event's place in its transaction.
@@ -34,13 +34,13 @@ pub(crate) struct EventsConfig {
     /// Prefixes of logical decoding messages to capture: regular expressions.
     #[config(key = "message.prefix.include.list", check = check_patterns, group = "Events")]
     pub message_include: Option<PatternList>,
-    /// Prefixes of logical decoding messages to leave out.
+    /// Prefixes of logical decoding messages to exclude.
     #[config(key = "message.prefix.exclude.list", check = check_patterns, group = "Events")]
     pub message_exclude: Option<PatternList>,
     /// Headers that name connector, task and run, on all records of tables.
     #[config(key = "extended.headers.enabled", default = "true", importance = "low", group = "Events")]
     pub extended_headers: bool,
-    /// What becomes of an event that can't be represented: `fail`, or leave it out with a warning or without (`skip`).
+    /// How to handle an event that can't be represented: `fail`, or skip it with a warning or without (`skip`).
     #[config(key = "event.processing.failure.handling.mode", default = "fail", group = "Events")]
     pub failure: FailureMode,
     /// Java classes that represent columns their own way.

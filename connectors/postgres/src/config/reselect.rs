@@ -47,7 +47,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
         read(config, name, &mut errors);
     }
     if names.len() > 1 {
-        errors.push("one post-processor is as many as there can be".to_owned());
+        errors.push("at most one post-processor is supported".to_owned());
     }
     let given = config.get(KEY).map_or("", String::as_str);
     errors.into_iter().map(|reason| KeyError::invalid(KEY, given, &reason)).collect()
@@ -56,7 +56,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
 fn read(config: &Config, name: &str, errors: &mut Vec<String>) -> Option<Reselect> {
     let value = |key: &str| config.get(&format!("{name}.{key}")).map(|value| value.trim());
     if value("type") != Some(CLASS) {
-        errors.push(format!("{name}.type must be {CLASS}; other post-processors are Java classes and are not run"));
+        errors.push(format!("{name}.type must be {CLASS}; other post-processors are Java classes and are not loaded"));
         return None;
     }
     let mut flag = |key: &str, default: bool| match value(key).map(str::to_ascii_lowercase).as_deref() {
@@ -133,7 +133,7 @@ mod tests {
             ("other.type", "com.example.Other"),
         ]);
         let told: Vec<_> = check(&wrong).into_iter().map(|error| error.message).collect();
-        for words in ["a(b", "use one of the two", "maybe", "skip", "other.type", "as many as"] {
+        for words in ["a(b", "use one of the two", "maybe", "skip", "other.type", "at most one"] {
             assert!(told.iter().any(|text| text.contains(words)), "{words}: {told:?}");
         }
         assert_eq!(told.len(), 6, "{told:?}");

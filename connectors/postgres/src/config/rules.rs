@@ -15,14 +15,14 @@ pub(crate) struct Unsupported {
 
 /// Keys, the values that are fine (the default is among them), whether others are refused, and why.
 const LIMITS: &[(&str, &[&str], bool, &str)] = &[
-    ("converters", &[""], true, "custom converters are Java classes and are not run"),
+    ("converters", &[""], true, "custom converters are Java classes and are not loaded"),
     (
         "snapshot.mode",
         &["initial", "initial_only", "no_data", "never", "always", "when_needed", "configuration_based"],
         true,
-        "a custom snapshotter is a Java class and is not run",
+        "a custom snapshotter is a Java class and is not loaded",
     ),
-    ("snapshot.locking.mode", &["none", "shared"], true, "a custom lock is a Java class and is not run"),
+    ("snapshot.locking.mode", &["none", "shared"], true, "a custom lock is a Java class and is not loaded"),
     (
         "topic.naming.strategy",
         &["io.debezium.schema.SchemaTopicNamingStrategy", "io.debezium.schema.DefaultTopicNamingStrategy"],
@@ -33,24 +33,24 @@ const LIMITS: &[(&str, &[&str], bool, &str)] = &[
         "snapshot.query.mode",
         &["select_all"],
         true,
-        "a custom query for snapshots is a Java class and is not run; \
+        "a custom query for snapshots is a Java class and is not loaded; \
       snapshot.select.statement.overrides takes queries",
     ),
     (
         "sourceinfo.struct.maker",
         &["", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"],
         true,
-        "it is a Java class and is not run; source blocks have Debezium's form",
+        "it is a Java class and is not loaded; source blocks have Debezium's form",
     ),
     (
         "transaction.metadata.factory",
         &["", "io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory"],
         true,
-        "it is a Java class and is not run; records of transactions have Debezium's form",
+        "it is a Java class and is not loaded; records of transactions have Debezium's form",
     ),
     ("database.sslpassword", &[""], true, "encrypted client keys are not read yet; decrypt the key file"),
     ("signal.kafka.bootstrap.servers", &[""], false, "the signal topic is read from the worker's own broker"),
-    ("notification.enabled.channels", &[""], false, "notifications do not exist yet"),
+    ("notification.enabled.channels", &[""], false, "notifications are not supported yet"),
     ("custom.metric.tags", &[""], false, "it has no effect"),
     ("database.sslfactory", &[""], false, "it is a Java class; database.sslmode and database.sslrootcert decide"),
     (

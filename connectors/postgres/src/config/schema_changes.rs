@@ -6,22 +6,22 @@ use levada_connector_api::ConnectorConfig;
 /// Changes of tables.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct SchemaChangesConfig {
-    /// Tell the topic of schema changes of each table: when it is first seen, and when it has changed, before the first
-    /// row of the new shape. Debezium's PostgreSQL connector has no such topic.
+    /// Publish each table's schema to the schema change topic: when it is first seen, and when it has changed, before
+    /// the first row with the new schema. Debezium's PostgreSQL connector has no such topic.
     #[config(key = "include.schema.changes", default = "false", group = "Schema changes")]
     pub include: bool,
     /// The topic of schema changes; without it, `topic.prefix`.
     #[config(key = "schema.changes.topic", importance = "low", check = check_topic, group = "Schema changes")]
     pub topic: Option<String>,
-    /// What to do when a captured table changes: `evolve` goes on by the new shape; `fail` fails the task and `pause` hands
-    /// out nothing more, both before the first row of the new shape and until the change is accepted.
+    /// What to do when a captured table changes: `evolve` continues with the new schema; `fail` fails the task and
+    /// `pause` stops emitting records, both before the first row with the new schema and until the change is accepted.
     #[config(key = "schema.change.policy", default = "evolve", group = "Schema changes")]
     pub policy: SchemaPolicy,
     /// Let changes pass that break no reader: added columns, other defaults, a column that became NOT NULL, another
     /// replica identity.
     #[config(key = "schema.change.policy.breaking.only", default = "false", group = "Schema changes")]
     pub breaking_only: bool,
-    /// Changes that are accepted, by the sixteen letters that the task names them by.
+    /// Changes that are accepted, by the 16-character id that the task reports for them.
     #[config(key = "schema.change.accepted", group = "Schema changes")]
     pub accepted: Option<Vec<String>>,
 }

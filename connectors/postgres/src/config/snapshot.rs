@@ -71,7 +71,7 @@ impl SnapshotConfig {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct SnapshotConfig {
-    /// When tables are read whole: `initial`, `initial_only`, `no_data`, `always`, `when_needed`, `configuration_based`.
+    /// When a snapshot is taken: `initial`, `initial_only`, `no_data`, `always`, `when_needed`, `configuration_based`.
     #[config(key = "snapshot.mode", default = "initial", importance = "high", group = "Snapshot")]
     pub mode: SnapshotMode,
     /// `configuration_based`: read the tables.
@@ -167,8 +167,8 @@ pub(crate) struct SnapshotConfig {
     /// Table of signals, `schema.table`.
     #[config(key = "signal.data.collection", check = check_table, group = "Signals")]
     pub signal_table: Option<String>,
-    /// Where signals come from: `source` (the signal table), `kafka` (a topic), `file`; `in-process` has no effect. The worker's
-    /// REST interface always may.
+    /// Where signals come from: `source` (the signal table), `kafka` (a topic), `file`; `in-process` has no effect. The
+    /// worker's REST interface is always enabled.
     #[config(key = "signal.enabled.channels", default = "source", check = check_channels, group = "Signals")]
     pub signal_channels: Vec<String>,
     /// `kafka`: the topic; its records have `topic.prefix` as key. Without it `TOPIC.PREFIX-signal`.
@@ -183,10 +183,11 @@ pub(crate) struct SnapshotConfig {
     /// `kafka`: has no effect.
     #[config(key = "signal.kafka.poll.timeout.ms", default = "100", importance = "low", group = "Signals")]
     pub signal_poll_timeout: Duration,
-    /// `file`: the file, a signal a line, as JSON of id, type and data; it is renamed, and removed when its lines are followed.
+    /// `file`: the file, a signal a line, as JSON of id, type and data; it is renamed, and removed when its lines are
+    /// processed.
     #[config(key = "signal.file", default = "file-signals.txt", group = "Signals")]
     pub signal_file: String,
-    /// Time between two looks for signals.
+    /// Interval between checks for signals.
     #[config(key = "signal.poll.interval.ms", default = "5000", importance = "low", group = "Signals")]
     pub signal_poll: Duration,
     /// Rows of a chunk of an incremental snapshot.

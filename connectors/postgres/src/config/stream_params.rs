@@ -1,6 +1,6 @@
 //! `slot.stream.params`: options of pgoutput (PostgreSQL 55.5), as `a=b;c=d`.
 
-const FORM: &str = "must be name=value, several apart by semicolons";
+const FORM: &str = "must be name=value, separated by semicolons";
 
 /// Whether large transactions are to come at their commit only.
 pub(crate) fn whole_transactions(text: &str) -> bool {
@@ -54,7 +54,7 @@ pub(super) fn check_stream_params(text: &str) -> Result<(), String> {
         "publication_names" => {
             Err("the publication is the one of publication.name; remove publication_names".to_owned())
         }
-        _ => Err(format!("\"{name}\" is no option of pgoutput; there are streaming, messages and origin")),
+        _ => Err(format!("\"{name}\" is not a pgoutput option; the options are streaming, messages and origin")),
     })
 }
 
@@ -73,7 +73,7 @@ mod tests {
             ("two_phase=on", "remove two_phase"),
             ("publication_names=p", "publication.name"),
             ("messages=perhaps", "true or false"),
-            ("add-tables=public.t", "\"add-tables\" is no option of pgoutput"),
+            ("add-tables=public.t", "\"add-tables\" is not a pgoutput option"),
         ] {
             let told = check_stream_params(wrong).unwrap_err();
             assert!(told.contains(word), "{wrong}: {told}");

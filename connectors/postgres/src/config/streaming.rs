@@ -15,7 +15,7 @@ pub(crate) struct StreamingConfig {
     /// Logical decoding plug-in; `pgoutput` is what is used, whatever is named.
     #[config(key = "plugin.name", default = "decoderbufs", one_of("pgoutput", "decoderbufs"), group = "Streaming")]
     pub plugin: String,
-    /// Replication slot, made when it is missing.
+    /// Replication slot, created if it is missing.
     #[config(key = "slot.name", default = "debezium", check = check_slot, group = "Streaming")]
     pub slot_name: String,
     /// Drop the slot when the task stops: for tests only, since changes while it is stopped are then lost.
@@ -35,14 +35,14 @@ pub(crate) struct StreamingConfig {
     /// Time between these tries.
     #[config(key = "slot.retry.delay.ms", default = "10000", importance = "low", group = "Streaming")]
     pub slot_retry_delay: Duration,
-    /// Longest time that making the slot may wait for running transactions.
+    /// Longest time that creating the slot may wait for running transactions.
     #[config(key = "create.slot.command.timeout", default = "90", min = 1, importance = "low", group = "Streaming")]
     pub create_slot_timeout_seconds: i64,
-    /// Most bytes of log that the slot may keep on the server; 0 is any number.
+    /// Maximum bytes of WAL that the slot may retain on the server; 0 for no limit.
     #[config(key = "slot.retained.max.bytes", default = "0", min = 0, group = "Streaming")]
     pub retained_max: i64,
-    /// What to do when it keeps more: `alert` tells it; `pause` fails the task and `drop` drops the slot too, both only
-    /// once the slot has stopped following.
+    /// What to do when it keeps more: `alert` reports it; `pause` fails the task and `drop` drops the slot too, both
+    /// only once the slot has stopped following.
     #[config(key = "slot.retained.policy", default = "alert", group = "Streaming")]
     pub retained_policy: RetainedPolicy,
     /// Directory of the files that keep large transactions until they commit; without it, the node's data directory.
@@ -54,13 +54,13 @@ pub(crate) struct StreamingConfig {
     /// What to do about a publication that is missing: `all_tables`, `filtered`, `no_tables`, `disabled`.
     #[config(key = "publication.autocreate.mode", default = "all_tables", group = "Streaming")]
     pub publication_mode: PublicationMode,
-    /// Make the publication with `publish_via_partition_root`: changes of partitions appear as the root table's.
+    /// Create the publication with `publish_via_partition_root`: changes of partitions appear as the root table's.
     #[config(key = "publish.via.partition.root", default = "false", group = "Streaming")]
     pub via_partition_root: bool,
     /// Replica identities to set at the start: `schema.table:FULL,...`; also DEFAULT, NOTHING, INDEX name.
     #[config(key = "replica.identity.autoset.values", check = check_identities, group = "Streaming")]
     pub replica_identity: Option<PatternList>,
-    /// When the slot is told what is stored: `connector`, `manual` (never), `connector_and_driver`.
+    /// When the stored position is confirmed to the slot: `connector`, `manual` (never), `connector_and_driver`.
     #[config(key = "lsn.flush.mode", default = "connector", group = "Streaming")]
     pub flush_mode: FlushMode,
     /// The older form of `lsn.flush.mode`: `false` is `manual`.
@@ -78,8 +78,9 @@ pub(crate) struct StreamingConfig {
         group = "Streaming"
     )]
     pub flush_timeout_action: String,
-    /// What is right when offset and slot do not fit. With `no_validation` a gap fails the task; `trust_offset` goes on
-    /// at the offset, `trust_slot` at the slot, `trust_greater_lsn` at the greater: what lies between is left out.
+    /// Which position to trust when offset and slot do not match. With `no_validation` a gap fails the task;
+    /// `trust_offset` resumes at the offset, `trust_slot` at the slot, `trust_greater_lsn` at the greater: what lies
+    /// between is skipped.
     #[config(key = "offset.mismatch.strategy", default = "no_validation", group = "Streaming")]
     pub mismatch: MismatchStrategy,
     /// Advance the slot to the offset by SQL at the start. Has no effect: streaming begins at the offset anyhow.
@@ -88,25 +89,25 @@ pub(crate) struct StreamingConfig {
     /// Time between two reports of what is stored to the server.
     #[config(key = "status.update.interval.ms", default = "10000", importance = "low", group = "Streaming")]
     pub status_interval: Duration,
-    /// Time between two looks at the slot's xmin for `source.xmin`; 0 is never.
+    /// Interval between reads of the slot's xmin for `source.xmin`; 0 is never.
     #[config(key = "xmin.fetch.interval.ms", default = "0", importance = "low", group = "Streaming")]
     pub xmin_interval: Duration,
     /// Time between the end of the snapshot and streaming.
     #[config(key = "streaming.delay.ms", default = "0", importance = "low", group = "Streaming")]
     pub streaming_delay: Duration,
-    /// Most records of one poll; it also ends at about 256 KiB.
+    /// Maximum records per poll; it also ends at about 256 KiB.
     #[config(key = "max.batch.size", default = "2048", min = 1, group = "Queue")]
     pub max_batch: i32,
-    /// Most records between reading and the log; the limit by bytes usually comes first.
+    /// Maximum records queued between reading and the log; the limit by bytes usually comes first.
     #[config(key = "max.queue.size", default = "8192", min = 1, group = "Queue")]
     pub max_queue: i32,
-    /// Most bytes between reading and the log; 0 is 2 MiB.
+    /// Maximum bytes queued between reading and the log; 0 is 2 MiB.
     #[config(key = "max.queue.size.in.bytes", default = "0", min = 0, group = "Queue")]
     pub max_queue_bytes: i64,
     /// Has no effect: a poll waits for records, not for time.
     #[config(key = "poll.interval.ms", default = "500", importance = "low", group = "Queue")]
     pub poll_interval: Duration,
-    /// How often a lost connection is tried again; -1 is without end.
+    /// How often a lost connection is tried again; -1 for no limit.
     #[config(key = "errors.max.retries", default = "-1", min = -1, importance = "low", group = "Streaming")]
     pub max_retries: i32,
     /// Has no effect: the worker tries again after 300 ms, then after twice as long each time, up to
@@ -148,5 +149,5 @@ fn check_publication(name: &str) -> Result<(), String> {
     if (1..=63).contains(&name.len()) {
         return Ok(());
     }
-    Err("it must be of 1 to 63 bytes".to_owned())
+    Err("it must have 1 to 63 bytes".to_owned())
 }

@@ -10,11 +10,11 @@ pub(crate) struct TypesConfig {
     /// `numeric`: exact bytes, a double, or text.
     #[config(key = "decimal.handling.mode", default = "precise", group = "Types")]
     pub decimal: DecimalMode,
-    /// Most bytes of one value, as the server writes it; an event with a larger one is handled as
+    /// Maximum size of one value, as the server writes it; an event with a larger one is handled as
     /// `event.processing.failure.handling.mode` says. 0 is no limit.
     #[config(key = "max.value.bytes", default = "67108864", min = 0, group = "Types")]
     pub max_value: i64,
-    /// Digits behind the point of `money`.
+    /// Digits after the decimal point of `money`.
     #[config(key = "money.fraction.digits", default = "2", min = 0, max = 30, importance = "low", group = "Types")]
     pub money_digits: i32,
     /// Dates and times: `adaptive`, `adaptive_time_microseconds`, `connect`, `isostring`, `microseconds`, `nanoseconds`, `structured`.
@@ -29,10 +29,10 @@ pub(crate) struct TypesConfig {
     /// `bytea`: bytes, or text as `base64`, `base64-url-safe` or `hex`.
     #[config(key = "binary.handling.mode", default = "bytes", group = "Types")]
     pub binary: BinaryMode,
-    /// Values of types that are not known, as the bytes of their text; without it such columns are left out.
+    /// Values of types that are not known, as the bytes of their text; without it such columns are omitted.
     #[config(key = "include.unknown.datatypes", default = "false", group = "Types")]
     pub unknown: bool,
-    /// What stands for a large value that an update did not change and the server did not send; `hex:` begins bytes.
+    /// Placeholder for a large value that an update did not change and the server did not send; `hex:` begins bytes.
     #[config(
         key = "unavailable.value.placeholder",
         default = "__debezium_unavailable_value",
@@ -59,5 +59,5 @@ fn check_placeholder(text: &str) -> Result<(), String> {
     if digits.len().is_multiple_of(2) && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(());
     }
-    Err("behind hex: there must be pairs of hexadecimal digits".to_owned())
+    Err("hex: must be followed by pairs of hexadecimal digits".to_owned())
 }

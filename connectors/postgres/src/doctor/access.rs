@@ -21,7 +21,7 @@ pub(super) fn finding(error: &Error) -> Finding {
         Error::Server { action, .. } if action.contains(STATEMENTS) => (STATEMENTS, ""),
         Error::Server { code, .. } => match code.as_str() {
             "28P01" => ("database.password", ""),
-            "28000" => ("database.user", "; see pg_hba.conf for what it may"),
+            "28000" => ("database.user", "; see pg_hba.conf for what it is allowed"),
             "3D000" => ("database.dbname", ""),
             "53300" => (
                 "database.user",

@@ -94,8 +94,8 @@ impl Facts {
              (SELECT count(*) FROM pg_stat_replication), current_setting('max_wal_senders'), \
              current_setting('max_slot_wal_keep_size', true) \
              FROM pg_roles WHERE rolname = current_user";
-        let row = sql.row("the role can't be looked at", query).await?;
-        let row = row.ok_or_else(|| Error::Protocol("no answer about the role".to_owned()))?;
+        let row = sql.row("the role can't be inspected", query).await?;
+        let row = row.ok_or_else(|| Error::Protocol("no result for the role".to_owned()))?;
         let field = |index| text(&row, index);
         let number = |index| field(index).parse().unwrap_or(0);
         let publication = Publication::new(&config.streaming);

@@ -89,12 +89,12 @@ fn found(config: &Config, which: impl Fn(Weight) -> bool) -> Vec<KeyError> {
             let findings = runtime.block_on(async { tokio::time::timeout(PATIENCE, examine(&typed, config)).await });
             runtime.shutdown_timeout(Duration::from_millis(100));
             findings.unwrap_or_else(|_| {
-                let text = format!("the server did not answer within {} seconds", PATIENCE.as_secs());
+                let text = format!("the server did not respond within {} seconds", PATIENCE.as_secs());
                 vec![Finding { key: "database.hostname", weight: Weight::Passing, text }]
             })
         }
         Err(error) => {
-            let text = format!("the server can't be asked: {error}");
+            let text = format!("the server can't be queried: {error}");
             vec![Finding { key: "database.hostname", weight: Weight::Passing, text }]
         }
     };
@@ -159,12 +159,12 @@ pub(crate) fn failure(findings: &[Finding]) -> Result<()> {
         [one] => format!("{}: {}", one.key, one.text),
         several => {
             let lines: Vec<_> = several.iter().map(|finding| format!("- {}: {}", finding.key, finding.text)).collect();
-            format!("{} things are to be set up first:\n{}", several.len(), lines.join("\n"))
+            format!("{} things must be set up first:\n{}", several.len(), lines.join("\n"))
         }
     };
     if bad.iter().all(|finding| finding.weight == Weight::Passing) {
         // insufficient_resources: tried again.
-        return Err(Error::server("the server has no room", "53000", &text));
+        return Err(Error::server("the server has insufficient resources", "53000", &text));
     }
     Err(Error::Setup(text))
 }

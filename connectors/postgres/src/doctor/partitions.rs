@@ -92,8 +92,8 @@ pub(crate) fn judge(config: &SourceConfig, partitions: &Partitions, has_publicat
             ("partitioned table", "comes as changes of its partitions")
         };
         let text = format!(
-            "{what} {table} is captured, and what changes in it {how}, {comes_as}, which the include lists do not choose: none \
-             of its rows would come{others}. Name {comes_as} in table.include.list, or {turn}"
+            "{what} {table} is captured, and what changes in it {how}, {comes_as}, which the include lists do not \
+             select: none of its rows would be captured{others}. Name {comes_as} in table.include.list, or {turn}"
         );
         // Where the configuration says one thing and the publication another, nobody can tell what is meant.
         let differs = has_publication && *by_root != wanted;
@@ -101,8 +101,8 @@ pub(crate) fn judge(config: &SourceConfig, partitions: &Partitions, has_publicat
     }
     if has_publication && *any && wanted && !by_root {
         let text = format!(
-            "it is true, and publication {name}, which is there already, shows changes of partitions as their own: they come so. \
-             If they are to come as those of the partitioned table, {turn}"
+            "it is true, and publication {name}, which already exists, publishes changes under each partition's \
+             name, and they are captured that way. To capture them as changes of the partitioned table, {turn}"
         );
         return vec![Finding { key: KEY, weight: Warning, text }];
     }

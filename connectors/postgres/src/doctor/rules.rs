@@ -43,12 +43,13 @@ impl Findings {
 
 fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     if facts.standby && facts.version < 160_000 {
-        let text = "it is a standby, which decodes its log since PostgreSQL 16 only; name the primary".to_owned();
+        let text =
+            "it is a standby, which supports logical decoding only from PostgreSQL 16; name the primary".to_owned();
         findings.add("database.hostname", Error, text);
     }
     if config.streaming.slot_failover && facts.version < 170_000 {
-        let text = "slots follow to a standby since PostgreSQL 17 only, so it has no effect on this server; behind a \
-                    failover the slot is gone, see snapshot.mode=when_needed";
+        let text = "slots are synchronized to a standby only from PostgreSQL 17, so it has no effect on this \
+                    server; after a failover the slot is gone, see snapshot.mode=when_needed";
         findings.add("slot.failover", Warning, text.to_owned());
     }
     if facts.wal_level != "logical" {
@@ -79,7 +80,7 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         }
         if slot.database != config.connection.dbname {
             let text = format!(
-                "replication slot {name} is of database {}; slots are of one server: choose another name",
+                "replication slot {name} belongs to database {}; slot names are unique per server: choose another name",
                 slot.database
             );
             findings.add("slot.name", Error, text);
@@ -148,7 +149,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let some_tables = facts.publication.map(|PublicationState { all_tables, .. }| all_tables);
     match (streaming.publication_mode, some_tables) {
         (PublicationMode::Filtered, _) if all.is_empty() => {
-            let text = "no table is chosen by the include and exclude lists, so there is nothing to publish";
+            let text = "no table is selected by the include and exclude lists, so there is nothing to publish";
             findings.add("table.include.list", Error, text.to_owned());
         }
         (PublicationMode::Disabled, None) => {
@@ -174,7 +175,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         (PublicationMode::Filtered | PublicationMode::NoTables, None) => {
             if !facts.may_create {
                 let text = format!(
-                    "role {role} may not make publications; run as the database's owner: GRANT CREATE ON DATABASE {} TO \
+                    "role {role} may not create publications; run as the database's owner: GRANT CREATE ON DATABASE {} TO \
                      {};",
                     identifier(&config.connection.dbname),
                     identifier(&facts.role),
@@ -193,8 +194,8 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                 strangers(config, facts, &all, findings);
             } else {
                 let text = format!(
-                    "publication {shown} is another role's and lacks {} captured tables; give this connector a publication.name \
-                     of its own, or run as its owner: {mend}",
+                    "publication {shown} belongs to another role and lacks {} captured tables; give this connector \
+                     a publication.name of its own, or run as its owner: {mend}",
                     missing.len()
                 );
                 findings.add("publication.name", Error, text);
@@ -205,7 +206,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             if !missing.is_empty() =>
         {
             let text = format!(
-                "changes of {} captured tables are not in publication {shown} and will not come; give this connector a \
+                "changes of {} captured tables are not in publication {shown} and will not be captured; give this connector a \
                  publication.name of its own, or run: {}",
                 missing.len(),
                 add(&missing)
@@ -336,8 +337,8 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         .map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted()))
         .collect();
     let text = format!(
-        "{} captured tables have neither a primary key nor another replica identity, so that the server refuses UPDATE and \
-         DELETE on them while they are published; run as their owner: {}",
+        "{} captured tables have neither a primary key nor another replica identity, so that the server rejects \
+         UPDATE and DELETE on them while they are published; run as their owner: {}",
         lacking.len(),
         sql.join(" ")
     );
@@ -351,7 +352,7 @@ fn keys_of_events(config: &SourceConfig, facts: &Facts, findings: &mut Findings)
         // A pattern may mean tables that it does not fit: they have their own keys.
         let named = entries.split(';').any(|entry| entry.trim().starts_with(&format!("{table}:")));
         let (weight, then) = if named {
-            (Error, "name its columns as they are, names have a case")
+            (Error, "column names are case-sensitive")
         } else {
             (Warning, "its events have the table's own key")
         };
@@ -375,9 +376,9 @@ fn shared_topics(config: &SourceConfig, facts: &Facts, findings: &mut Findings) 
 /// What is told of tables that share a topic.
 pub(crate) fn shared_topic(topic: &str, tables: &[&TableId]) -> String {
     format!(
-        "the tables {} share the topic {topic}, where rows of one can't be told from those of another by their keys; leave \
-         all but one out by table.exclude.list and capture the others by another connector with its own topic.prefix, \
-         slot.name and publication.name",
+        "the tables {} share the topic {topic}, where rows of one can't be distinguished from those of another by \
+         their keys; exclude all but one with table.exclude.list and capture the others with another connector \
+         with its own topic.prefix, slot.name and publication.name",
         names(tables)
     )
 }
@@ -389,7 +390,7 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     if !left.is_empty() {
         let sql: Vec<_> = left.iter().map(|name| format!("SELECT pg_drop_replication_slot('{name}');")).collect();
         let text = format!(
-            "replication slots that nobody reads from ({}) keep the server's log without end; where they are not used any \
+            "replication slots that nobody reads from ({}) keep the server's log indefinitely; where they are not used any \
              more, run: {}",
             left.join(", "),
             sql.join(" ")

@@ -129,8 +129,8 @@ impl Dialer {
 
     fn silent(&self, host: &str, port: u16) -> Error {
         let text = format!(
-            "it took the connection, and no session came of it within {} s; see whether database.hostname (a sink's \
-             connection.url) names a PostgreSQL server there that is not overloaded",
+            "it accepted the connection, but no session was established within {} s; check that database.hostname \
+             (a sink's connection.url) names a PostgreSQL server there that is not overloaded",
             self.login_timeout.as_secs_f32()
         );
         Error::Connect { address: format!("{host}:{port}"), cause: io::Error::new(io::ErrorKind::TimedOut, text) }

@@ -140,7 +140,7 @@ impl Replication {
                     }
                 }
                 // The server ends the stream: it shuts down.
-                b'c' => return Err(Error::server("the stream ended", "57P01", "the server shuts down")),
+                b'c' => return Err(Error::server("the stream ended", "57P01", "the server is shutting down")),
                 _ => drop(self.take_frame()),
             }
         }

@@ -44,8 +44,8 @@ impl Credentials {
             return Ok(());
         }
         Err(Error::Setup(format!(
-            "database.{which} is a placeholder that no config provider has resolved; look whether its file is there, and \
-             whether config.providers of the worker names its provider"
+            "database.{which} is a placeholder that no config provider has resolved; check that its file exists, \
+             and that config.providers of the worker names its provider"
         )))
     }
 
@@ -96,7 +96,7 @@ impl Session {
         loop {
             match session.message().await? {
                 Message::ReadyForQuery(_) => return Ok(session),
-                Message::ErrorResponse(body) => return Err(server_error("the session is refused", body.fields())),
+                Message::ErrorResponse(body) => return Err(server_error("the session is rejected", body.fields())),
                 _ => {}
             }
         }
@@ -119,16 +119,14 @@ impl Session {
             Message::AuthenticationSasl(body) => {
                 let plain = body.mechanisms().any(|mechanism| Ok(mechanism == sasl::SCRAM_SHA_256))?;
                 if !plain {
-                    return Err(Error::Setup(
-                        "the server asks for an authentication that is not known here".to_owned(),
-                    ));
+                    return Err(Error::Setup("the server requires an unsupported authentication method".to_owned()));
                 }
                 return self.scram(password.ok_or_else(missing)?).await;
             }
-            Message::ErrorResponse(body) => return Err(server_error("the session is refused", body.fields())),
+            Message::ErrorResponse(body) => return Err(server_error("the session is rejected", body.fields())),
             _ => {
                 return Err(Error::Setup(
-                    "the server asks for an authentication that is not known here; use scram-sha-256, md5, password, \
+                    "the server requires an unsupported authentication method; use scram-sha-256, md5, password, \
                      cert or trust in pg_hba.conf"
                         .to_owned(),
                 ));
@@ -155,8 +153,8 @@ impl Session {
                     scram.finish(body.data())?;
                     return self.authenticated().await;
                 }
-                Message::ErrorResponse(body) => return Err(server_error("the session is refused", body.fields())),
-                _ => return Err(Error::Protocol("something else than the next step of SCRAM".to_owned())),
+                Message::ErrorResponse(body) => return Err(server_error("the session is rejected", body.fields())),
+                _ => return Err(Error::Protocol("something other than the next step of SCRAM".to_owned())),
             }
         }
     }
@@ -164,8 +162,8 @@ impl Session {
     async fn authenticated(&mut self) -> Result<()> {
         match self.message().await? {
             Message::AuthenticationOk => Ok(()),
-            Message::ErrorResponse(body) => Err(server_error("the session is refused", body.fields())),
-            _ => Err(Error::Protocol("something else than the end of authentication".to_owned())),
+            Message::ErrorResponse(body) => Err(server_error("the session is rejected", body.fields())),
+            _ => Err(Error::Protocol("something other than the end of authentication".to_owned())),
         }
     }
 

@@ -41,7 +41,7 @@ impl Credentials {
 /// Logs in on a stream; the session is driven by a task of the current runtime.
 pub(crate) async fn open(config: &tokio_postgres::Config, stream: Stream) -> Result<(Client, JoinHandle<()>)> {
     let connected = config.connect_raw(stream, NoTls).await;
-    let (client, connection) = connected.map_err(|error| Error::sql("the session is refused", &error))?;
+    let (client, connection) = connected.map_err(|error| Error::sql("the session is rejected", &error))?;
     let driver = tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "an SQL session ended");

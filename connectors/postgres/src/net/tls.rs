@@ -36,7 +36,7 @@ fn client_certificate(config: &ConnectionConfig) -> Result<Option<ClientCertific
         (None, None) => Ok(None),
         _ => Err(Error::Tls {
             address: "database.sslmode".to_owned(),
-            reason: "database.sslcert and database.sslkey go together; set both or none".to_owned(),
+            reason: "database.sslcert and database.sslkey must be used together; set both or none".to_owned(),
         }),
     }
 }

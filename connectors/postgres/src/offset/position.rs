@@ -176,7 +176,7 @@ impl Position {
     pub(crate) fn from_offset(offset: &SourceOffset) -> Result<Self, String> {
         let number = |key: &str| match offset.get(key) {
             None | Some(Value::Null) => Ok(None),
-            Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("its `{key}` is no whole number")),
+            Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("its `{key}` is not an integer")),
         };
         let place = |key: &str| Ok::<_, String>(number(key)?.map(|lsn| lsn as u64));
         let text = |key: &str| offset.get(key).and_then(Value::as_str).map(str::to_owned);

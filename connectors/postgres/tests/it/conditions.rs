@@ -42,7 +42,7 @@ fn what_ends_the_statement_that_it_stands_in_is_not_run() {
         ask(&run, kind, filter);
         let count = |run: &SourceRun| {
             let warnings = run.context.warnings();
-            warnings.iter().filter(|text| text.contains("given up") && text.contains("of table public.t ")).count()
+            warnings.iter().filter(|text| text.contains("is aborted") && text.contains("of table public.t ")).count()
         };
         let records = run.poll_until(|run| count(run) > number);
         assert!(records.is_empty(), "{kind} {filter}: {:?}", changes(&records));
@@ -85,9 +85,7 @@ fn more_tables_than_an_offset_has_room_for_are_refused() {
     let mut run = server.source(&keys, &Offsets::default());
     wait_for_slot(&server, &mut run);
     ask(&run, "incremental", &format!("v <> '{}'", "x".repeat(600 << 10)));
-    run.poll_until(|run| {
-        run.context.warnings().iter().any(|text| text.contains("signal s is not followed: more than"))
-    });
+    run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("signal s is ignored: more than")));
     run.expect_nothing();
     run.stop();
 }

@@ -85,7 +85,7 @@ fn a_stream_that_falls_silent_is_made_anew() {
     proxy.swallow();
     server.sql("INSERT INTO t VALUES (2)");
     let error = failure(&mut run, &mut records);
-    assert!(error.kind == ErrorKind::Retriable && error.message.contains("says nothing"), "{error}");
+    assert!(error.kind == ErrorKind::Retriable && error.message.contains("stopped responding"), "{error}");
     assert_eq!(records.len(), 1);
     proxy.cut();
     all(&mut run, &mut records, 2);

@@ -41,7 +41,7 @@ fn a_slot_that_is_gone_or_made_anew_fails_with_the_gap_and_the_mend() {
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (3)");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 3}])]);
-    assert!(run.context.warnings().iter().any(|text| text.contains("left out")), "{:?}", run.context.warnings());
+    assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")), "{:?}", run.context.warnings());
     run.stop();
     // Or the tables are read anew.
     server.drop_slot();
@@ -157,7 +157,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
             wait_for_slot(&server, &mut run);
             server.sql("INSERT INTO t VALUES (3)");
             assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 3}])]);
-            assert!(run.context.warnings().iter().any(|text| text.contains("left out")));
+            assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")));
             run.commit().unwrap();
             run.stop();
             // Another one, while the one before is there still, is the user's choice.
@@ -257,7 +257,7 @@ fn a_table_that_was_taken_out_of_the_publication_meanwhile_is_a_gap_and_a_new_on
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (3); INSERT INTO new VALUES (4)");
     assert_eq!(changes(&run.take(2).unwrap()), [3, 4].map(|id| json!(["c", {"id": id}])));
-    assert!(run.context.warnings().iter().any(|text| text.contains("left out")), "{:?}", run.context.warnings());
+    assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")), "{:?}", run.context.warnings());
     run.commit().unwrap();
     run.stop();
     // Or the tables are read anew.

@@ -68,7 +68,7 @@ fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
     let holder = server.transaction("LOCK TABLE t");
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: None });
-    let put_off = "the incremental snapshot of table public.t waits, and the stream goes on";
+    let put_off = "the incremental snapshot of table public.t waits, and streaming continues";
     let early = run.poll_until(|run| told(run, put_off) == 1);
     server.sql("SELECT pg_sleep(4)");
     server.sql("INSERT INTO u VALUES (5)");

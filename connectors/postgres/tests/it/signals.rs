@@ -328,7 +328,9 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
     run.context.signal(signal(execute, Some((0, 6))));
     assert!(run.take(2).unwrap().iter().all(is_read));
     run.context.signal(signal("nonsense", Some((0, 7))));
-    run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("no JSON of type and data")));
+    run.poll_until(|run| {
+        run.context.warnings().iter().any(|text| text.contains("not a JSON object with type and data"))
+    });
     let line = r#"{"id": "f", "type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     std::fs::write(&file, format!("{line}\n\n")).unwrap();
     assert!(run.take(2).unwrap().iter().all(is_read));
@@ -363,7 +365,7 @@ fn what_can_t_be_read_is_told_and_the_stream_goes_on() {
     let records = run.take(1).unwrap();
     assert_eq!((is_read(&records[0]), records[0].topic.as_ref()), (true, "p.public.pair"));
     let warned = run.context.warnings();
-    assert!(warned.iter().any(|text| text.contains("public.t is given up") && text.contains("idd")), "{warned:?}");
+    assert!(warned.iter().any(|text| text.contains("public.t is aborted") && text.contains("idd")), "{warned:?}");
     server.sql("INSERT INTO t VALUES (2, 0)");
     assert!(!is_read(&run.take(1).unwrap()[0]));
     run.stop();

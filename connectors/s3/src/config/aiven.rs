@@ -64,35 +64,35 @@ pub(crate) struct AivenStore {
     /// Name of the role's session.
     #[config(key = "aws.sts.role.session.name", group = "S3")]
     pub role_session: Option<String>,
-    /// The id that the role's owner asks for.
+    /// The external id that the role requires.
     #[config(key = "aws.sts.role.external.id", group = "S3")]
     pub external_id: Option<Secret>,
-    /// Seconds that the role's credentials live.
+    /// Lifetime of the role's credentials, in seconds.
     #[config(key = "aws.sts.role.session.duration", default = "3600", min = 900, max = 43200, group = "S3")]
     pub role_seconds: i32,
-    /// Address of the token service.
+    /// Endpoint of the token service (STS).
     #[config(key = "aws.sts.config.endpoint", check = check_url, group = "S3")]
     pub sts_endpoint: Option<String>,
     /// Bytes of a part of an upload, at least 5 MiB. A part is never more than an eighth of `buffer.memory.bytes`.
     #[config(key = "aws.s3.part.size.bytes", default = "5242880", min = 5242880, group = "S3")]
     pub part_size: i32,
-    /// Encryption by the store: `AES256` or `aws:kms`.
+    /// Server-side encryption: `AES256` or `aws:kms`.
     #[config(key = "aws.s3.sse.algorithm", one_of("", "AES256", "aws:kms", "aws:kms:dsse"), group = "S3")]
     pub encryption: Option<String>,
-    /// What all names begin with. The sink fills in the variables of its `file.name.template`, `{{utc_date}}` and
+    /// Prefix of all object names. The sink fills in the variables of its `file.name.template`, `{{utc_date}}` and
     /// `{{local_date}}`.
     #[config(key = "aws.s3.prefix", default = "", group = "S3")]
     pub prefix: String,
-    /// Wait before a request is sent again; it doubles from then on.
+    /// Delay before the first retry of a request; it doubles with each retry.
     #[config(key = "aws.s3.backoff.delay.ms", default = "100", group = "S3")]
     pub backoff: Duration,
-    /// Longest of these waits.
+    /// Maximum delay between retries.
     #[config(key = "aws.s3.backoff.max.delay.ms", default = "20000", group = "S3")]
     pub longest_backoff: Duration,
-    /// How often a request is sent again.
+    /// Maximum retries of a request.
     #[config(key = "aws.s3.backoff.max.retries", default = "3", min = 0, max = 30, group = "S3")]
     pub retries: i32,
-    /// Wait before an object that could not be written is written again.
+    /// Delay before a failed object write is retried.
     #[config(key = "kafka.retry.backoff.ms", importance = "low", group = "S3")]
     pub retry_backoff: Option<Duration>,
     /// Which of AWS's addresses are used.
@@ -115,7 +115,7 @@ pub(crate) struct AivenFiles {
     /// Compression of the objects: `none`, `gzip`, `snappy`, `zstd`.
     #[config(key = "file.compression.type", default = "gzip", group = "File")]
     pub compression: Compression,
-    /// Most records of an object; 0 for any number.
+    /// Maximum records per object; 0 for no limit.
     #[config(key = "file.max.records", default = "0", min = 0, group = "File")]
     pub records: i32,
     /// Time after which objects are written, counted from their first record: the flush interval of Aiven's connector.
@@ -141,7 +141,7 @@ pub(crate) struct AivenFiles {
         group = "Format"
     )]
     pub format: String,
-    /// What of a record is written: `key`, `value`, `offset`, `timestamp`, `headers`.
+    /// Parts of a record that are written: `key`, `value`, `offset`, `timestamp`, `headers`.
     #[config(
         key = "format.output.fields",
         default = "value",

@@ -36,13 +36,13 @@ pub(crate) struct ConfluentObjects {
     /// Bytes of a part of an upload, at least 5 MiB. A part is never more than an eighth of `buffer.memory.bytes`.
     #[config(key = "s3.part.size", default = "26214400", min = 5242880, importance = "high", group = "S3")]
     pub part_size: i32,
-    /// Wait before an object that could not be written is written again.
+    /// Delay before a failed object write is retried.
     #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "S3")]
     pub retry_backoff: Duration,
-    /// Encryption by the store: `AES256` or `aws:kms`.
+    /// Server-side encryption: `AES256` or `aws:kms`.
     #[config(key = "s3.ssea.name", default = "", one_of("", "AES256", "aws:kms", "aws:kms:dsse"), group = "S3")]
     pub encryption: String,
-    /// Encryption by a key of the customer's: 32 bytes in base64.
+    /// Server-side encryption with a customer-provided key (SSE-C): 32 bytes in base64.
     #[config(key = "s3.sse.customer.key", check = rules::customer_key, group = "S3")]
     pub customer_key: Option<Secret>,
     /// `s3.ssea.name=aws:kms`: the key's id.
@@ -51,13 +51,13 @@ pub(crate) struct ConfluentObjects {
     /// Who may read the objects, by the name of a canned ACL.
     #[config(key = "s3.acl.canned", check = rules::acl, importance = "low", group = "S3")]
     pub acl: Option<String>,
-    /// Storage class of the objects, such as `STANDARD_IA` or `GLACIER_IR`. A key of Levada's own.
+    /// Storage class of the objects, such as `STANDARD_IA` or `GLACIER_IR`. Specific to Levada.
     #[config(key = "s3.storage.class", check = rules::storage_class, importance = "low", group = "S3")]
     pub storage_class: Option<String>,
     /// Whether objects get the tags `startOffset`, `endOffset` and `recordCount`.
     #[config(key = "s3.object.tagging", default = "false", importance = "low", group = "S3")]
     pub tagging: bool,
-    /// More tags, as `key1:value1,key2:value2`.
+    /// Additional tags, as `key1:value1,key2:value2`.
     #[config(key = "s3.object.tagging.key.value.pairs", default = "", check = rules::tags, importance = "low", group = "S3")]
     pub tags: Vec<String>,
     /// `s3.object.tagging=true`: whether an object whose tags the store rejects is written without them (`ignore`), or the task
@@ -86,10 +86,10 @@ pub(crate) struct ConfluentObjects {
     /// Level of the compression; -1 for its default.
     #[config(key = "s3.compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "S3")]
     pub level: i32,
-    /// Has no effect: buffers grow by what is in them.
+    /// Has no effect: buffers grow as needed.
     #[config(key = "s3.elastic.buffer.enable", default = "false", importance = "low", group = "S3")]
     pub elastic: bool,
-    /// Has no effect: buffers grow by what is in them.
+    /// Has no effect: buffers grow as needed.
     #[config(key = "s3.elastic.buffer.init.capacity", default = "131072", importance = "low", group = "S3")]
     pub elastic_capacity: i32,
     /// `io.confluent.connect.s3.storage.S3Storage`.

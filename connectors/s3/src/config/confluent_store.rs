@@ -46,19 +46,19 @@ pub(crate) struct ConfluentStore {
     /// `AwsAssumeRoleCredentialsProvider`: name of the session.
     #[config(key = "s3.credentials.provider.sts.role.session.name", default = "", importance = "low", group = "S3")]
     pub role_session: String,
-    /// `AwsAssumeRoleCredentialsProvider`: the id that the role's owner asks for.
+    /// `AwsAssumeRoleCredentialsProvider`: the external id that the role requires.
     #[config(key = "s3.credentials.provider.sts.role.external.id", importance = "low", group = "S3")]
     pub external_id: Option<Secret>,
     /// Address of a token service other than that of the region.
     #[config(key = "s3.credentials.provider.sts.endpoint", check = check_url, importance = "low", group = "S3")]
     pub sts_endpoint: Option<String>,
-    /// How often a request is sent again.
+    /// Maximum retries of a request.
     #[config(key = "s3.part.retries", default = "3", min = 0, group = "S3")]
     pub retries: i32,
-    /// Wait before a request is sent again; it doubles from then on.
+    /// Delay before the first retry of a request; it doubles with each retry.
     #[config(key = "s3.retry.backoff.ms", default = "200", importance = "low", group = "S3")]
     pub backoff: Duration,
-    /// Whether AWS's accelerated addresses are used.
+    /// Whether S3 Transfer Acceleration is used.
     #[config(key = "s3.wan.mode", default = "false", group = "S3")]
     pub accelerated: bool,
     /// Address of an HTTP proxy.

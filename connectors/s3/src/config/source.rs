@@ -40,8 +40,8 @@ pub(super) struct ConfluentSourceConfig {
     )]
     pub mode: String,
     /// `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`, `.parquet.ParquetFormat`,
-    /// `.bytearray.ByteArrayFormat` or `.string.StringFormat`. With `mode=GENERIC` also `CsvFormat`: the header names the
-    /// fields, and all values are texts.
+    /// `.bytearray.ByteArrayFormat` or `.string.StringFormat`. With `mode=GENERIC` also `CsvFormat`: the header names
+    /// the fields, and all values are strings.
     #[config(key = "format.class", required, check = rules::source_format, importance = "high", group = "Source")]
     pub format: String,
     /// First directory. In `GENERIC` mode objects of all directories are read where this key is not given.
@@ -53,22 +53,22 @@ pub(super) struct ConfluentSourceConfig {
     /// The key with which the objects are encrypted: 32 bytes in base64.
     #[config(key = "s3.sse.customer.key", check = rules::customer_key, importance = "low", group = "Source")]
     pub customer_key: Option<Secret>,
-    /// What stands between directories.
+    /// Separator between directories.
     #[config(key = "directory.delim", default = "/", non_empty, group = "Source")]
     pub directory_delimiter: String,
-    /// What stands between the parts of a file's name.
+    /// Separator between the parts of a file's name.
     #[config(key = "file.delim", default = "+", non_empty, group = "Source")]
     pub file_delimiter: String,
     /// `GENERIC`: topics and the expressions that the names of their objects match as a whole, as `topic:regex,...`.
     #[config(key = "topic.regex.list", default = "", importance = "high", group = "Source")]
     pub topics: PatternList,
-    /// Time between two looks for new objects.
+    /// Interval between scans for new objects.
     #[config(key = "s3.poll.interval.ms", default = "60000", group = "Source")]
     pub interval: Duration,
-    /// Most records that are handed over at a time.
+    /// Maximum records per poll.
     #[config(key = "record.batch.max.size", default = "200", min = 1, group = "Source")]
     pub batch: i32,
-    /// What becomes of objects that are damaged or archived: `fail` or `ignore`.
+    /// How to handle objects that are damaged or archived: `fail` or `ignore`.
     #[config(
         key = "behavior.on.error",
         default = "fail",
@@ -76,10 +76,10 @@ pub(super) struct ConfluentSourceConfig {
         group = "Source"
     )]
     pub on_error: String,
-    /// What the names of byte files end with.
+    /// File name extension of byte files.
     #[config(key = "format.bytearray.extension", default = ".bin", importance = "low", group = "Source")]
     pub bytes_extension: String,
-    /// What stands behind each value of a byte file; without it, the end of a line.
+    /// Separator after each value of a byte file; by default, a line break.
     #[config(key = "format.bytearray.separator", importance = "low", group = "Source")]
     pub separator: Option<String>,
     /// `CsvFormat`: code of the character between fields, such as 59 for `;`. Without this key it is found in each object.
@@ -88,7 +88,7 @@ pub(super) struct ConfluentSourceConfig {
     /// `CsvFormat`: encoding of objects without a byte order mark; UTF-8 without this key.
     #[config(key = "csv.file.charset", importance = "low", group = "Source")]
     pub csv_charset: Option<String>,
-    /// `GENERIC`: objects that were written before this time, in milliseconds since 1970, are left out.
+    /// `GENERIC`: objects that were written before this time, in milliseconds since 1970, are skipped.
     #[config(key = "file.discovery.starting.timestamp", default = "0", min = 0, importance = "low", group = "Source")]
     pub since: i64,
     /// `RESTORE_BACKUP`: encoded partition of null values.
@@ -147,7 +147,7 @@ pub(super) struct AivenSourceConfig {
     /// `bytes`, `jsonl`, `avro` or `parquet`.
     #[config(key = "input.format", default = "bytes", one_of("bytes", "jsonl", "avro", "parquet"), group = "Source")]
     pub format: String,
-    /// Compression of the objects; without it their first bytes tell.
+    /// Compression of the objects; by default, detected from their first bytes.
     #[config(key = "file.compression.type", group = "Source")]
     pub compression: Option<Compression>,
     /// Has no effect: objects are shared by topic partition where their names have one, else by name.
@@ -156,16 +156,16 @@ pub(super) struct AivenSourceConfig {
     /// Objects whose names come after this one are read.
     #[config(key = "native.start.key", importance = "low", group = "Source")]
     pub after: Option<String>,
-    /// Most records that are handed over at a time.
+    /// Maximum records per poll.
     #[config(key = "max.poll.records", default = "500", min = 1, importance = "low", group = "Source")]
     pub batch: i32,
-    /// `bytes`: most bytes of a value, up to 128 MiB; longer objects give several.
+    /// `bytes`: maximum bytes per value, up to 128 MiB; longer objects give several.
     #[config(key = "transformer.max.buffer.size", default = "4096", min = 1, importance = "low", group = "Source")]
     pub chunk: i32,
-    /// Time between two looks for new objects.
+    /// Interval between scans for new objects.
     #[config(key = "s3.poll.interval.ms", default = "5000", importance = "low", group = "Source")]
     pub interval: Duration,
-    /// What becomes of objects that are damaged or archived: `fail` or `ignore`. A key of Levada's own.
+    /// How to handle objects that are damaged or archived: `fail` or `ignore`. Specific to Levada.
     #[config(
         key = "behavior.on.error",
         default = "fail",

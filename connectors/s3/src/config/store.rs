@@ -82,7 +82,7 @@ pub(super) fn provider_named(class: &str) -> Option<CredentialSource> {
 /// Checks the class of a credential provider.
 pub(super) fn check_provider(class: &str) -> Result<(), String> {
     let names = || PROVIDERS.map(|(name, _)| name).join(", ");
-    provider_named(class).map(drop).ok_or_else(|| format!("Java classes are not run; use one of {}", names()))
+    provider_named(class).map(drop).ok_or_else(|| format!("Java classes are not loaded; use one of {}", names()))
 }
 
 /// The keys of the configuration, if it has both.

@@ -62,7 +62,7 @@ impl Target for Bucket {
         for prefix in prefixes {
             let uploads = match self.0.client.open_uploads(&Cleanup, &prefix) {
                 Ok(uploads) => uploads,
-                Err(error) => return tracing::debug!(%error, "uploads that were left behind are not looked for"),
+                Err(error) => return tracing::debug!(%error, "cannot list abandoned uploads"),
             };
             for upload in uploads.into_iter().filter(|upload| names.iter().any(|names| names.holds(&upload.key))) {
                 if now - upload.begun > STALE_MS {
@@ -97,7 +97,7 @@ impl Output for Object {
         let place = Arc::clone(&self.place);
         if let Err(error) = self.complete(last, range, &Attempts::new(patience, &place.stop, &place.store)) {
             if let Err(error) = self.give_up() {
-                tracing::debug!(%error, key = self.name, "parts of an object that failed are left behind");
+                tracing::debug!(%error, key = self.name, "cannot abort the upload of a failed object; its parts remain");
             }
             return Err(place.failed(error));
         }
@@ -125,8 +125,8 @@ impl Place {
     /// One try: a bucket's lifecycle rules remove what is left.
     fn remove(&self, upload: &OpenUpload) {
         match self.client.abort_upload(&Cleanup, &upload.key, &upload.id) {
-            Ok(()) => tracing::info!(key = upload.key, "parts of an object that was never completed are removed"),
-            Err(error) => tracing::debug!(%error, "an upload that was left behind stays"),
+            Ok(()) => tracing::info!(key = upload.key, "removing the parts of an incomplete upload"),
+            Err(error) => tracing::debug!(%error, "cannot abort an abandoned upload"),
         }
     }
 
@@ -159,7 +159,7 @@ impl Object {
     fn send(&mut self, part: &Bytes, attempts: &Attempts<'_>) -> StoreResult<()> {
         let number = self.parts.len() as i32 + 1;
         if number > MOST_PARTS {
-            return Err(Error::Config(format!("{} is too large for an object; set flush.size to less", self.name)));
+            return Err(Error::Config(format!("{} is too large for an object; lower flush.size", self.name)));
         }
         let Place { client, settings, .. } = &*self.place;
         let mut options = settings.write.clone();
@@ -198,7 +198,7 @@ impl Object {
         };
         // The object is whole. An error here would keep its offset from ever being committed.
         if !written && let Err(error) = self.give_up() {
-            tracing::warn!(%error, key = self.name, "parts of an object that was there already are left behind");
+            tracing::warn!(%error, key = self.name, "cannot abort the upload of an object that already exists; its parts remain");
         }
         if settings.range_tags {
             let tags = self.tags(range);

@@ -69,6 +69,6 @@ pub(super) fn unreadable(settings: &SourceSettings, what: &str, cause: impl Disp
         return ConnectorError::data(message);
     }
     ConnectorError::data(format!(
-        "{message}; {remedy} the object, or set behavior.on.error=ignore to leave such objects out"
+        "{message}; {remedy} the object, or set behavior.on.error=ignore to skip such objects"
     ))
 }

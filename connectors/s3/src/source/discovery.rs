@@ -144,7 +144,9 @@ impl Discovery {
             let lane = offset.map(|offset| Lane::of(&offset)).unwrap_or_default();
             self.lanes.insert(name.to_owned(), (Arc::new(partition), lane));
         }
-        self.lanes.get_mut(name).ok_or_else(|| ConnectorError::fatal("a lane is gone"))
+        self.lanes
+            .get_mut(name)
+            .ok_or_else(|| ConnectorError::fatal("the read position of a source partition is missing"))
     }
 }
 

@@ -203,13 +203,13 @@ fn skip(reader: &mut dyn RecordReader, records: u64) -> levada_formats::Result<(
 fn on_disk(mut bytes: ObjectBytes) -> Result<std::fs::File> {
     let key = bytes.key.clone();
     let mut file = tempfile::tempfile_in(levada_connector_kit::spill_directory())
-        .map_err(|cause| ConnectorError::retriable(format!("there is no room for {key} on disk: {cause}")))?;
+        .map_err(|cause| ConnectorError::retriable(format!("there is no space for {key} on disk: {cause}")))?;
     let mut buffer = vec![0; 256 * 1024];
     loop {
         let read = bytes.next(&mut buffer)?;
         let Some(piece) = buffer.get(..read).filter(|piece| !piece.is_empty()) else { break };
         file.write_all(piece)
-            .map_err(|cause| ConnectorError::retriable(format!("there is no room for {key} on disk: {cause}")))?;
+            .map_err(|cause| ConnectorError::retriable(format!("there is no space for {key} on disk: {cause}")))?;
     }
     file.rewind().map_err(|cause| ConnectorError::fatal(cause.to_string()))?;
     Ok(file)

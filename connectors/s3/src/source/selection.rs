@@ -113,7 +113,7 @@ impl Selection {
     pub(crate) fn mismatch(&self, example: &str) -> String {
         let fix = match self {
             Self::Restore { .. } => {
-                "topics.dir, folders, format.class and the delimiters must fit the sink's names; other objects need mode=GENERIC"
+                "topics.dir, folders, format.class and the delimiters must match the sink's object names; other objects need mode=GENERIC"
             }
             Self::Topics(_) => "an expression of topic.regex.list must match the whole key",
             Self::Template { .. } => "file.name.template must match the whole key after aws.s3.prefix",

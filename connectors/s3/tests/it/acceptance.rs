@@ -51,7 +51,7 @@ fn a_bucket_that_is_missing_is_found_at_validation() {
     let bucket = Bucket::new();
     let found = errors(&*confluent(), &bucket.confluent(&[("s3.bucket.name", "no-such-bucket")]));
     assert!(found.len() == 1 && found[0].0 == "s3.bucket.name", "{found:?}");
-    assert!(found[0].1.contains("NoSuchBucket") && found[0].1.contains("make bucket no-such-bucket"), "{found:?}");
+    assert!(found[0].1.contains("NoSuchBucket") && found[0].1.contains("create bucket no-such-bucket"), "{found:?}");
     let away = bucket.confluent(&[("store.url", "http://127.0.0.1:1")]);
     assert!(errors(&*confluent(), &away).is_empty(), "the store may come back");
     let advice = confluent().info().config_def.advice(&away);

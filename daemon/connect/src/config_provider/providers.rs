@@ -172,7 +172,7 @@ fn kind(config: &Config, name: &str) -> Result<Kind, ProviderError> {
         Some("DirectoryConfigProvider") => Ok(Kind::Directory { allowed: paths() }),
         _ => {
             let known = "EnvVarConfigProvider, FileConfigProvider and DirectoryConfigProvider";
-            Err(wrong(&key, format!("class {class} could not be found; known are {known}")))
+            Err(wrong(&key, format!("class {class} could not be found; available are {known}")))
         }
     }
 }

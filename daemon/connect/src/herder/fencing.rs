@@ -154,7 +154,7 @@ async fn fence_all(
         match joined.map_err(|_| BusError::Closed)? {
             // The tasks are refused in the same way, so none has a transaction with this id.
             (Err(error @ BusError::Refused { .. }), id) => {
-                tracing::warn!(transactional_id = id, %error, "a former task can't be fenced, and the connector goes on");
+                tracing::warn!(transactional_id = id, %error, "a former task can't be fenced, and the connector continues");
             }
             (result, _) => result?,
         }

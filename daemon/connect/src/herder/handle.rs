@@ -224,7 +224,7 @@ impl HerderHandle {
     /// Stops all tasks in order, with their offsets committed, and ends the herder.
     pub async fn shutdown(&self) {
         if let Err(error) = self.ask(|reply| Command::Shutdown { reply }).await {
-            tracing::debug!(%error, "herder was down already");
+            tracing::debug!(%error, "herder had already stopped");
         }
     }
 }

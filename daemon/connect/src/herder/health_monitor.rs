@@ -118,7 +118,7 @@ fn log(view: &View, name: &str, health: &Health, told: &mut Told) {
         lines.insert(plain);
     }
     if told.trouble && !trouble {
-        tracing::info!(connector = name, health = state, "the connector's trouble is over");
+        tracing::info!(connector = name, health = state, "the connector has recovered");
         view.events.add(name, "health", None, state);
     }
     *told = Told { trouble, lines };

@@ -110,7 +110,7 @@ impl HerderHandle {
     fn plugin_of(&self, config: &Config) -> Result<Arc<Plugin>, HerderError> {
         let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
         let plugin = self.view().registry().find(class).cloned();
-        plugin.ok_or_else(|| HerderError::Plugin(format!("no connector class is called {class}")))
+        plugin.ok_or_else(|| HerderError::Plugin(format!("there is no connector class {class}")))
     }
 
     async fn ask_plugin(&self, plugin: Arc<Plugin>, held: &Held, changes: &Offsets) -> Result<bool, HerderError> {

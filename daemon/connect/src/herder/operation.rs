@@ -68,11 +68,11 @@ impl Operation {
         let divide = async move {
             let tasks = match &instance {
                 Some(instance) => instance.running.task_configs(most).await,
-                None => Err(Failure::connect("the connector does not run")),
+                None => Err(Failure::connect("the connector is not running")),
             };
             (instance, tasks)
         };
-        let divided = guarded("division of the work", divide).await;
+        let divided = guarded("generation of task configurations", divide).await;
         let (instance, tasks) = divided.unwrap_or_else(|failure| (None, Err(failure)));
         self.report(Outcome::Divided { instance, tasks }, &done).await;
     }
@@ -150,7 +150,7 @@ impl Operation {
         let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
         let plugin = self.registry.find(class).cloned();
         plugin.ok_or_else(|| {
-            Failure::connect(format!("no connector class is called {class}; install the plugin and restart the worker"))
+            Failure::connect(format!("there is no connector class {class}; install the plugin and restart the worker"))
         })
     }
 

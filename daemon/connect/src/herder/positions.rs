@@ -101,7 +101,7 @@ impl SinkPositions {
             let next = position.committed.filter(|next| *next < position.start)?;
             let (partition, count) = (&position.partition, position.start - next);
             Some(format!(
-                "{count} records of topic {}, partition {}, are deleted though the sink has not consumed them (offsets \
+                "{count} records of topic {}, partition {}, were deleted before the sink consumed them (offsets \
                  {next} to {}); raise retention.ms or retention.bytes of the topic, or start the sink again sooner",
                 partition.topic,
                 partition.partition,

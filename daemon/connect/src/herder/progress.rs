@@ -75,7 +75,7 @@ impl Actor {
             Ok((tasks, version)) => {
                 let key = StatusKey::Connector(name.to_owned());
                 self.view.statuses.put(key, State::Running, None, Some(version));
-                self.view.events.add(name, "running", None, format!("connector runs, {} task(s)", tasks.len()));
+                self.view.events.add(name, "running", None, format!("connector is running, {} task(s)", tasks.len()));
                 if tasks != entry.tasks && entry.target == TargetState::Started {
                     match self.store.put_tasks(name, &tasks, &self.view.workload().right()).await {
                         Ok(changes) => self.changed(changes),
@@ -109,7 +109,7 @@ impl Actor {
         match tasks {
             Ok(tasks) if tasks == entry.tasks || entry.target != TargetState::Started => {}
             Ok(tasks) => {
-                self.view.events.add(name, "divided", None, format!("work divided anew, {} task(s)", tasks.len()));
+                self.view.events.add(name, "divided", None, format!("tasks reconfigured, {} task(s)", tasks.len()));
                 match self.store.put_tasks(name, &tasks, &self.view.workload().right()).await {
                     Ok(changes) => self.changed(changes),
                     Err(error) => self.not_divided(name, &config, bus_failure(&error)),
@@ -121,7 +121,7 @@ impl Actor {
 
     fn not_divided(&mut self, name: &str, config: &Config, failure: Failure) {
         if failure.is_retriable() {
-            self.view.events.add(name, "warning", None, format!("work not divided anew: {}", failure.text()));
+            self.view.events.add(name, "warning", None, format!("tasks not reconfigured: {}", failure.text()));
         } else {
             self.connector_failed(name, config, failure);
         }
@@ -189,7 +189,7 @@ impl Actor {
                 }
                 TaskStatus::Running | TaskStatus::Paused => {
                     task.failed = false;
-                    let text = if status == TaskStatus::Running { "task runs" } else { "task is paused" };
+                    let text = if status == TaskStatus::Running { "task is running" } else { "task is paused" };
                     self.view.events.add(&name, "task", Some(id.task), text);
                 }
                 TaskStatus::Unassigned => {}

@@ -103,7 +103,7 @@ impl Step {
         match self {
             Self::StopInstance => Some("stop"),
             Self::StartInstance => Some("start"),
-            Self::Divide => Some("division of its work"),
+            Self::Divide => Some("generation of its task configurations"),
             Self::StopTasks(_) => Some("stop of its tasks"),
             Self::Fence => Some("fencing of its former tasks"),
             Self::StartTasks(_) => Some("start of its tasks"),

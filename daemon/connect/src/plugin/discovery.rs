@@ -88,7 +88,7 @@ impl Scanner {
         let arguments = [SCAN_COMMAND.as_ref(), "--timeout-ms".as_ref(), millis.to_string().as_ref(), file.as_os_str()]
             .map(std::ffi::OsStr::to_owned);
         let outcome = process::run_bounded(&self.program, arguments, self.timeout, MOST_OUTPUT)
-            .map_err(|cause| format!("the process that looks at it could not be started: {cause}"))?;
+            .map_err(|cause| format!("the process that scans it could not be started: {cause}"))?;
         match (outcome.ended, report::read(&outcome.output)) {
             // A library that crashes when the process ends is as bad as one that crashes before.
             (Ended::Exited(0), Some(report)) => report,
@@ -125,7 +125,7 @@ fn libraries(disk: &dyn Disk, directories: &[PathBuf]) -> Vec<Result<PathBuf, (P
     }
     if files.len() > MOST_FILES {
         files.truncate(MOST_FILES);
-        let reason = format!("plugin.path holds more than {MOST_FILES} libraries; the rest was not looked at");
+        let reason = format!("plugin.path holds more than {MOST_FILES} libraries; the rest were not scanned");
         files.extend(directories.last().map(|last| Err((last.clone(), reason))));
     }
     files
@@ -161,7 +161,7 @@ pub fn scan_in_this_process(file: &Path, timeout: Duration) -> String {
     // The parent kills it at `timeout`; this is for when there is no parent any more. A process that can't bound
     // itself still answers.
     if let Err(cause) = process::bound_own_process(SCAN_MEMORY, timeout.saturating_mul(2)) {
-        tracing::debug!(%cause, "the scan runs without bounds");
+        tracing::debug!(%cause, "the scan runs without resource limits");
     }
     report::write(file)
 }

@@ -46,10 +46,10 @@ pub async fn add_libraries(
             (Err(reason), _) => Some(reason),
             (Ok(classes), Placement::Unset) => {
                 let names = names(&classes);
-                Some(format!("it has {names}, but libraries only run when they may: set plugin.placement=dylib"))
+                Some(format!("it has {names}, but loading libraries is disabled: set plugin.placement=dylib"))
             }
             (Ok(_), Placement::Dylib) if known.contains(&path) => Some(
-                "it hung when the daemon loaded it, for longer than plugin.scan.timeout.ms; the daemon started anew \
+                "it hung when the daemon loaded it, for longer than plugin.scan.timeout.ms; the daemon restarted \
                  without it"
                     .to_owned(),
             ),

@@ -161,7 +161,7 @@ impl SchemaRegistry {
             drop(replay);
             time::sleep(Duration::from_millis(attempt)).await;
         }
-        let (action, cause) = ("the change".to_owned(), "other changes kept coming first; try again".to_owned());
+        let (action, cause) = ("the change".to_owned(), "concurrent changes kept conflicting; try again".to_owned());
         Err(levada_bus::BusError::Retriable { action, cause }.into())
     }
 

@@ -127,8 +127,9 @@ impl FencedWriter {
     fn warn(&self, error: &BusError) {
         tracing::warn!(
             transactional_id = self.options.transactional_id.as_deref(), %error,
-            "the worker goes on without transactions, so it may write stale offsets, statuses and task configurations after a \
-             freeze. Its user needs the permission Write on the transactional id, and the cluster needs a transaction coordinator"
+            "the worker continues without transactions, so it may write stale offsets, statuses and task \
+             configurations after a freeze. Its user needs the permission Write on the transactional id, and the \
+             cluster needs a transaction coordinator"
         );
     }
 
@@ -149,7 +150,7 @@ impl FencedWriter {
             let result = match self.attempt(&round, patience).await {
                 Err(error) if error == BusError::Revoked || !matches!(self.mode, Mode::Transactional) => continue,
                 Err(error) if error.is_retriable() && Instant::now() < give_up => {
-                    tracing::debug!(%error, "a transaction of the worker is tried again");
+                    tracing::debug!(%error, "retrying a transaction of the worker");
                     if matches!(error, BusError::Timeout { .. }) {
                         patience = TRANSACTION_TIMEOUT;
                     }

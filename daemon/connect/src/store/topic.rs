@@ -88,7 +88,7 @@ impl InternalTopic {
         };
         let made = self.bus.create_topic(topic).await?;
         if made {
-            tracing::info!(topic = self.spec.name, partitions = self.spec.partitions, "internal topic made");
+            tracing::info!(topic = self.spec.name, partitions = self.spec.partitions, "internal topic created");
         }
         // The brokers of a cluster learn of a new topic a moment after its controller has answered.
         for _ in 0..NEW_TOPIC_TRIES {

@@ -100,7 +100,7 @@ fn common() -> Vec<Key> {
         .required()
         .high()
         .width(Width::Long),
-        key("tasks.max", Int, COMMON, 3, "Tasks max", "Most tasks that the connector may be divided into.")
+        key("tasks.max", Int, COMMON, 3, "Tasks max", "Maximum number of tasks for the connector.")
             .default("1")
             .check(at_least(1.0))
             .high(),
@@ -110,7 +110,7 @@ fn common() -> Vec<Key> {
             COMMON,
             4,
             "Enforce tasks max",
-            "Whether a connector that makes more tasks than tasks.max fails. Deprecated.",
+            "Whether a connector that generates more tasks than tasks.max fails. Deprecated.",
         )
         .default("true"),
         key(
@@ -160,7 +160,7 @@ fn common() -> Vec<Key> {
             ERRORS,
             1,
             "Retry Timeout for Errors",
-            "Milliseconds for which a failed operation is tried again; 0 for no retries, -1 for no end of them.",
+            "Milliseconds for which a failed operation is retried; 0 for no retries, -1 for unlimited retries.",
         )
         .default("0")
         .medium()
@@ -171,7 +171,7 @@ fn common() -> Vec<Key> {
             ERRORS,
             2,
             "Maximum Delay Between Retries for Errors",
-            "Longest wait between two retries, in milliseconds; a random part is added at the limit. Polls and puts that fail for long are tried each 10 s where it is not given.",
+            "Maximum delay between retries, in milliseconds; jitter is added at the limit. If unset, polls and puts that keep failing are retried every 10 s.",
         )
         .default("60000")
         .check(at_least(1.0))
@@ -197,7 +197,7 @@ fn common() -> Vec<Key> {
             ERRORS,
             5,
             "Log Error Details",
-            "Whether such a log line also names the record's place. Keys and values are never logged.",
+            "Whether such a log line also names the record's location. Keys and values are never logged.",
         )
         .default("false")
         .medium(),
@@ -241,7 +241,7 @@ fn sink() -> Vec<Key> {
             ERRORS,
             7,
             "Dead Letter Queue Topic Replication Factor",
-            "Replication factor of that topic when it is made.",
+            "Replication factor of that topic when it is created.",
         )
         .default("3")
         .medium()
@@ -252,7 +252,7 @@ fn sink() -> Vec<Key> {
             ERRORS,
             8,
             "Enable Error Context Headers",
-            "Whether records of that topic carry headers that tell what went wrong.",
+            "Whether records of that topic carry headers that describe the error.",
         )
         .default("false")
         .medium()
@@ -270,7 +270,7 @@ fn source() -> Vec<Key> {
             TOPIC_CREATION,
             1,
             "Topic Creation Groups",
-            "Groups of settings for topics that the connector makes.",
+            "Groups of settings for topics that the connector creates.",
         )
         .default("")
         .width(Width::Long),
@@ -280,7 +280,7 @@ fn source() -> Vec<Key> {
             EXACTLY_ONCE,
             1,
             "Exactly once support",
-            "requested: used where it is possible. required: refused where it is not.",
+            "requested: used where it is possible. required: the configuration is rejected where it is not.",
         )
         .default("requested")
         .check(words(&["requested", "required", "REQUESTED", "REQUIRED"]))

@@ -81,7 +81,7 @@ fn demanding_key(config: &Config) -> Option<&'static str> {
 fn obstacle(config: &Config) -> Option<String> {
     if is_set(config, TOLERANCE, "all") {
         return Some(format!(
-            "{TOLERANCE}=all skips a batch that the broker refuses, and a transaction can't skip one"
+            "{TOLERANCE}=all skips a batch that the broker rejects, and a transaction can't skip one"
         ));
     }
     let timeout: u64 = config.get(TIMEOUT)?.trim().parse().ok()?;
@@ -95,7 +95,7 @@ pub(super) fn check(items: &mut Items, plugin: &Plugin, config: &Config, policy:
         Factory::Sink(_) => Some(format!("Only source connectors have {key}; remove the key.")),
         Factory::Source(make) => match make() {
             Ok(connector) => policy.transactions(&*connector, config).err(),
-            Err(error) => Some(format!("The connector could not be asked about {key}: {error}")),
+            Err(error) => Some(format!("The connector could not be queried about {key}: {error}")),
         },
     };
     if let Some(refusal) = refusal {

@@ -109,7 +109,7 @@ fn prefixed(mut def: ConfigDef, prefix: &str) -> ConfigDef {
 /// Keys that Connect acts on and this worker does not yet: refused, never ignored.
 pub(crate) fn not_yet(items: &mut Items, config: &Config) {
     let names = [
-        ("offsets.storage.topic", "an offsets topic of a connector's own is not supported yet; remove the key"),
+        ("offsets.storage.topic", "an offsets topic per connector is not supported yet; remove the key"),
         ("connector.plugin.version", "choosing a plugin version is not supported yet; remove the key"),
         ("key.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
         ("value.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),

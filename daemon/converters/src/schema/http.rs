@@ -70,7 +70,9 @@ impl HttpRegistry {
         query: &[(&str, &str)],
         body: Option<&Json>,
     ) -> Result<Json, ConvertError> {
-        let Some(runtime) = &self.runtime else { return Err(ConvertError::new("no runtime to ask a registry on")) };
+        let Some(runtime) = &self.runtime else {
+            return Err(ConvertError::new("no async runtime for registry requests"));
+        };
         let (mut failures, first) = (Vec::new(), self.last.load(Ordering::Relaxed));
         for turn in 0..self.servers.len() {
             let at = (first + turn) % self.servers.len();
@@ -86,7 +88,7 @@ impl HttpRegistry {
                 Err(CallError::NoAnswer(text) | CallError::Credentials(text)) => failures.push(text),
             }
         }
-        Err(ConvertError::retriable(format!("the schema registry does not answer: {}", failures.join("; "))))
+        Err(ConvertError::retriable(format!("the schema registry does not respond: {}", failures.join("; "))))
     }
 
     fn known(&self, answer: &Json, id: Option<i32>, version: Option<i32>) -> Result<Known, ConvertError> {
@@ -153,12 +155,12 @@ fn read(answer: &HttpResponse, place: &str) -> Result<Json, ConvertError> {
             let code = json.get("error_code").map(Json::to_string).unwrap_or_default();
             Err(ConvertError::new(format!("{message} (error {code} of {place})")))
         }
-        _ => Err(ConvertError::new(format!("{place} is no schema registry: it answers {}", answer.text()))),
+        _ => Err(ConvertError::new(format!("{place} is not a schema registry: it responds with {}", answer.text()))),
     }
 }
 
 fn unexpected(wanted: &str) -> ConvertError {
-    ConvertError::new(format!("the schema registry's answer is not {wanted}"))
+    ConvertError::new(format!("the schema registry's response is not {wanted}"))
 }
 
 fn call_to(base: &Url, method: &Method, path: &[&str], query: &[(&str, &str)], body: Option<&Json>) -> Call {

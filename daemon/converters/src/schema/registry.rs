@@ -88,7 +88,7 @@ struct Nobody;
 
 impl Nobody {
     fn answer() -> Lookup {
-        Err(ConvertError::new("no schema registry is there"))
+        Err(ConvertError::new("no schema registry is available"))
     }
 }
 

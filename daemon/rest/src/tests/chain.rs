@@ -25,7 +25,7 @@ async fn transforms_and_predicates_are_validated_and_listed() {
     assert!(errors("transforms.a.replacement").contains("no group 2"), "{}", errors("transforms.a.replacement"));
     assert!(errors("transforms.b.type").contains("no.Such"));
     assert!(errors("transforms.b.predicate").contains("Invalid value q"));
-    assert!(errors("predicates.p.pattern").contains("no regular expression"));
+    assert!(errors("predicates.p.pattern").contains("not a valid regular expression"));
     assert_eq!(errors("transforms.a.type"), "[]");
     assert_eq!(body["error_count"], 4, "{}", reply.text);
     let groups = body["groups"].to_string();

@@ -44,7 +44,7 @@ impl RealFileSystem {
         match type_of_device(&mounts, device) {
             Some(kind) if KNOWN_GOOD.contains(&kind) => Ok(Self { dir, device }),
             Some(kind) => Err(unsupported(format!("the file system is {kind}, not one of {}", KNOWN_GOOD.join(", ")))),
-            None => Err(unsupported("the kind of file system is not known".to_owned())),
+            None => Err(unsupported("the file system type is unknown".to_owned())),
         }
     }
 }

@@ -74,7 +74,7 @@ impl AvroReader {
         }
         let (mut schema, mut codec) = (None, Codec::Null);
         loop {
-            let mut count = long(&mut input)?.ok_or_else(|| damaged("its header is cut off"))?;
+            let mut count = long(&mut input)?.ok_or_else(|| damaged("its header is truncated"))?;
             if count == 0 {
                 break;
             }
@@ -173,7 +173,7 @@ fn bytes(input: &mut impl Read, max_bytes: usize, what: &str) -> Result<Vec<u8>>
     }
     let mut bytes = Vec::new();
     let read = input.take(length).read_to_end(&mut bytes).map_err(|cause| failed(&cause))?;
-    if read as u64 == length { Ok(bytes) } else { Err(damaged("it is cut off")) }
+    if read as u64 == length { Ok(bytes) } else { Err(damaged("it is truncated")) }
 }
 
 fn decompressed(codec: Codec, packed: Vec<u8>, max_bytes: usize) -> Result<Bytes> {
@@ -186,7 +186,7 @@ fn decompressed(codec: Codec, packed: Vec<u8>, max_bytes: usize) -> Result<Bytes
         Codec::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(input)),
         Codec::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(input, true, XZ_MEMORY_KIB)),
         Codec::Snappy => {
-            let (body, sum) = input.split_last_chunk::<4>().ok_or_else(|| damaged("a block is cut off"))?;
+            let (body, sum) = input.split_last_chunk::<4>().ok_or_else(|| damaged("a block is truncated"))?;
             let wrong = |_| damaged("a block is not valid snappy");
             if snap::raw::decompress_len(body).map_err(wrong)? > max_bytes {
                 return Err(too_large());

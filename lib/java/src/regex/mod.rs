@@ -53,7 +53,7 @@ impl<'t> Groups<'t> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegexError {
     /// The pattern is none, or uses what this engine lacks.
-    #[error("\"{pattern}\" is no regular expression: {reason}")]
+    #[error("\"{pattern}\" is not a valid regular expression: {reason}")]
     Pattern {
         /// As given.
         pattern: String,

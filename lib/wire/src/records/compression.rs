@@ -163,11 +163,11 @@ fn snappy_decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, RecordError>
         snappy_block(input, limit, &mut out)?;
         return Ok(out);
     }
-    let mut rest = input.get(XERIAL_HEADER_LEN..).ok_or_else(|| fail("header is cut off"))?;
+    let mut rest = input.get(XERIAL_HEADER_LEN..).ok_or_else(|| fail("header is truncated"))?;
     while !rest.is_empty() {
-        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| fail("block length is cut off"))?;
+        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| fail("block length is truncated"))?;
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| fail("negative block length"))?;
-        let (block, after) = after.split_at_checked(length).ok_or_else(|| fail("block is cut off"))?;
+        let (block, after) = after.split_at_checked(length).ok_or_else(|| fail("block is truncated"))?;
         snappy_block(block, limit, &mut out)?;
         rest = after;
     }

@@ -118,9 +118,9 @@ fn next_block<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordError> 
     if rest.is_empty() {
         return Ok(None);
     }
-    let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| fail("block length is cut off"))?;
+    let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| fail("block length is truncated"))?;
     let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| fail("negative block length"))?;
-    let (block, after) = after.split_at_checked(length).ok_or_else(|| fail("block is cut off"))?;
+    let (block, after) = after.split_at_checked(length).ok_or_else(|| fail("block is truncated"))?;
     *rest = after;
     Ok(Some(block))
 }
@@ -141,7 +141,7 @@ impl SnappyBlocks {
     fn new(input: Bytes, limit: usize) -> Result<Self, RecordError> {
         let framed = input.starts_with(&XERIAL_MAGIC);
         if framed && input.len() < XERIAL_HEADER_LEN {
-            let reason = "header is cut off".to_owned();
+            let reason = "header is truncated".to_owned();
             return Err(RecordError::Decompress { codec: Compression::Snappy, reason });
         }
         let next = if framed { XERIAL_HEADER_LEN } else { 0 };

@@ -20,7 +20,7 @@ pub enum RecordError {
     #[error("record batch magic {0} is not supported, only 2")]
     UnsupportedMagic(i8),
     /// The checksum does not fit the content.
-    #[error("crc {stored:#010x} does not fit the content, whose crc is {computed:#010x}")]
+    #[error("crc {stored:#010x} does not match the content, whose crc is {computed:#010x}")]
     CrcMismatch {
         /// Checksum in the header.
         stored: u32,

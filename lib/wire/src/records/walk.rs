@@ -36,7 +36,7 @@ fn check_counts(header: &BatchHeader) -> Result<(), RecordError> {
         return Err(RecordError::InvalidBatch("a batch needs at least one record"));
     }
     if header.last_offset_delta.checked_add(1) != Some(header.records_count) {
-        return Err(RecordError::InvalidBatch("last offset delta does not fit the number of records"));
+        return Err(RecordError::InvalidBatch("last offset delta does not match the number of records"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What the two sides of a foreign-key join tell each other. Subscriptions are written as Kafka Streams writes them; answers have one byte more,
+//! What the two sides of a foreign-key join tell each other. Subscriptions are written as Kafka Streams writes them; responses have one byte more,
 //! which tells an empty value from none.
 
 use crate::serde::{Serde, SerdeError};
@@ -8,11 +8,11 @@ use crate::serde::{Serde, SerdeError};
 pub(crate) enum Instruction {
     /// Forget it.
     Delete = 0,
-    /// Forget it, and answer that there is nothing.
+    /// Forget it, and response that there is nothing.
     DeleteAndAnswer = 1,
-    /// Keep it, and answer in any case.
+    /// Keep it, and respond in any case.
     AnswerAlways = 2,
-    /// Keep it, and answer if there is a right row.
+    /// Keep it, and respond if there is a right row.
     AnswerIfFound = 3,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Subscription<K> {
     pub instruction: Instruction,
     /// The left row's key.
     pub key: K,
-    /// The left row's partition, where the answer goes.
+    /// The left row's partition, where the response goes.
     pub partition: i32,
 }
 
@@ -82,7 +82,7 @@ impl<K: Serde> Serde for Subscription<K> {
 }
 
 impl<V: Serde> Serde for Answer<V> {
-    /// The partition is not written: the answer is in it.
+    /// The partition is not written: the response is in it.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), SerdeError> {
         out.push(version(0, self.hash.as_ref()));
         out.extend_from_slice(self.hash.as_ref().map_or(&[], |hash| hash));
@@ -95,7 +95,7 @@ impl<V: Serde> Serde for Answer<V> {
 
     fn decode(bytes: &[u8]) -> Result<Self, SerdeError> {
         let parts = bytes.split_first().and_then(|(version, rest)| read_hash(rest, version & WITHOUT_HASH == 0));
-        let (hash, rest) = parts.ok_or_else(|| SerdeError::new::<Self>("a damaged answer"))?;
+        let (hash, rest) = parts.ok_or_else(|| SerdeError::new::<Self>("a damaged response"))?;
         let value = rest.split_first().map(|(_, value)| V::decode(value)).transpose()?;
         Ok(Self { hash, value, partition: -1 })
     }

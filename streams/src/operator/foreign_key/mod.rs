@@ -1,10 +1,10 @@
 //! Joins of tables where a left row names the key of its right row.
 //!
-//! The left side subscribes to the right key, in the task that has the right row. That task answers at once and again whenever the
-//! right row changes. An answer carries a hash of the left value that it is for; the left side drops answers for values that are gone.
+//! The left side subscribes to the right key, in the task that has the right row. That task responds at once and again whenever the
+//! right row changes. A response carries a hash of the left value that it is for; the left side drops responses for values that are gone.
 //!
 //! ```text
-//! left table -> subscribe -> topic -> receive -> answer  -> topic -> resolve -> result
+//! left table -> subscribe -> topic -> receive -> respond -> topic -> resolve -> result
 //!                                        |                  ^
 //!                                  subscriptions            |
 //!                                        |                  |

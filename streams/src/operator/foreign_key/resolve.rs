@@ -1,9 +1,9 @@
-//! The left side again: makes a result of each answer that is for the current left value.
+//! The left side again: makes a result of each response that is for the current left value.
 
 use super::{hash, messages::Answer};
 use crate::{dsl::View, operator::stateless::stateless, serde::Serde, task::Operator, topology::Make};
 
-/// Joins answers with the left table's rows, and forwards values `Option<O>` of the result.
+/// Joins responses with the left table's rows, and forwards values `Option<O>` of the result.
 pub(crate) fn resolve<K: Serde, V: Serde, VO: Serde, O: 'static>(
     left: View<K, V>,
     is_left: bool,
@@ -21,7 +21,7 @@ pub(crate) fn resolve<K: Serde, V: Serde, VO: Serde, O: 'static>(
             (current, hash) => current.is_none() && hash.is_none(),
         };
         if !is_current {
-            ctx.dropped("the answer is for a left row that has changed");
+            ctx.dropped("the response is for a left row that has changed");
             return Ok(());
         }
         let result = match &current {

@@ -1,4 +1,4 @@
-//! The right side: keeps subscriptions, and answers them.
+//! The right side: keeps subscriptions, and responds to them.
 
 use super::messages::{Answer, Instruction, Subscription};
 use crate::{
@@ -16,7 +16,7 @@ fn prefix(key: &[u8]) -> Vec<u8> {
     [&(key.len() as u32).to_be_bytes(), key].concat()
 }
 
-/// Takes subscriptions into `store`, and answers what their instruction says with the right table's row.
+/// Takes subscriptions into `store`, and responds to what their instruction says with the right table's row.
 pub(crate) fn receive<K: Serde, KO: Serde>(store: StoreId) -> Make<dyn Operator> {
     stateless(move |ctx, row| {
         let subscription = row.value::<Subscription<K>>(ctx)?;
@@ -48,7 +48,7 @@ impl<K: Serde> Subscription<K> {
     }
 }
 
-/// Answers subscriptions out of the right table.
+/// Responds to subscriptions out of the right table.
 pub(crate) fn answer<K: Serde, KO: Serde, VO: Serde>(right: View<KO, VO>) -> Make<dyn Operator> {
     stateless(move |ctx, row| {
         let subscription = row.value::<Subscription<K>>(ctx)?;
@@ -68,7 +68,7 @@ pub(crate) fn answer<K: Serde, KO: Serde, VO: Serde>(right: View<KO, VO>) -> Mak
     })
 }
 
-/// Answers all subscriptions to a right row that has changed.
+/// Responds to all subscriptions to a right row that has changed.
 pub(crate) fn notify<K: Serde, KO: Serde, VO: Serde>(store: StoreId) -> Make<dyn Operator> {
     stateless(move |ctx, row| {
         if !row.is_latest {

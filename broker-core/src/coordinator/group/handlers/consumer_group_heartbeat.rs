@@ -101,9 +101,9 @@ fn validate(request: &ConsumerGroupHeartbeatRequest) -> Result<(), (ErrorCode, S
     }
     let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
     match request.member_epoch {
-        JOIN_EPOCH if request.rebalance_timeout_ms < 0 => invalid("a joining member must give a rebalance timeout"),
-        JOIN_EPOCH if !owns_nothing => invalid("a joining member must give an empty list of partitions"),
-        JOIN_EPOCH if names.is_none() && regex.is_none() => invalid("a joining member must give a subscription"),
+        JOIN_EPOCH if request.rebalance_timeout_ms < 0 => invalid("a joining member must provide a rebalance timeout"),
+        JOIN_EPOCH if !owns_nothing => invalid("a joining member must provide an empty list of partitions"),
+        JOIN_EPOCH if names.is_none() && regex.is_none() => invalid("a joining member must provide a subscription"),
         STATIC_LEAVE_EPOCH if request.instance_id.is_none() => invalid("member epoch -2 needs a group.instance.id"),
         ..STATIC_LEAVE_EPOCH => invalid("the member epoch must be -2 or higher"),
         _ => Ok(()),

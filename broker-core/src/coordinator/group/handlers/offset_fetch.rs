@@ -70,10 +70,10 @@ impl GroupCoordinator {
         if let Err(error) = self.fetchable(&request).await {
             return failed(request, error, caller.api_version);
         }
-        let wish = Wish { by_id: caller.api_version >= TOPIC_IDS, stable, may_see };
+        let options = FetchOptions { by_id: caller.api_version >= TOPIC_IDS, stable, may_see };
         let answer = |offsets: &GroupOffsets| match &request.topics {
-            None => self.answer_all(offsets, &wish),
-            Some(asked) => asked.iter().map(|topic| self.answer_topic(offsets, topic, &wish)).collect(),
+            None => self.answer_all(offsets, &options),
+            Some(asked) => asked.iter().map(|topic| self.answer_topic(offsets, topic, &options)).collect(),
         };
         let found = self.inner.look(&group_id, |entry, _now| answer(&entry.offsets));
         let topics = match self.inner.unless_moved(&group_id, found) {
@@ -93,16 +93,16 @@ impl GroupCoordinator {
         checked.flatten().unwrap_or(Ok(()))
     }
 
-    fn answer_all(&self, offsets: &GroupOffsets, wish: &Wish<'_>) -> Vec<OffsetFetchResponseTopics> {
+    fn answer_all(&self, offsets: &GroupOffsets, options: &FetchOptions<'_>) -> Vec<OffsetFetchResponseTopics> {
         let mut topics = Vec::new();
-        for (name, partitions) in offsets.topics().filter(|(name, _)| (wish.may_see)(name)) {
-            let topic_id = if wish.by_id { self.inner.topics.id_of(name) } else { Some(Uuid::nil()) };
+        for (name, partitions) in offsets.topics().filter(|(name, _)| (options.may_see)(name)) {
+            let topic_id = if options.by_id { self.inner.topics.id_of(name) } else { Some(Uuid::nil()) };
             // Offsets of a topic that is just being deleted can't be named by id any more.
             let Some(topic_id) = topic_id else { continue };
             topics.push(OffsetFetchResponseTopics {
                 name: name.to_owned(),
                 topic_id,
-                partitions: partitions.keys().map(|index| wish.answer(offsets, name, *index)).collect(),
+                partitions: partitions.keys().map(|index| options.answer(offsets, name, *index)).collect(),
             });
         }
         topics
@@ -112,13 +112,13 @@ impl GroupCoordinator {
         &self,
         offsets: &GroupOffsets,
         asked: &OffsetFetchRequestTopics,
-        wish: &Wish<'_>,
+        options: &FetchOptions<'_>,
     ) -> OffsetFetchResponseTopics {
-        let name = if wish.by_id { self.inner.topics.name_of(asked.topic_id) } else { Some(asked.name.clone()) };
+        let name = if options.by_id { self.inner.topics.name_of(asked.topic_id) } else { Some(asked.name.clone()) };
         let partition = |index: &i32| match &name {
             None => missing(*index, ErrorCode::UnknownTopicId as i16),
-            Some(name) if !(wish.may_see)(name) => missing(*index, ErrorCode::TopicAuthorizationFailed as i16),
-            Some(name) => wish.answer(offsets, name, *index),
+            Some(name) if !(options.may_see)(name) => missing(*index, ErrorCode::TopicAuthorizationFailed as i16),
+            Some(name) => options.answer(offsets, name, *index),
         };
         OffsetFetchResponseTopics {
             name: asked.name.clone(),
@@ -129,14 +129,14 @@ impl GroupCoordinator {
 }
 
 /// How offsets are asked for.
-struct Wish<'a> {
+struct FetchOptions<'a> {
     by_id: bool,
     /// Not where a transaction may change them.
     stable: bool,
     may_see: &'a (dyn Fn(&str) -> bool + Sync),
 }
 
-impl Wish<'_> {
+impl FetchOptions<'_> {
     fn answer(&self, offsets: &GroupOffsets, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
         match offsets.get(topic, index) {
             _ if self.stable && offsets.is_unstable(topic, index) => {

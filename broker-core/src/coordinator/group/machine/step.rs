@@ -283,7 +283,7 @@ pub(crate) enum GroupError {
     #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// Protocol type or protocols that the group cannot use.
-    #[error("protocol type or protocols don't fit the group's")]
+    #[error("protocol type or protocols don't match the group's")]
     InconsistentGroupProtocol,
     /// `group.max.size` or the group's memory is used up.
     #[error("the group is full")]
@@ -316,6 +316,6 @@ pub(crate) enum GroupError {
     #[error("the producer has no open transaction for these offsets")]
     NoTransaction,
     /// The record would not fit the log.
-    #[error("the group's record was refused by the log")]
+    #[error("the group's record was rejected by the log")]
     RecordRefused,
 }

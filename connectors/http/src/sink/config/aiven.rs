@@ -16,7 +16,7 @@ pub(super) struct AivenConfig {
     /// URL that records are posted to.
     #[config(key = "http.url", required, check = check_url, importance = "high", group = "Connection")]
     pub url: String,
-    /// How requests say who sends them: `none`, `static` or `oauth2`.
+    /// Authentication type: `none`, `static` or `oauth2`.
     #[config(
         key = "http.authorization.type",
         required,
@@ -31,7 +31,7 @@ pub(super) struct AivenConfig {
     /// Content type of the bodies.
     #[config(key = "http.headers.content.type", importance = "low", group = "Connection")]
     pub content_type: Option<String>,
-    /// More headers, as `name:value,name:value`.
+    /// Additional headers, as `name:value,name:value`.
     #[config(key = "http.headers.additional", default = "", secret, importance = "low", group = "Connection")]
     pub additional: Vec<String>,
     /// Host of a proxy that all requests go through. Proxies of the environment are never used.
@@ -40,7 +40,7 @@ pub(super) struct AivenConfig {
     /// Port of the proxy.
     #[config(key = "http.proxy.port", default = "-1", min = -1, max = 65535, importance = "low", group = "Connection")]
     pub proxy_port: i32,
-    /// Take any certificate of the server: for tests only.
+    /// Accept any server certificate: for tests only.
     #[config(key = "http.ssl.trust.all.certs", default = "false", importance = "low", group = "Connection")]
     pub trust_all: bool,
     /// File with the certificates to trust instead of the system's: PEM, PKCS#12 or JKS.
@@ -55,10 +55,10 @@ pub(super) struct AivenConfig {
     /// Password of that file and of its key, for PKCS#12 and JKS.
     #[config(key = "http.ssl.keystore.password", importance = "low", group = "Connection")]
     pub keystore_password: Option<Secret>,
-    /// Longest time for a request with its answer, in seconds.
+    /// Timeout of a request, including its response, in seconds.
     #[config(key = "http.timeout", default = "30", min = 1, importance = "low", group = "Connection")]
     pub timeout: i32,
-    /// URL that gives tokens for client credentials.
+    /// Token endpoint for the client credentials grant.
     #[config(key = "oauth2.access.token.url", check = check_url, group = "OAuth2")]
     pub token_url: Option<String>,
     /// Grant type.
@@ -95,25 +95,25 @@ pub(super) struct AivenConfig {
     /// Scope.
     #[config(key = "oauth2.client.scope", importance = "low", group = "OAuth2")]
     pub scope: Option<String>,
-    /// Field of the answer that holds the token.
+    /// Field of the response that holds the token.
     #[config(key = "oauth2.response.token.property", default = "access_token", importance = "low", group = "OAuth2")]
     pub token_field: String,
-    /// Answers for which the token is fetched anew.
+    /// Status codes that trigger a token refresh.
     #[config(key = "oauth2.token.renew.on.status.codes", default = "401", check = check_statuses, group = "OAuth2")]
     pub renew_on: String,
     /// Send several records in one request.
     #[config(key = "batching.enabled", default = "false", importance = "high", group = "Batches")]
     pub batching: bool,
-    /// Most records of a request.
+    /// Maximum records per request.
     #[config(key = "batch.max.size", default = "500", min = 1, max = 1000000, group = "Batches")]
     pub batch_max: i32,
-    /// What a batch begins with.
+    /// Prefix of a batch.
     #[config(key = "batch.prefix", default = "", group = "Batches")]
     pub batch_prefix: String,
-    /// What a batch ends with; without it a line break.
+    /// Suffix of a batch; by default a line break.
     #[config(key = "batch.suffix", group = "Batches")]
     pub batch_suffix: Option<String>,
-    /// What stands between records; without it a line break.
+    /// Separator between records; by default a line break.
     #[config(key = "batch.separator", group = "Batches")]
     pub batch_separator: Option<String>,
     /// Decimals in JSON bodies: `BASE64` of the unscaled number, or `NUMERIC`.
@@ -125,13 +125,13 @@ pub(super) struct AivenConfig {
         group = "Batches"
     )]
     pub decimals: String,
-    /// How often a request is tried again.
+    /// Maximum retries of a request.
     #[config(key = "max.retries", default = "1", min = 0, group = "Errors")]
     pub max_retries: i32,
-    /// Wait before each of these tries.
+    /// Delay before each retry.
     #[config(key = "retry.backoff.ms", default = "3000", group = "Errors")]
     pub retry_backoff: Duration,
-    /// Answers after which a request is tried again, as `429,500-`. Without it all from 400 on.
+    /// Status codes that are retried, as `429,500-`. By default, all from 400 on.
     #[config(key = "retry.on.status.codes", check = check_statuses, group = "Errors")]
     pub retry_on: Option<String>,
     /// Keys of Levada's own.

@@ -14,8 +14,8 @@ use std::time::Duration;
 #[config(rule = patterns_rule)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(super) struct ConfluentConfig {
-    /// URL that records are sent to. `${topic}`, `${key}` and `${field}`, also `${field.of.a.field}`, stand for what the
-    /// record has there.
+    /// URL that records are sent to. `${topic}`, `${key}` and `${field}`, also `${field.of.a.field}`, are replaced with
+    /// the record's values.
     #[config(key = "http.api.url", required, check = Template::check_url, importance = "high", group = "Connection")]
     pub url: String,
     /// Method.
@@ -30,13 +30,13 @@ pub(super) struct ConfluentConfig {
     /// Headers, as `Name:Value|Name:Value`.
     #[config(key = "headers", default = "", secret, importance = "high", group = "Connection")]
     pub headers: String,
-    /// What stands between headers.
+    /// Separator between headers.
     #[config(key = "header.separator", default = "|", non_empty, group = "Connection")]
     pub header_separator: String,
-    /// Longest time until a connection stands.
+    /// Connection timeout.
     #[config(key = "http.connect.timeout.ms", default = "30000", importance = "low", group = "Connection")]
     pub connect_timeout: Duration,
-    /// Longest time for a request with its answer.
+    /// Timeout of a request, including its response.
     #[config(key = "http.request.timeout.ms", default = "30000", importance = "low", group = "Connection")]
     pub request_timeout: Duration,
     /// Who sends the requests.
@@ -53,7 +53,7 @@ pub(super) struct ConfluentConfig {
         group = "Requests"
     )]
     pub body_format: String,
-    /// What becomes of records without a value: `ignore`, `log`, `fail`, or `delete` for a DELETE request.
+    /// How to handle records without a value: `ignore`, `log`, `fail`, or `delete` for a DELETE request.
     #[config(
         key = "behavior.on.null.values",
         default = "ignore",
@@ -61,8 +61,8 @@ pub(super) struct ConfluentConfig {
         group = "Requests"
     )]
     pub on_null: String,
-    /// What becomes of records that the server refuses: `fail` hands them to the connector's error handling, which fails
-    /// the task or, with `errors.tolerance=all`, writes them to the dead letter queue; `log` and `ignore` go on.
+    /// How to handle records that the server rejects: `fail` hands them to the connector's error handling, which fails
+    /// the task or, with `errors.tolerance=all`, writes them to the dead letter queue; `log` and `ignore` skip them.
     #[config(
         key = "behavior.on.error",
         default = "fail",
@@ -70,16 +70,16 @@ pub(super) struct ConfluentConfig {
         group = "Errors"
     )]
     pub on_error: String,
-    /// Most records of a request.
+    /// Maximum records per request.
     #[config(key = "batch.max.size", default = "1", min = 1, importance = "high", group = "Batches")]
     pub batch_max: i32,
-    /// What a body begins with.
+    /// Prefix of a body.
     #[config(key = "batch.prefix", default = "", importance = "high", group = "Batches")]
     pub batch_prefix: String,
-    /// What a body ends with.
+    /// Suffix of a body.
     #[config(key = "batch.suffix", default = "", importance = "high", group = "Batches")]
     pub batch_suffix: String,
-    /// What stands between records.
+    /// Separator between records.
     #[config(key = "batch.separator", default = ",", importance = "high", group = "Batches")]
     pub batch_separator: String,
     /// `request.body.format=json`: bodies are JSON arrays, also those of one record.
@@ -91,19 +91,19 @@ pub(super) struct ConfluentConfig {
     /// Regular expressions that are replaced in the text of each record.
     #[config(key = "regex.patterns", default = "", group = "Requests")]
     pub patterns: String,
-    /// What they are replaced with, as many; `$1` is the first group.
+    /// Their replacements, one for each; `$1` is the first group.
     #[config(key = "regex.replacements", default = "", group = "Requests")]
     pub replacements: String,
-    /// What stands between regular expressions and between replacements.
+    /// Separator between regular expressions and between replacements.
     #[config(key = "regex.separator", default = "~", non_empty, importance = "low", group = "Requests")]
     pub pattern_separator: String,
-    /// How often a request is tried again.
+    /// Maximum retries of a request.
     #[config(key = "max.retries", default = "10", min = 0, group = "Errors")]
     pub max_retries: i32,
-    /// Wait before the first of these tries; it doubles from try to try, and up to all of it is left out at random.
+    /// Delay before the first retry; it doubles with each retry, with full jitter.
     #[config(key = "retry.backoff.ms", default = "3000", group = "Errors")]
     pub retry_backoff: Duration,
-    /// Answers after which a request is tried again, as `400-500,502-`. Without it those that another try may mend: 408,
+    /// Status codes that are retried, as `400-500,502-`. By default, the transient errors: 408,
     /// 425, 429, 500 and 502 to 504.
     #[config(key = "retry.on.status.codes", check = check_statuses, group = "Errors")]
     pub retry_on: Option<String>,
@@ -129,7 +129,8 @@ fn patterns_rule(config: &Config) -> Vec<KeyError> {
     if patterns == replacements || (patterns == 1 && replacements == 0) {
         return Vec::new();
     }
-    let reason = format!("regex.patterns has {patterns}, regex.replacements has {replacements}; there must be as many");
+    let reason =
+        format!("regex.patterns has {patterns}, regex.replacements has {replacements}; the counts must be equal");
     let given = config.get("regex.replacements").map_or("", String::as_str);
     vec![KeyError::invalid("regex.replacements", given, &reason)]
 }

@@ -15,7 +15,7 @@ pub(super) enum Compression {
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct OwnKeys {
-    /// Most requests that a task has under way. Records of one key, or of one partition where they have no key, always
+    /// Maximum in-flight requests per task. Records of one key, or of one partition where they have no key, always
     /// arrive in order. With 1 all records do.
     #[config(key = "max.in.flight", default = "1", min = 1, max = 1000, group = "Levada")]
     pub max_in_flight: i32,
@@ -26,11 +26,11 @@ pub(super) struct OwnKeys {
     /// Follow redirects that keep the method (307 and 308), on the same host.
     #[config(key = "redirect.follow", default = "false", importance = "low", group = "Levada")]
     pub redirect_follow: bool,
-    /// Pack request bodies: `none` or `gzip`.
+    /// Compression of request bodies: `none` or `gzip`.
     #[config(key = "request.compression", default = "none", importance = "low", group = "Levada")]
     pub compression: Compression,
-    /// When the tries for a request are used up because the server is away, records wait so long and are tried again, for
-    /// ever. Without it the task fails, and the worker's restart policy starts it again.
+    /// When a request's retries are exhausted because the server is unavailable, records wait this long and are retried
+    /// indefinitely. Without it the task fails, and the worker's restart policy starts it again.
     #[config(key = "kafka.retry.backoff.ms", max = 86400000, importance = "low", group = "Levada")]
     pub redeliver: Option<Duration>,
 }

@@ -232,7 +232,7 @@ impl Settings {
         }
         if let Some(kind) = keys.content_type.as_ref().filter(|kind| !kind.is_empty()) {
             let value = HeaderValue::from_str(kind);
-            let value = value.map_err(|_| wrong("http.headers.content.type", "it is no value of a header"))?;
+            let value = value.map_err(|_| wrong("http.headers.content.type", "it is not a valid header value"))?;
             all_headers.insert(CONTENT_TYPE, value);
         }
         let (trusted, own) = (keys.truststore.as_ref(), keys.keystore.as_ref());

@@ -12,8 +12,9 @@ use std::time::Duration;
 #[config(rule = classes_rule)]
 #[expect(dead_code, reason = "one key is known and has no effect")]
 pub(super) struct CastormConfig {
-    /// URL that is read. `${offset.timestamp}`, `${offset.key}` and other names of `http.response.record.offset.pointer`
-    /// stand for what the last record had there. `?datetime.iso?long` and `?datetime.iso?string['PATTERN']` format a time, in UTC.
+    /// URL that is read. `${offset.timestamp}`, `${offset.key}` and other names of
+    /// `http.response.record.offset.pointer` are replaced with the last record's values. `?datetime.iso?long` and
+    /// `?datetime.iso?string['PATTERN']` format a time, in UTC.
     #[config(key = "http.request.url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
     /// Method.
@@ -52,10 +53,10 @@ pub(super) struct CastormConfig {
     /// Password of that file and of its key.
     #[config(key = "http.client.keystore.password", importance = "low", group = "Request")]
     pub keystore_password: Option<Secret>,
-    /// Longest time until a connection stands.
+    /// Connection timeout.
     #[config(key = "http.client.connection.timeout.millis", default = "2000", importance = "low", group = "Request")]
     pub connect_timeout: Duration,
-    /// Longest time for a request with its answer.
+    /// Timeout of a request, including its response.
     #[config(key = "http.client.read.timeout.millis", default = "2000", importance = "low", group = "Request")]
     pub read_timeout: Duration,
     /// Host of a proxy.
@@ -71,10 +72,10 @@ pub(super) struct CastormConfig {
         group = "Request"
     )]
     pub proxy_port: i32,
-    /// User at the proxy.
+    /// Proxy user name.
     #[config(key = "http.client.proxy.username", default = "", importance = "low", group = "Request")]
     pub proxy_user: String,
-    /// Password at the proxy.
+    /// Proxy password.
     #[config(key = "http.client.proxy.password", importance = "low", group = "Request")]
     pub proxy_password: Option<Secret>,
     /// `None` or `Basic`.
@@ -97,8 +98,8 @@ pub(super) struct CastormConfig {
     /// JSON pointer from a record to what becomes its value.
     #[config(key = "http.response.record.pointer", default = "/", check = Pointer::check, group = "Records")]
     pub record: String,
-    /// What of a record is remembered, as `key=/id, timestamp=/updated`: the key and timestamp of its record in the topic,
-    /// and values for the next request.
+    /// Fields of a record that are stored as the offset, as `key=/id, timestamp=/updated`: the key and timestamp of its
+    /// record in the topic, and values for the next request.
     #[config(
         key = "http.response.record.offset.pointer",
         default = "",
@@ -144,7 +145,7 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub order: String,
-    /// Answers that are skipped, as `300..399`.
+    /// Status codes that are skipped, as `300..399`.
     #[config(
         key = "http.response.policy.codes.skip",
         default = "300..399",
@@ -153,7 +154,7 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub skip: String,
-    /// Which records are left out: by default those up to the last one that was read.
+    /// Which records are skipped: by default those up to the last one that was read.
     #[config(
         key = "http.record.filter.factory",
         default = "com.github.castorm.kafka.connect.http.record.OffsetRecordFilterFactory",
@@ -162,7 +163,7 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub filter: String,
-    /// Whether key and value are structs with one text (`SchemedKvSourceRecordMapper`) or texts.
+    /// Whether key and value are structs with one string (`SchemedKvSourceRecordMapper`) or plain strings.
     #[config(
         key = "http.response.record.mapper",
         default = "com.github.castorm.kafka.connect.http.record.SchemedKvSourceRecordMapper",
@@ -296,7 +297,7 @@ fn classes_rule(config: &Config) -> Vec<KeyError> {
     let wrong = |(key, known): &(&str, &[&str])| {
         let given = config.get(*key).map(|class| class.trim()).filter(|class| !class.is_empty())?;
         let simple = given.rsplit('.').next().unwrap_or(given);
-        let reason = format!("Java classes are not run; what these do is built in: {}", known.join(", "));
+        let reason = format!("Java classes are not loaded; these are built in: {}", known.join(", "));
         (!known.contains(&simple)).then(|| KeyError::invalid(key, given, &reason))
     };
     CLASSES.iter().filter_map(wrong).collect()

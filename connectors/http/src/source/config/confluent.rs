@@ -11,7 +11,7 @@ pub(super) struct ConfluentConfig {
     /// URL that is read. `${offset}` stands for the position, `${entityName}` for a name of `entity.names`.
     #[config(key = "url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
-    /// Names that stand for `${entityName}`, each read by itself. Tasks share them.
+    /// Names that stand for `${entityName}`, each read separately. Tasks share them.
     #[config(key = "entity.names", default = "", importance = "high", group = "Request")]
     pub entities: Vec<String>,
     /// Topic that records are written to; may have `${entityName}`.
@@ -21,8 +21,8 @@ pub(super) struct ConfluentConfig {
     #[config(flatten)]
     pub request: RequestKeys,
     /// What the position is: `SIMPLE_INCREMENTING` counts records, `CHAINING` takes it from the last record,
-    /// `CURSOR_PAGINATION` from the response, starting over when it has none, and `SNAPSHOT_PAGINATION` from the last record, beginning anew after an answer
-    /// without records.
+    /// `CURSOR_PAGINATION` from the response, starting over when it has none, and `SNAPSHOT_PAGINATION` from the last
+    /// record, starting over after a response without records.
     #[config(
         key = "http.offset.mode",
         default = "SIMPLE_INCREMENTING",
@@ -34,17 +34,17 @@ pub(super) struct ConfluentConfig {
     /// The first position.
     #[config(key = "http.initial.offset", default = "", group = "Pages")]
     pub initial: String,
-    /// `CHAINING` and `SNAPSHOT_PAGINATION`: JSON pointer from a record to the position behind it.
+    /// `CHAINING` and `SNAPSHOT_PAGINATION`: JSON pointer from a record to the position after it.
     #[config(key = "http.offset.json.pointer", check = Pointer::check, group = "Pages")]
     pub offset_pointer: Option<String>,
     /// `CURSOR_PAGINATION`: JSON pointer to the next page's position or URL.
     #[config(key = "http.next.page.json.pointer", check = Pointer::check, group = "Pages")]
     pub next_pointer: Option<String>,
-    /// JSON pointer to the records of an answer.
+    /// JSON pointer to the records of a response.
     #[config(key = "http.response.data.json.pointer", default = "", check = Pointer::check, group = "Records")]
     pub data_pointer: String,
-    /// Values as JSON `text`, as it came, or as structured data (`json`). `auto` is text where `value.converter` is the
-    /// StringConverter or the ByteArrayConverter.
+    /// Values as JSON `text`, as received, or as structured data (`json`). `auto` is text where `value.converter` is
+    /// the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }
@@ -52,7 +52,7 @@ pub(super) struct ConfluentConfig {
 fn check_topic(text: &str) -> Result<(), String> {
     let template = Text::parse(text)?;
     match template.variables().find(|name| *name != "entityName") {
-        Some(name) => Err(format!("${{{name}}} stands for nothing here; known is ${{entityName}}")),
+        Some(name) => Err(format!("${{{name}}} is not a known variable; use ${{entityName}}")),
         None => Ok(()),
     }
 }
@@ -73,11 +73,7 @@ fn mode_rule(config: &Config) -> Vec<KeyError> {
     if mode == "SIMPLE_INCREMENTING"
         && let Some(initial) = given("http.initial.offset").filter(|text| text.parse::<i64>().is_err())
     {
-        errors.push(KeyError::invalid(
-            "http.initial.offset",
-            initial,
-            "SIMPLE_INCREMENTING counts, and it is no number",
-        ));
+        errors.push(KeyError::invalid("http.initial.offset", initial, "SIMPLE_INCREMENTING needs a number"));
     }
     let texts = ["url", "topic.name.pattern", "http.request.parameters", "http.request.body"];
     if given("entity.names").is_none()

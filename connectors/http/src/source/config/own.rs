@@ -82,11 +82,11 @@ pub(super) struct OwnConfig {
     /// Requests and how often they are sent.
     #[config(flatten)]
     pub request: RequestKeys,
-    /// How the endpoint gives its records in parts: `none` (all at once), `page`, `offset`, `cursor`, `link` (the header
+    /// How the endpoint paginates: `none` (all at once), `page`, `offset`, `cursor`, `link` (the header
     /// `Link: <...>; rel="next"`), `next-url` or `window` (by time).
     #[config(key = "pagination.mode", default = "none", importance = "high", group = "Pages")]
     pub mode: PagingMode,
-    /// Parameter that the position is sent as; without it `page`, `offset` or `cursor`, after the mode.
+    /// Parameter that the position is sent as; without it `page`, `offset` or `cursor`, depending on the mode.
     #[config(key = "pagination.param", group = "Pages")]
     pub param: Option<String>,
     /// Where reading begins: the first page's number (1 unless it is given), the first offset (0), a cursor, or for windows
@@ -96,24 +96,24 @@ pub(super) struct OwnConfig {
     /// `cursor` and `next-url`: JSON pointer to the next page's cursor or URL.
     #[config(key = "pagination.pointer", check = Pointer::check, group = "Pages")]
     pub pointer: Option<String>,
-    /// Records of a full page. With `pagination.size.param` it is asked for, and a page with fewer is taken for the last.
+    /// Records of a full page. With `pagination.size.param` it is requested, and a shorter page is treated as the last.
     #[config(key = "pagination.size", min = 1, max = 1000000, group = "Pages")]
     pub size: Option<i32>,
     /// Parameter that `pagination.size` is sent as.
     #[config(key = "pagination.size.param", group = "Pages")]
     pub size_param: Option<String>,
-    /// After the last page: `continue` asks for it again after the interval, and records that were added to it or behind it
-    /// follow; `restart` begins with the first page.
+    /// After the last page: `continue` requests it again after the interval, and records that were added to it or after
+    /// it follow; `restart` begins with the first page.
     #[config(key = "pagination.after.end", default = "continue", group = "Pages")]
     pub after_end: AfterEnd,
     /// Length of a window.
     #[config(key = "pagination.window.ms", default = "3600000", min = 1, importance = "low", group = "Pages")]
     pub window: Duration,
-    /// How far a window reaches back into the one before, for records that the endpoint shows late. Needs
-    /// `record.id.pointer`, or they come twice.
+    /// How far a window overlaps the previous one, for records that the endpoint shows late. Needs
+    /// `record.id.pointer`, or they are duplicated.
     #[config(key = "pagination.window.overlap.ms", default = "0", importance = "low", group = "Pages")]
     pub overlap: Duration,
-    /// Parameter of a window's begin.
+    /// Parameter of a window's start.
     #[config(key = "pagination.window.from.param", default = "from", non_empty, importance = "low", group = "Pages")]
     pub from_param: String,
     /// Parameter of a window's end.
@@ -122,10 +122,10 @@ pub(super) struct OwnConfig {
     /// How these are written: `iso`, `epoch-ms` or `epoch-s`.
     #[config(key = "pagination.window.format", default = "iso", importance = "low", group = "Pages")]
     pub time_format: TimeFormat,
-    /// Bodies of answers: `json`, `json-lines`, or `text`, where each answer is one record.
+    /// Format of response bodies: `json`, `json-lines`, or `text`, where each response is one record.
     #[config(key = "response.format", default = "json", group = "Records")]
     pub format: BodyFormat,
-    /// JSON pointer to the list of records, as `/data/items`. A value that is no list is one record.
+    /// JSON pointer to the list of records, as `/data/items`. A value that is not a list is one record.
     #[config(key = "record.pointer", default = "", check = Pointer::check, importance = "high", group = "Records")]
     pub list: String,
     /// JSON pointer from a record to what becomes its value.
@@ -137,14 +137,14 @@ pub(super) struct OwnConfig {
     /// JSON pointer from a record to its timestamp, in milliseconds since 1970 or ISO 8601.
     #[config(key = "record.timestamp.pointer", check = Pointer::check, group = "Records")]
     pub timestamp: Option<String>,
-    /// JSON pointer from a record to its id: one that was read already is left out.
+    /// JSON pointer from a record to its id: one that was already read is skipped.
     #[config(key = "record.id.pointer", check = Pointer::check, group = "Records")]
     pub id: Option<String>,
     /// How many ids are remembered. They are stored with the source offset.
     #[config(key = "record.ids.kept", default = "1000", min = 1, max = 20000, importance = "low", group = "Records")]
     pub ids: i32,
-    /// Values as JSON `text`, as it came, or as structured data (`json`). `auto` is text where `value.converter` is the
-    /// StringConverter or the ByteArrayConverter.
+    /// Values as JSON `text`, as received, or as structured data (`json`). `auto` is text where `value.converter` is
+    /// the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }
@@ -164,13 +164,13 @@ pub(super) struct RequestKeys {
     /// Headers, as `Name:Value|Name:Value`.
     #[config(key = "http.request.headers", default = "", secret, group = "Request")]
     pub headers: String,
-    /// What stands between headers.
+    /// Separator between headers.
     #[config(key = "http.request.headers.separator", default = "|", non_empty, importance = "low", group = "Request")]
     pub header_separator: String,
-    /// More parameters of the URL, as `name=value&name=value`.
+    /// Additional URL parameters, as `name=value&name=value`.
     #[config(key = "http.request.parameters", default = "", group = "Request")]
     pub parameters: String,
-    /// What stands between parameters.
+    /// Separator between parameters.
     #[config(
         key = "http.request.parameters.separator",
         default = "&",
@@ -185,17 +185,17 @@ pub(super) struct RequestKeys {
     /// Time between two requests; pages that follow one another are read at once where `pagination.mode` is set.
     #[config(key = "request.interval.ms", default = "15000", importance = "high", group = "Request")]
     pub interval: Duration,
-    /// Most requests in a second; 0 sets no limit. What the server says by `Retry-After` and rate limit headers is always
-    /// kept to.
+    /// Maximum requests per second; 0 sets no limit. The server's `Retry-After` and rate limit headers are always
+    /// honored.
     #[config(key = "requests.per.second", default = "0", min = 0, importance = "low", group = "Request")]
     pub rate: f64,
-    /// Longest time until a connection stands.
+    /// Connection timeout.
     #[config(key = "http.connect.timeout.ms", default = "30000", importance = "low", group = "Request")]
     pub connect_timeout: Duration,
-    /// Longest time for a request with its answer.
+    /// Timeout of a request, including its response.
     #[config(key = "http.request.timeout.ms", default = "30000", importance = "low", group = "Request")]
     pub request_timeout: Duration,
-    /// Largest answer, unpacked.
+    /// Maximum size of a response after decompression.
     #[config(
         key = "response.max.bytes",
         default = "33554432",
@@ -205,15 +205,15 @@ pub(super) struct RequestKeys {
         group = "Request"
     )]
     pub max_bytes: i64,
-    /// How often a failed request is tried again before the task fails. Without it the task goes on for ever, and its
-    /// health tells why nothing comes.
+    /// Maximum retries of a failed request before the task fails. Without it the task retries indefinitely, and its
+    /// health reports the cause.
     #[config(key = "max.retries", min = 0, group = "Errors")]
     pub max_retries: Option<i32>,
-    /// Wait before the first of these tries; it doubles from try to try, up to a minute.
+    /// Delay before the first retry; it doubles with each retry, up to a minute.
     #[config(key = "retry.backoff.ms", default = "3000", group = "Errors")]
     pub retry_backoff: Duration,
-    /// After an answer that another try does not mend, as 400 or 404: `fail` fails the task, `ignore` asks again after the
-    /// interval.
+    /// After a response that a retry cannot fix, such as 400 or 404: `fail` fails the task, `ignore` polls again after
+    /// the interval.
     #[config(
         key = "behavior.on.error",
         default = "fail",
@@ -253,7 +253,7 @@ fn paging_rule(config: &Config) -> Vec<KeyError> {
     }
     if let Some(start) = given("pagination.start") {
         let wrong = match mode {
-            "page" | "offset" if start.parse::<i64>().is_err() => Some("it is no number"),
+            "page" | "offset" if start.parse::<i64>().is_err() => Some("it is not a number"),
             "window" if instant::parse(start).is_none() => Some("it is neither ISO 8601 nor milliseconds since 1970"),
             _ => None,
         };

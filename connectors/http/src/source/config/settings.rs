@@ -127,9 +127,9 @@ fn partition(entries: &[(&str, &str)]) -> Arc<SourcePartition> {
 /// Headers `Name:Value` with places. The error never repeats a value.
 fn headers(key: &str, given: &str, separator: &str) -> Result<Vec<(HeaderName, Text)>> {
     let header = |entry: &str| {
-        let (name, value) = entry.split_once(':').ok_or_else(|| wrong(key, "a header has no colon behind its name"))?;
-        let parsed =
-            HeaderName::try_from(name.trim()).map_err(|_| wrong(key, format!("{name:?} is no name of a header")))?;
+        let (name, value) = entry.split_once(':').ok_or_else(|| wrong(key, "a header has no colon after its name"))?;
+        let parsed = HeaderName::try_from(name.trim())
+            .map_err(|_| wrong(key, format!("{name:?} is not a valid header name")))?;
         Ok((parsed, text(key, value.trim())?))
     };
     given.split(separator).filter(|entry| !entry.trim().is_empty()).map(header).collect()

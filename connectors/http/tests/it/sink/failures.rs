@@ -15,7 +15,7 @@ fn a_busy_server_gets_the_same_again_and_nothing_twice() {
     let mut run = run_to(CONFLUENT, &server, &[]);
     let error = run.put(&texts(["a", "b", "c"])).unwrap_err();
     assert_eq!(error.kind, ErrorKind::Retriable);
-    assert!(error.to_string().contains("answers 503 Service Unavailable: busy"), "{error}");
+    assert!(error.to_string().contains("responds with 503 Service Unavailable: busy"), "{error}");
     assert!(run.pre_commit().unwrap().is_empty(), "nothing is committed before the server has it");
     put(&mut run, &texts(["a", "b", "c"])).unwrap();
     assert_eq!(server.bodies(), ["a", "b", "b", "b", "c"]);
@@ -39,7 +39,7 @@ fn a_bad_record_is_reported_while_the_others_go_on() {
     assert_eq!(server.bodies(), ["a", "x", "b"]);
     let reported = run.context.reported();
     assert_eq!((reported.len(), reported[0].0.offset), (1, 1));
-    assert!(reported[0].1.contains("answers 422 Unprocessable Entity: no such thing"), "{}", reported[0].1);
+    assert!(reported[0].1.contains("responds with 422 Unprocessable Entity: no such thing"), "{}", reported[0].1);
     // In a batch it is found by halves.
     let server = refuse("x");
     let mut run = run_to(CONFLUENT, &server, &[("batch.max.size", "8")]);
@@ -56,7 +56,7 @@ fn without_tolerance_the_bad_record_fails_the_task() {
     let server = Server::start(|asked, _| Reply::new(if asked.body == "x" { 400 } else { 200 }, ""));
     let mut run = run_to(CONFLUENT, &server, &[]);
     let error = put(&mut run, &texts(["a", "x", "b"])).unwrap_err();
-    assert!(error.kind == ErrorKind::Data && error.to_string().contains("answers 400 Bad Request"), "{error}");
+    assert!(error.kind == ErrorKind::Data && error.to_string().contains("responds with 400 Bad Request"), "{error}");
     assert_eq!(server.bodies(), ["a", "x"], "nothing behind it is sent");
     for on_error in ["ignore", "log"] {
         put(&mut run_to(CONFLUENT, &server, &[("behavior.on.error", on_error)]), &texts(["a", "x", "b"])).unwrap();
@@ -98,7 +98,7 @@ fn a_slow_server_is_given_up_in_time_and_so_is_a_stopping_task() {
     let server = Server::start(|_, _| Reply::new(200, "").after(Duration::from_secs(100)));
     let mut run = run_to(CONFLUENT, &server, &[("http.request.timeout.ms", "100"), ("max.retries", "0")]);
     let error = put(&mut run, &texts(["a"])).unwrap_err();
-    assert!(error.to_string().contains("does not answer in time"), "{error}");
+    assert!(error.to_string().contains("does not respond in time"), "{error}");
     let mut run = run_to(CONFLUENT, &server, &[]);
     run.context.cancel();
     let since = Instant::now();

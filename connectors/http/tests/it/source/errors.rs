@@ -26,7 +26,7 @@ fn failures_end_the_task_only_where_that_is_said() {
     let server = Server::start(|_, _| Reply::new(503, "down"));
     let mut tries = run(OWN, &server.url, &[("max.retries", "2")], &Offsets::default()).unwrap();
     let error = tries.take_error();
-    assert!(error.to_string().contains("answers 503 Service Unavailable: down; tried 3 times"), "{error}");
+    assert!(error.to_string().contains("responds with 503 Service Unavailable: down; tried 3 times"), "{error}");
     assert!(error.source.is_some(), "the restart policy starts it again");
     let server = Server::start(|_, before| Reply::new(if before < 3 { 404 } else { 200 }, "7"));
     let error = run(OWN, &server.url, &[], &Offsets::default()).unwrap().take_error();
@@ -64,9 +64,9 @@ fn a_slow_answer_holds_up_no_poll() {
 #[test]
 fn answers_that_are_no_records_are_named() {
     for (reply, more, text) in [
-        (Reply::new(200, "<html>"), &[][..], "it is no JSON"),
+        (Reply::new(200, "<html>"), &[][..], "it is not valid JSON"),
         (Reply::new(200, "[1,2,3]"), &[("response.max.bytes", "5")], "more than 5 bytes; set response.max.bytes"),
-        (Reply::new(200, vec![b'"', 0xff, b'"']), &[], "no text in UTF-8"),
+        (Reply::new(200, vec![b'"', 0xff, b'"']), &[], "not valid text in UTF-8"),
         (Reply::new(200, r#"{"t":"soon"}"#), &[("record.timestamp.pointer", "/t")], "neither milliseconds"),
     ] {
         let server = Server::start(move |_, _| reply.clone());

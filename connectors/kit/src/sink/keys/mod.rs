@@ -27,19 +27,19 @@ pub struct ContentKeys {
     /// `BASE64` or `NUMERIC`.
     #[config(key = "json.decimal.format", default = "BASE64", importance = "low", group = "Format")]
     pub decimals: DecimalFormat,
-    /// What the names of byte files end with.
+    /// File name extension of byte files.
     #[config(key = "format.bytearray.extension", default = ".bin", importance = "low", group = "Format")]
     pub bytes_extension: String,
-    /// What stands behind each value of a byte file; without it, the end of a line.
+    /// Separator after each value of a byte file; by default, a line break.
     #[config(key = "format.bytearray.separator", importance = "low", group = "Format")]
     pub bytes_separator: Option<String>,
-    /// What becomes of records with a null value: `fail`, `ignore` or `write`, which needs `store.kafka.keys=true`.
+    /// How to handle records with a null value: `fail`, `ignore` or `write`, which needs `store.kafka.keys=true`.
     #[config(key = "behavior.on.null.values", default = "fail", one_of("fail", "ignore", "write"), group = "Format")]
     pub nulls: String,
     /// `behavior.on.null.values=write`: the encoded partition of such records.
     #[config(key = "tombstone.encoded.partition", default = "tombstone", importance = "low", group = "Format")]
     pub tombstones: String,
-    /// Whether records that `behavior.on.null.values=ignore` leaves out go to the dead letter queue, where there is one.
+    /// Whether records that `behavior.on.null.values=ignore` skips go to the dead letter queue, where there is one.
     #[config(key = "report.null.values.to.dlq", default = "true", importance = "low", group = "Format")]
     pub report_nulls: bool,
     /// Whether keys are written, to files beside those of the values.
@@ -66,12 +66,12 @@ pub struct ContentKeys {
         group = "Format"
     )]
     pub headers_format: String,
-    /// Whether timestamps are written, to files beside those of the values. A key of Levada's own.
+    /// Whether timestamps are written, to files beside those of the values. Specific to Levada.
     #[config(key = "store.kafka.timestamps", default = "false", importance = "low", group = "Format")]
     pub timestamps: bool,
-    /// What becomes of records whose schema is not that of the open file: `NONE` closes the file. `BACKWARD` and `FULL`
-    /// write records of older versions into it by its schema. `FORWARD` does so with newer versions, which lose their new fields.
-    /// A field of another logical type or scale always closes the file.
+    /// How to handle records whose schema is not that of the open file: `NONE` closes the file. `BACKWARD` and `FULL`
+    /// write records of older versions into it by its schema. `FORWARD` does so with newer versions, which lose their
+    /// new fields. A field of another logical type or scale always closes the file.
     #[config(
         key = "schema.compatibility",
         default = "NONE",
@@ -121,10 +121,10 @@ pub struct LayoutKeys {
     /// First directory; may be empty.
     #[config(key = "topics.dir", default = "topics", importance = "high", group = "Files")]
     pub topics_dir: String,
-    /// What stands between directories.
+    /// Separator between directories.
     #[config(key = "directory.delim", default = "/", group = "Files")]
     pub directory_delimiter: String,
-    /// What stands between the parts of a file's name.
+    /// Separator between the parts of a file's name.
     #[config(key = "file.delim", default = "+", group = "Files")]
     pub file_delimiter: String,
     /// Digits of the offset in a file's name.

@@ -80,7 +80,7 @@ pub fn settings(
             if !content.keys {
                 errors.add(
                     "behavior.on.null.values",
-                    "only keys are written of null values; set store.kafka.keys to true",
+                    "only the keys of null values are written; set store.kafka.keys to true",
                 );
             }
             Nulls::Write(content.tombstones.clone())

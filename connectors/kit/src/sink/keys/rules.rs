@@ -12,7 +12,7 @@ pub fn one_of(class: &str, known: &[&str]) -> Result<(), String> {
     if known.contains(&simple(class)) {
         return Ok(());
     }
-    Err(format!("Java classes are not run; use one of {}", known.join(", ")))
+    Err(format!("Java classes are not loaded; use one of {}", known.join(", ")))
 }
 
 /// Checks `format.class`.

@@ -65,9 +65,11 @@ impl SpillFiles {
 
     fn failed(&self, action: &str, cause: &io::Error) -> Error {
         Error::server(
-            format!("a transaction under way can't be {action} in {}", self.directory.display()),
+            format!("an in-progress transaction can't be {action} in {}", self.directory.display()),
             DISK_FULL,
-            &format!("{cause}; make room, set transaction.spill.directory, or slot.stream.params to streaming=off"),
+            &format!(
+                "{cause}; free some space, set transaction.spill.directory, or slot.stream.params to streaming=off"
+            ),
         )
     }
 }

@@ -142,7 +142,7 @@ impl Backfill {
             };
             capture.output.warn(format!(
                 "the {what} waits for transactions that are in the log but that other sessions do not see, or that began \
-                 before this task did (pg_stat_activity has them): is a synchronous standby away?"
+                 before this task did (pg_stat_activity has them): is a synchronous standby offline?"
             ));
         }
         if let Attempt::Whole(_) = attempt {
@@ -168,16 +168,16 @@ impl Backfill {
             Ok(ChunkOutcome::Gone) => TableState::LeftOut,
             Ok(ChunkOutcome::Unordered) => {
                 capture.output.warn(format!(
-                    "table {table} is left out of the incremental snapshot: its events' key is no unique index without nulls \
-                     that its replica identity brings, so its rows have no order to be read by; a snapshot of type blocking \
-                     reads them"
+                    "table {table} is skipped by the incremental snapshot: its event key is not a unique, non-null \
+                     index covered by its replica identity, so its rows can't be read in order; a snapshot of type \
+                     blocking reads them"
                 ));
                 TableState::LeftOut
             }
             Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
                 if capture.ledger.tables.obstacle() != Some(Obstacle::Lock) {
                     capture.output.warn(format!(
-                        "the incremental snapshot of table {table} waits, and the stream goes on: {error}. Another session \
+                        "the incremental snapshot of table {table} waits, and streaming continues: {error}. Another session \
                          holds a lock on the table (pg_locks has it); the chunk is tried again until that ends"
                     ));
                 }
@@ -188,7 +188,7 @@ impl Backfill {
             // A filter that is no SQL, or a table that may not be read: another try would fail too.
             Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
                 capture.output.warn(format!(
-                    "the incremental snapshot of table {table} is given up: {error}. Ask for it again when that is mended"
+                    "the incremental snapshot of table {table} is aborted: {error}. Request it again once that is fixed"
                 ));
                 commands.push(Command::Query(Query::AbandonChunk));
                 TableState::LeftOut
@@ -232,7 +232,7 @@ impl Backfill {
 pub(crate) fn whole_read(capture: &mut Capture, read: Result<()>) -> Result<Vec<Command>> {
     match read {
         Err(error @ (Error::Server { .. } | Error::Setup(_))) if error.kind() != ErrorKind::Retriable => {
-            capture.output.warn(format!("the blocking snapshot is given up, the stream goes on: {error}"));
+            capture.output.warn(format!("the blocking snapshot is aborted, streaming continues: {error}"));
         }
         other => other?,
     }

@@ -114,7 +114,7 @@ impl Capture {
         if captured.len() > MOST_CHUNKED_TABLES {
             self.output.warn(format!(
                 "snapshot.while.streaming has no effect on more than {MOST_CHUNKED_TABLES} tables, and {} are captured: the \
-                 stream begins behind the snapshot",
+                 stream begins after the snapshot",
                 captured.len()
             ));
             return None;

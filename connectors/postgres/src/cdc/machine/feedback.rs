@@ -86,7 +86,7 @@ impl Feedback {
     /// Fails when the server has been silent for too long.
     pub(crate) fn check_silence(&self, now: Duration) -> Result<()> {
         if now > self.heard_at + BROKEN_AFTER {
-            return Err(Error::Broken(io::Error::new(io::ErrorKind::TimedOut, "the server says nothing any more")));
+            return Err(Error::Broken(io::Error::new(io::ErrorKind::TimedOut, "the server has stopped responding")));
         }
         Ok(())
     }

@@ -50,8 +50,9 @@ pub(crate) fn judge(
     let stored = Lsn(position.resume().from);
     if let Some(system) = position.system.as_deref().filter(|system| *system != server.system) {
         let text = format!(
-            "another server is behind this address: the stored position {stored} is of system {system}, this one is \
-             {}. If that is meant, reset the connector's offsets (DELETE /connectors/NAME/offsets) for a new snapshot",
+            "another server is behind this address: the stored position {stored} is of system {system}, this one \
+             is {}. If that is intended, reset the connector's offsets (DELETE /connectors/NAME/offsets) for a new \
+             snapshot",
             server.system
         );
         return Verdict::Gap { text, remake: false, foreign: true };
@@ -66,9 +67,9 @@ pub(crate) fn judge(
     }
     if let Some(switched) = server.switched.filter(|switched| *switched < stored) {
         let text = format!(
-            "the server went on at {switched} on timeline {}, before the stored position {stored}: changes between were \
-             sent that it does not have, and others in their place would be missed. Reset the connector's offsets for \
-             a new snapshot",
+            "the server continued at {switched} on timeline {}, before the stored position {stored}: changes \
+             between were sent that it does not have, and others in their place would be missed. Reset the \
+             connector's offsets for a new snapshot",
             server.timeline
         );
         return Verdict::Gap { text, remake: true, foreign: false };
@@ -76,8 +77,8 @@ pub(crate) fn judge(
     let trust = matches!(strategy, MismatchStrategy::TrustSlot | MismatchStrategy::TrustGreaterLsn);
     let missing =
         |what: String, until: Lsn| format!("{what}: {}", lost(stored, until, position.log.micros, now_micros));
-    let mend = "Set snapshot.mode=when_needed to read the tables anew, or offset.mismatch.strategy=trust_slot to go on \
-                without these changes";
+    let mend = "Set snapshot.mode=when_needed to take a new snapshot, or offset.mismatch.strategy=trust_slot to \
+                continue without these changes";
     let (text, remake, at) = match slot {
         None => (missing(format!("replication slot {slot_name} is gone"), server.end), true, None),
         Some(slot) if slot.wal_status == "lost" || slot.invalid.is_some() || slot.confirmed.is_none() => {
@@ -94,7 +95,7 @@ pub(crate) fn judge(
             _ => match (&server.republished, server.unpublished.as_slice()) {
                 (Some(name), _) => {
                     let what =
-                        format!("publication {name} was dropped or made anew since the stored position {stored}");
+                        format!("publication {name} was dropped or recreated since the stored position {stored}");
                     (missing(what, server.end), true, Some(stored))
                 }
                 (None, []) => return Verdict::Continue,
@@ -115,8 +116,8 @@ fn taken_out(tables: &[String], stored: Lsn) -> String {
         let _ = write!(named, " and {} more", tables.len() - 5);
     }
     format!(
-        "captured tables were taken out of the publication since the stored position {stored} (leave them out by \
-         table.exclude.list where that is meant): {named}"
+        "captured tables were taken out of the publication since the stored position {stored} (exclude them with \
+         table.exclude.list if that is intended): {named}"
     )
 }
 
@@ -186,7 +187,7 @@ mod tests {
         }
         let Verdict::LeaveOut(place, text) = judged(400, MismatchStrategy::TrustSlot) else { panic!() };
         assert_eq!(place, Some(Lsn(500)));
-        assert!(text.contains("publication pub was dropped or made anew") && text.contains("500 bytes"), "{text}");
+        assert!(text.contains("publication pub was dropped or recreated") && text.contains("500 bytes"), "{text}");
     }
 
     #[test]

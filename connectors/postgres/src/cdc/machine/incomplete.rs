@@ -148,7 +148,7 @@ fn fields_of(rows: &[IncompleteRow]) -> Vec<usize> {
 /// Puts the values of the `lines` into the records of the `asked` rows.
 fn fill_in(asked: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<()> {
     let Some(IncompleteRow { table, .. }) = asked.first() else { return Ok(()) };
-    let (fields, misfit) = (fields_of(asked), || Error::Protocol("a row that was not asked for".to_owned()));
+    let (fields, misfit) = (fields_of(asked), || Error::Protocol("a row that was not requested".to_owned()));
     for line in lines {
         let (place, values) = table.decode_fields(line, &fields).map_err(|error| Error::Data(error.to_string()))?;
         let row = asked.get(place).ok_or_else(misfit)?;

@@ -93,11 +93,11 @@ impl Output {
     pub(crate) fn bad_row(&mut self, reason: &RowError) -> Result<()> {
         match self.on_bad_row {
             FailureMode::Fail => Err(Error::Data(format!(
-                "{reason}. Leave the column out by column.exclude.list, or such rows by \
+                "{reason}. Exclude the column with column.exclude.list, or skip such rows with \
                  event.processing.failure.handling.mode=warn"
             ))),
             FailureMode::Warn => {
-                self.warn(format!("a row is left out: {reason}"));
+                self.warn(format!("a row is skipped: {reason}"));
                 Ok(())
             }
             FailureMode::Skip | FailureMode::Ignore => Ok(()),

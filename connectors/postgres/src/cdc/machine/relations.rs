@@ -124,7 +124,7 @@ impl Relations {
             }
             capture.output.warn(format!(
                 "transaction {xid} is in the log, and other sessions do not see it after {} seconds: a column that it added \
-                 may lack its default until the task restarts. Is a synchronous standby away?",
+                 may lack its default until the task restarts. Is a synchronous standby offline?",
                 LONG_WAIT.as_secs()
             ));
         }

@@ -42,7 +42,7 @@ impl JsonSignal {
 /// Says why a signal will not be followed, as far as its text shows that.
 pub(crate) fn check_signal(text: &str) -> Result<(), String> {
     let Some(JsonSignal { kind, data, .. }) = JsonSignal::parse(text) else {
-        return Err("it is no signal, which is {\"type\": ..., \"data\": {...}}".to_owned());
+        return Err("it is not a signal, which has the form {\"type\": ..., \"data\": {...}}".to_owned());
     };
     match Signal::parse(&kind, data.as_deref())? {
         Some(_) => Ok(()),
@@ -99,7 +99,9 @@ impl Signals {
                 Some(json) => self.push(json.id.unwrap_or(id), &json.kind, json.data.as_deref(), &mut capture.output),
                 // It only says where the topic of signals begins.
                 None if text.is_empty() => {}
-                None => capture.output.warn(format!("signal {id} is not followed: it is no JSON of type and data")),
+                None => {
+                    capture.output.warn(format!("signal {id} is ignored: it is not a JSON object with type and data"))
+                }
             }
             capture.ledger.signals.extend(next);
         }
@@ -108,7 +110,7 @@ impl Signals {
     fn push(&mut self, id: String, kind: &str, data: Option<&str>, output: &mut Output) {
         match Signal::parse(kind, data) {
             Ok(signal) => self.queue.extend(signal.map(|signal| (id, signal))),
-            Err(reason) => output.warn(format!("signal {id} ({kind}) is not followed: {reason}")),
+            Err(reason) => output.warn(format!("signal {id} ({kind}) is ignored: {reason}")),
         }
     }
 
@@ -147,7 +149,7 @@ impl Signals {
         match (resolve(&id, request, &names, room, &mut capture.output), method) {
             (Ok(asked), Method::InChunks) => tables.ask_in_chunks(asked),
             (Ok(asked), Method::Whole) => tables.ask_whole(asked),
-            (Err(reason), _) => capture.output.warn(format!("signal {id} is not followed: {reason}")),
+            (Err(reason), _) => capture.output.warn(format!("signal {id} is ignored: {reason}")),
         }
     }
 }
@@ -182,7 +184,7 @@ fn resolve(
     }
     let mut unused = conditions.iter().filter(|(.., used)| !used).map(|(_, condition, _)| &condition.table);
     match unused.find(|table| !unknown.contains(table)) {
-        Some(table) => Err(format!("its condition for {table} fits none of the data-collections")),
+        Some(table) => Err(format!("its condition for {table} matches none of the data-collections")),
         None => Ok(room.tables()),
     }
 }
@@ -199,6 +201,6 @@ mod tests {
         let keyed = of("execute-snapshot", r#"{"data-collections": ["public.t"], "surrogate-key": "id"}"#);
         assert!(keyed.unwrap_err().contains("message.key.columns"));
         assert!(of("dance", "{}").unwrap_err().contains("dance"));
-        assert!(check_signal("{").unwrap_err().contains("no signal"));
+        assert!(check_signal("{").unwrap_err().contains("not a signal"));
     }
 }

@@ -330,7 +330,7 @@ impl Start {
             return Err(error);
         }
         Err(Error::Gap(format!(
-            "{error}: changes behind {} are missing. Set snapshot.mode=when_needed to read the tables anew, and \
+            "{error}: changes after {} are missing. Set snapshot.mode=when_needed to take a new snapshot, and \
              max_slot_wal_keep_size on the server so that it does not happen again",
             Lsn(self.capture.ledger.resume().from)
         )))

@@ -80,7 +80,7 @@ pub(crate) fn course(
         }
         Verdict::Continue => Ok(StartPlan::Resume),
         Verdict::LeaveOut(to, text) => {
-            let warning = format!("{text}; they are left out, as offset.mismatch.strategy says");
+            let warning = format!("{text}; they are skipped, as offset.mismatch.strategy says");
             Ok(StartPlan::SkipGap { to, warning })
         }
         Verdict::Gap { remake, .. } if mends => {

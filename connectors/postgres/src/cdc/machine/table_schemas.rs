@@ -198,8 +198,8 @@ impl TableSchemas {
         let list: Vec<_> = counted.map(ToString::to_string).collect();
         let add = config.accepted.iter().flatten().map(String::as_str).chain([print.as_str()]);
         Some(format!(
-            "table {} has changed: {}. None of its rows was handed out since, as schema.change.policy={} says. Accept it by \
-             schema.change.accepted={}, or all changes by schema.change.policy=evolve",
+            "table {} has changed: {}. None of its rows has been emitted since, as schema.change.policy={} says. \
+             Accept it with schema.change.accepted={}, or all changes with schema.change.policy=evolve",
             after.table(),
             list.join("; "),
             config.policy.name(),

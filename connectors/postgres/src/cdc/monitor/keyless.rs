@@ -28,9 +28,9 @@ pub(super) async fn report(settings: &Settings, sql: &Sql, now: &Published) -> R
 
 fn text(table: &TableId, publication: &str) -> String {
     format!(
-        "PostgreSQL refuses every UPDATE and DELETE on table {table}: the table is in publication {publication} and has \
-         neither a primary key nor another replica identity. Unless rows are only ever inserted, run as its owner: ALTER \
-         TABLE {} REPLICA IDENTITY FULL;",
+        "PostgreSQL rejects every UPDATE and DELETE on table {table}: the table is in publication {publication} \
+         and has neither a primary key nor another replica identity. Unless rows are only ever inserted, run as \
+         its owner: ALTER TABLE {} REPLICA IDENTITY FULL;",
         table.quoted()
     )
 }

@@ -54,6 +54,6 @@ impl Liveness {
         if self.last_query.elapsed() < PING_AFTER {
             return Ok(());
         }
-        self.watched(sql.execute("the server does not answer", "SELECT 1")).await
+        self.watched(sql.execute("the server does not respond", "SELECT 1")).await
     }
 }

@@ -33,15 +33,15 @@ impl Locks {
             patience.as_millis()
         );
         let mut now = HashSet::new();
-        for row in sql.rows("locks can't be looked at", &query).await? {
+        for row in sql.rows("locks can't be inspected", &query).await? {
             let (Some(schema), Some(table), Some(holders)) = (row.get(0), row.get(1), row.get(2)) else { continue };
             if !filters.table(schema, table) {
                 continue;
             }
             let text = format!(
-                "table {schema}.{table} is locked by another session (process {holders}), and what is to be read of it waits \
-                 for more than {} ms already: it goes on once that session ends its transaction; pg_stat_activity tells what \
-                 that is",
+                "table {schema}.{table} is locked by another session (process {holders}), and reading it has been \
+                 waiting for more than {} ms: it resumes once that session ends its transaction; see \
+                 pg_stat_activity for that session",
                 patience.as_millis()
             );
             if !self.warned.contains(&text) && now.insert(text.clone()) {

@@ -117,8 +117,9 @@ impl NewTables {
                     room -= 1;
                     self.refused.remove(oid);
                     settings.context.warn(&format!(
-                        "table {id} is new and was added to publication {}: its rows come from now on. Those before are read \
-                         by a signal: execute-snapshot with data-collections [\"{id}\"]",
+                        "table {id} is new and was added to publication {}: its changes are captured from now on. \
+                         To read its existing rows, send a signal: execute-snapshot with data-collections \
+                         [\"{id}\"]",
                         self.publication.name()
                     ));
                 }
@@ -128,8 +129,9 @@ impl NewTables {
                 }
                 Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
                     let adding = self.publication.adding(id);
-                    let text =
-                        format!("table {id} is new and its rows do not come: {error}. Run as its owner: {adding};");
+                    let text = format!(
+                        "table {id} is new and its rows are not captured: {error}. Run as its owner: {adding};"
+                    );
                     self.refuse(settings, *oid, text, owner, is_streamed);
                 }
                 Err(error) => return Err(error),
@@ -141,9 +143,10 @@ impl NewTables {
     /// The warning about a table whose users could not change its rows once it is published.
     fn unidentified(&self, id: &TableId) -> String {
         format!(
-            "table {id} is not in publication {}, and its rows do not come: it has neither a primary key nor another replica \
-             identity, so that the server would refuse every UPDATE and DELETE on it. Run as its owner: ALTER TABLE {} REPLICA \
-             IDENTITY FULL; it is added then. Where its rows are only ever inserted, run: {};",
+            "table {id} is not in publication {}, and its rows are not captured: it has neither a primary key nor \
+             another replica identity, so that the server would reject every UPDATE and DELETE on it. Run as its \
+             owner: ALTER TABLE {} REPLICA IDENTITY FULL; it is added then. Where its rows are only ever inserted, \
+             run: {};",
             self.publication.name(),
             id.quoted(),
             self.publication.adding(id)

@@ -104,7 +104,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                 }
                 Err(error) => {
                     // The reader reports a server that is away. The monitor only tries again.
-                    tracing::debug!(%error, "the slot can't be looked at");
+                    tracing::debug!(%error, "the slot can't be inspected");
                     session = None;
                 }
             }
@@ -113,7 +113,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                     Ok(None) => {}
                     Ok(Some(gap)) => return gap,
                     Err(error) => {
-                        tracing::debug!(%error, "the publication can't be looked at");
+                        tracing::debug!(%error, "the publication can't be inspected");
                         session = None;
                     }
                 }
@@ -178,8 +178,8 @@ impl Tables {
             match change {
                 Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
                 Change::Renamed(table, name) => settings.context.warn(&format!(
-                    "captured table {table} is {name} now, which table.include.list and its like do not choose: its \
-                     changes do not come from then on"
+                    "captured table {table} is {name} now, which table.include.list and the related keys do not \
+                     select: its changes are no longer captured"
                 )),
                 Change::Gap(error) => return Ok(Some(error)),
             }
@@ -216,12 +216,13 @@ fn ended(text: &str, policy: RetainedPolicy) -> Error {
     if policy == RetainedPolicy::Drop {
         return Error::Gap(format!(
             "{text}, and did not follow: it was dropped, as slot.retained.policy says. Set snapshot.mode=when_needed and \
-             restart the task to read the tables anew"
+             restart the task to take a new snapshot"
         ));
     }
     Error::Gap(format!(
-        "{text}, and does not follow: the task stopped, as slot.retained.policy says, and nothing is missing yet. See why \
-         the records are not taken, then restart the task; or drop the slot to free the server's disk"
+        "{text}, and does not follow: the task stopped, as slot.retained.policy says, and nothing is missing yet. \
+         Find out why the records are not being written, then restart the task; or drop the slot to free the \
+         server's disk"
     ))
 }
 

@@ -211,7 +211,7 @@ fn the_offset_does_not_pass_a_bad_row_that_the_queue_has_not() {
         sink.context.tolerate_errors();
         sink.context.lose_reports(true);
         let error = sink.put(&[row(0, 0, "a"), bad]).unwrap_err();
-        assert!(error.message.contains("the dead letter queue refuses"), "{error}");
+        assert!(error.message.contains("the dead letter queue rejects"), "{error}");
         assert_eq!(rows(&server), "");
         assert!(stored(&server).starts_with("t0:0/"), "{}", stored(&server));
         // Nor by the offsets of records that came to nothing.

@@ -77,5 +77,5 @@ fn a_snapshot_that_the_server_refuses_is_given_up_for_good() {
     assert!(world.settle().is_empty());
     world.restart_with(&[NO_DATA]);
     world.server.run(A, [put(1, 1)]);
-    assert_eq!((world.settle(), world.warned("is given up")), (vec!["u a 1=1".to_owned()], 1));
+    assert_eq!((world.settle(), world.warned("is aborted")), (vec!["u a 1=1".to_owned()], 1));
 }

@@ -112,7 +112,7 @@ fn what_cannot_be_read_is_left_out_and_the_next_table_is_read() {
     world.server.signal("execute-snapshot", &with_condition("public.a", "nonsense"));
     assert_eq!(world.take(1), ["r b 1=0"]);
     assert_eq!((world.state("keyless"), world.state("a")), (TableState::LeftOut, TableState::LeftOut));
-    assert_eq!((world.warned("have no order"), world.warned("public.a is given up")), (1, 1));
+    assert_eq!((world.warned("can't be read in order"), world.warned("public.a is aborted")), (1, 1));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_condition_finds_its_table_by_a_pattern_or_refuses_the_signal() {
 fn a_signal_that_no_offset_has_room_for_is_refused() {
     let mut world = World::streaming(&[], 1);
     world.server.signal("execute-snapshot", &with_condition("public.a", &"x".repeat(600 << 10)));
-    assert_eq!((world.settle().len(), world.warned("signal s is not followed: more than")), (0, 1));
+    assert_eq!((world.settle().len(), world.warned("signal s is ignored: more than")), (0, 1));
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn a_slot_that_is_gone_fails_the_task_unless_the_user_accepts_the_gap_or_has_it_
     let error = with_gap(&[NO_DATA]).step().unwrap_err();
     assert!(matches!(&error, Error::Gap(text) if text.contains("is gone") && text.contains("when_needed")), "{error}");
     let mut world = with_gap(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")]);
-    assert_eq!((world.settle().len(), world.warned("left out")), (0, 1));
+    assert_eq!((world.settle().len(), world.warned("are skipped")), (0, 1));
     world.server.run(A, [put(3, 0)]);
     assert_eq!(world.settle(), ["c a 3=0"]);
     assert_eq!(with_gap(&[("snapshot.mode", "when_needed")]).settle(), ["r a 1=0", "r a 2=0"]);

@@ -90,5 +90,5 @@ fn an_accepted_gap_at_the_stored_position_repeats_no_row_of_a_half_sent_transact
     world.take(1);
     world.restart_with(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")]);
     world.setup.unpublished.push("public.b".to_owned());
-    assert_eq!((world.settle(), world.warned("are left out")), (vec!["c a 2=0".to_owned()], 1));
+    assert_eq!((world.settle(), world.warned("are skipped")), (vec!["c a 2=0".to_owned()], 1));
 }
