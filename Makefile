@@ -48,7 +48,7 @@ test: ## everything CI runs: linters, Rust tests, packages, foreign clients agai
 	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15 --numprocesses 2 --dist loadfile
 	@$(PART) --end
 
-test-long: ## more seeds, more kill -9 rounds, a second S3 server, and the public Rust API against the last release
+test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Rust API, and a soak test (LEVADA_SOAK_SECONDS, 3600)
 	@scripts/setup-test-tools.sh long
 	scripts/check-api.sh
 	$(RELEASE)
@@ -78,7 +78,7 @@ bench: ## speed and memory, side by side with Apache Kafka and Connect
 	$(RELEASE) -p levada-streams-bench
 	@target/test-venv/bin/python bench/run.py $(ARGS)
 
-package: ## a Debian package and a tar archive in target/package, with OpenSSL compiled in
+package: ## a Debian package, a tar archive and their checksums in target/package, with OpenSSL compiled in
 	@scripts/setup-test-tools.sh package
 	$(RELEASE) --features vendored-openssl
 	@scripts/package.sh

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make package: a Debian package and a tar archive of target/release/levada, in target/package.
-# Both hold the same tree: /usr/bin/levada, /etc/levada/levada.toml, /var/lib/levada, the service and the completions.
+# Both hold the same tree: /usr/bin/levada, /etc/levada/levada.toml, /var/lib/levada, the service, the completions and connector.h.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 BINARY=${LEVADA_BIN:-target/release/levada}
@@ -13,11 +13,13 @@ rm -rf "$OUT"
 install -D -m 755 "$BINARY" "$TREE/usr/bin/levada"
 install -D -m 644 deploy/debian/levada.toml "$TREE/etc/levada/levada.toml"
 install -D -m 644 deploy/debian/levada.service "$TREE/usr/lib/systemd/system/levada.service"
+install -D -m 644 connector-api/connector.h "$TREE/usr/include/levada/connector.h"
 install -d -m 750 "$TREE/var/lib/levada"
 install -d "$TREE/usr/share/doc/levada"
 # The manual and the files that it links to, laid out as in the repository so that the links work.
 {
-  find README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md ARCHITECTURE.md LICENSE Dockerfile openapi.yaml docs examples streams/examples -type f
+  find README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md ARCHITECTURE.md LICENSE Dockerfile docker-compose.yml openapi.yaml -type f
+  find docs examples streams/examples deploy -type f -not -path 'deploy/debian/*'
   find connectors bench -name README.md
 } | while read -r file; do install -D -m 644 "$file" "$TREE/usr/share/doc/levada/$file"; done
 install -m 644 LICENSE "$TREE/usr/share/doc/levada/copyright"
@@ -29,11 +31,14 @@ complete bash usr/share/bash-completion/completions/levada
 complete zsh usr/share/zsh/vendor-completions/_levada
 complete fish usr/share/fish/vendor_completions.d/levada.fish
 
+checksums() { (cd "$OUT" && sha256sum -- "$@" >SHA256SUMS); echo "$OUT/SHA256SUMS"; }
+
 tar -czf "$TREE.tar.gz" --owner=0 --group=0 -C "$OUT" "$(basename "$TREE")"
 echo "$TREE.tar.gz"
 
 if ! command -v dpkg-deb >/dev/null; then
   echo "package: no dpkg-deb here, so no Debian package" >&2
+  checksums "${TREE##*/}.tar.gz"
   exit 0
 fi
 # The newest version of the C library that the binary names.
@@ -61,3 +66,4 @@ DEB=$OUT/levada_${VERSION}_$ARCHITECTURE.deb
 dpkg-deb --root-owner-group -Zxz --build "$TREE" "$DEB" >/dev/null
 rm -r "$TREE/DEBIAN"
 echo "$DEB"
+checksums "${TREE##*/}.tar.gz" "${DEB##*/}"

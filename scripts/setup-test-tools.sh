@@ -5,9 +5,9 @@
 #   scripts/setup-test-tools.sh check CRATE  ... and nextest, and the servers that the tests of CRATE start
 #   scripts/setup-test-tools.sh lint     ... and cargo-deny, ruff, mypy, ESLint
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
-#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python; Chromium for the web page
+#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python; Chromium, MariaDB, Prometheus, Helm
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
-#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS and cargo-semver-checks for `make test-long`
+#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL and cargo-semver-checks for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -85,7 +85,15 @@ want_venv() {
   python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || WANT+=(python3-venv)
 }
 
+# The -core packages have the programs and no service.
+want_sql() {
+  have mariadbd || [ -x /usr/sbin/mariadbd ] || WANT+=(mariadb-server-core)
+  want mariadb mariadb-client-core
+  want sqlite3 sqlite3
+}
+
 want_test() {
+  want_sql
   want_venv
   want_postgres
   want kcat kcat
@@ -208,12 +216,12 @@ P
   stamped postgres18
 }
 
-# PostGIS for the distribution's PostgreSQL, where it has the package; without it the test of it is passed over.
+# PostGIS for the distribution's PostgreSQL, where it has the package; without it the test of it is skipped.
 setup_postgis() {
   ls /usr/share/postgresql/*/extension/postgis.control >/dev/null 2>&1 && return
   local version; version=$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' 2>/dev/null | sort -n | tail -1)
   apt-cache show "postgresql-$version-postgis-3" >/dev/null 2>&1 || return 0
-  (WANT=("postgresql-$version-postgis-3"); apt_install) || say "no PostGIS: its test is passed over"
+  (WANT=("postgresql-$version-postgis-3"); apt_install) || say "no PostGIS: its test is skipped"
 }
 
 # What `make bench` runs beside the PostgreSQL connectors: Debezium's, each a plugin of its own.
@@ -254,6 +262,41 @@ setup_apicurio() {
   stamped apicurio
 }
 
+# Debian's Prometheus, unpacked rather than installed: its package would start a service.
+setup_prometheus() {
+  have prometheus && have promtool && return
+  local dir=$TOOLS/prometheus packages=(prometheus)
+  [ -x "$dir/usr/bin/promtool" ] && return
+  have apt-get || { say "no Prometheus: put prometheus and promtool on the PATH, and run again"; exit 3; }
+  say "Prometheus into target/test-tools/prometheus"
+  mkdir -p "$dir"
+  apt-cache show prometheus 2>/dev/null | grep '^Filename' >/dev/null || apt-get update -qq
+  # A package of its own since Debian 13.
+  ! apt-cache show promtool 2>/dev/null | grep '^Filename' >/dev/null || packages+=(promtool)
+  (cd "$dir" && apt-get download -qq "${packages[@]}" 2>"$TOOLS/apt.log") || { tail -20 "$TOOLS/apt.log" >&2; exit 3; }
+  for package in "$dir"/*.deb; do dpkg-deb -x "$package" "$dir"; rm "$package"; done
+  mkdir -p "$TOOLS/rust/bin"
+  ln -sf ../../prometheus/usr/bin/{prometheus,promtool} "$TOOLS/rust/bin"
+}
+
+# Debian has no package of Helm. Without micromamba, Go builds it.
+setup_helm() {
+  local dir=$TOOLS/helm go=go
+  [ -x "$dir/bin/helm" ] && return
+  if have helm; then mkdir -p "$dir/bin"; ln -sf "$(command -v helm)" "$dir/bin/helm"; return; fi
+  say "Helm into target/test-tools/helm"
+  have micromamba && micromamba create -y -q -p "$dir" -c conda-forge kubernetes-helm=4.2 >/dev/null && return
+  have go || go=/usr/local/go/bin/go
+  GOBIN=$dir/bin $go install helm.sh/helm/v3/cmd/helm@v3.12.3
+}
+
+# For the long tests of the SQL connectors, which skip MySQL if it is missing.
+setup_mysql() {
+  [ -x "$TOOLS/mysql/bin/mysqld" ] && return
+  say "MySQL from conda-forge into target/test-tools/mysql"
+  { have micromamba && micromamba create -y -q -p "$TOOLS/mysql" -c conda-forge mysql-server >/dev/null; } || say "no MySQL: its tests are skipped"
+}
+
 # The second S3 server of the long tests. Debian has no package of it.
 setup_seaweedfs() {
   local dir=$TOOLS/seaweedfs
@@ -267,12 +310,13 @@ setup_seaweedfs() {
 setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
   setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams
+  setup_prometheus; setup_helm
 }
 
 setup_check() { # setup_check CRATE
   case $1 in
     # Their tests start real servers and clients.
-    levada | levada-connector-postgres | levada-connector-s3 | levada-connector-http | levada-connector-file*) setup_test ;;
+    levada | levada-connector-postgres | levada-connector-s3 | levada-connector-sql | levada-connector-http | levada-connector-file*) setup_test ;;
     levada-bus) want_build; apt_install; check_cargo; setup_nextest ;;
     *) want_compilers; want make make; apt_install; check_cargo; setup_nextest ;;
   esac
@@ -285,7 +329,7 @@ case "${1:-test}" in
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) setup_test; setup_apicurio; setup_seaweedfs; cargo_tool cargo-semver-checks 0.51.0 ;;
+  long) want wget wget; setup_test; setup_apicurio; setup_seaweedfs; setup_mysql; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
   *) say "unknown: $1 (build, package, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac

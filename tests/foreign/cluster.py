@@ -29,6 +29,16 @@ class Cluster:
             cluster.add(number, ["--join", cluster.nodes[1].bootstrap])
         return cluster
 
+    @classmethod
+    def of_identical(cls, directory, settings=(), options=()):
+        """Three nodes that found a cluster together, not started yet. Their node ids will differ from their numbers."""
+        cluster = cls(directory)
+        for number in (1, 2, 3):
+            cluster.nodes[number] = levada.Daemon(directory / f"node-{number}", ["group.initial.rebalance.delay.ms=0", *settings])
+        for node in cluster.nodes.values():
+            node.options = ["--join", cluster.bootstrap, "--initial-nodes", "3", *options]
+        return cluster
+
     def add(self, number, options):
         node = levada.Daemon(self.directory / f"node-{number}", ["group.initial.rebalance.delay.ms=0"], options=options)
         self.nodes[number] = node
@@ -100,7 +110,7 @@ class Cluster:
         others = next(node for other, node in self.nodes.items() if other != number)
         def is_away():
             status = self.status(others)
-            return status and {node["id"]: node["state"] for node in status["nodes"]}[number] == "away"
+            return status and {node["address"]: node["state"] for node in status["nodes"]}[self.nodes[number].bootstrap] == "away"
         levada.wait_for(is_away, 60, lambda: f"node {number} is missed\n{self.logs()}")
         return lambda: process.send_signal(signal.SIGCONT)
 

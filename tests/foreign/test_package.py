@@ -1,4 +1,5 @@
 """What `make package` makes, unpacked away from the checkout: the main job runs from it, and the service and completions are sound."""
+import hashlib
 import os
 import pathlib
 import re
@@ -56,6 +57,7 @@ def test_a_file_goes_through_a_topic_into_a_file(tree, tmp_path):
 
 def test_its_parts_are_in_their_places(tree):
     assert (tree / "var/lib/levada").is_dir()
+    assert (tree / "usr/include/levada/connector.h").read_text() == (levada.ROOT / "connector-api/connector.h").read_text()
     for shell, file in {"bash": "usr/share/bash-completion/completions/levada", "zsh": "usr/share/zsh/vendor-completions/_levada",
                         "fish": "usr/share/fish/vendor_completions.d/levada.fish"}.items():
         script = (tree / file).read_text()
@@ -78,6 +80,12 @@ def test_the_links_of_the_readme_and_the_configuration_lead_to_packaged_files(tr
     links += re.findall(r"/usr/share/doc/levada/(\S+\.md)", (tree / "etc/levada/levada.toml").read_text())
     assert "connectors/file/README.md" in links
     assert [link for link in links if not (manual / link).exists()] == []
+
+
+def test_checksums_cover_every_package():
+    listed = dict(reversed(line.split()) for line in (PACKAGES / "SHA256SUMS").read_text().splitlines())
+    files = [file for file in PACKAGES.glob("levada*") if file.is_file()]
+    assert files and listed == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
 
 
 def test_the_scripts_of_the_debian_package_are_sound(tmp_path):

@@ -248,7 +248,7 @@ async fn fence_the_gone(
     if gone.is_empty() {
         return Ok(());
     }
-    tracing::warn!(nodes = ?gone.keys().collect::<Vec<_>>(), "nodes are gone; others lead in their place");
+    tracing::warn!(nodes = ?gone.keys().collect::<Vec<_>>(), "nodes are offline; electing new leaders for their partitions");
     let decide = |image: &MetadataImage| {
         // A node that has started anew meanwhile is another one, and one may have been heard from.
         let same = |id: &i32, epoch: i64| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
@@ -276,7 +276,7 @@ async fn tend_members(
         }
         None => return Ok(()),
         Some(MemberChange::Voters(voters)) => {
-            tracing::info!(?voters, "other members vote on the metadata");
+            tracing::info!(?voters, "changing the voters of the metadata quorum");
             raft.set_voters(voters).await
         }
         Some(MemberChange::Remove(former)) => raft.remove_observers(former).await,

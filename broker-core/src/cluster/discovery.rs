@@ -43,7 +43,7 @@ impl Cluster {
     /// Responds to the announcement of another node.
     pub(super) fn answer_announcement(&self, other: &Announcement) -> NodeAnswer {
         let Some((node, raft)) = self.quorum.raft().and_then(|raft| Some((self.announcement(&raft)?, raft))) else {
-            return NodeAnswer::refused("this node is in no cluster");
+            return NodeAnswer::refused("this node is not in a cluster");
         };
         self.redirect(&raft, other);
         NodeAnswer::Announced { node, others: self.links.addresses().into_values().collect() }

@@ -31,7 +31,7 @@ pub struct CommittedHistory {
 impl Cluster {
     pub(super) fn committed_history(&self) -> NodeAnswer {
         let Some(raft) = self.quorum.raft().filter(|raft| raft.failure().is_none()) else {
-            return NodeAnswer::not_now("this node takes no part in the consensus");
+            return NodeAnswer::not_now("this node is not in the metadata quorum");
         };
         NodeAnswer::CommittedHistory(CommittedHistory {
             history: raft.committed_history(),

@@ -78,7 +78,7 @@ impl Cluster {
         }
         // Nobody else can be the controller yet.
         self.lease.confirm(self.env.clock.now());
-        tracing::info!(cluster_id = %image.cluster_id, "this node is the first of a cluster now");
+        tracing::info!(cluster_id = %image.cluster_id, "this node has founded a cluster");
         Ok(raft)
     }
 }

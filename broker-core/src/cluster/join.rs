@@ -47,7 +47,7 @@ pub enum JoinError {
     )]
     NoSecret,
     /// No answer.
-    #[error("no cluster answers at {address}: {cause}")]
+    #[error("no cluster responds at {address}: {cause}")]
     Unreachable {
         /// Where it was looked for.
         address: String,
@@ -77,7 +77,7 @@ pub enum JoinError {
         cause: String,
     },
     /// The cluster does not let it in.
-    #[error("the cluster at {address} refuses this node: {reason}")]
+    #[error("the cluster at {address} rejects this node: {reason}")]
     Refused {
         /// Where it was asked.
         address: String,
@@ -111,7 +111,7 @@ pub(crate) async fn join(
         listeners: advertised.iter().map(Listener::from).collect(),
     };
     let (place, told, generation) = ask(env, links, address, || NodeRequest::Join(newcomer.clone()), joined).await?;
-    tracing::info!(cluster_id = place.cluster_id, node = place.broker_id, "this node has a place in the cluster");
+    tracing::info!(cluster_id = place.cluster_id, node = place.broker_id, "this node has joined the cluster");
     let identity = Identity::new(place, Some(host)).in_generation(generation);
     Identity::clear(env, &config.log_dir).await?;
     env.disk.create_dir_all(&config.log_dir).map_err(JoinError::Secret)?;
@@ -220,11 +220,11 @@ async fn ask<T>(
         let cause = match links.ask(address, request(), QUESTION).await {
             Ok(NodeAnswer::Refused { reason, passing: false }) => return Err(refused(reason)),
             Ok(NodeAnswer::Refused { reason, passing: true }) => reason,
-            Ok(answer) => return pick(answer).ok_or_else(|| refused("it answered with something else".to_owned())),
+            Ok(answer) => return pick(answer).ok_or_else(|| refused("it sent an unexpected response".to_owned())),
             Err(error) if links.has_login() => error.cause,
             // Only a listener without logins lets strangers ask, and only from its own machine.
             Err(error) => format!(
-                "{}; a listener that asks for logins needs the cluster's join secret, node.join.secret: `levada cluster secret` prints it",
+                "{}; a listener with authentication needs the cluster's join secret, node.join.secret: `levada cluster secret` prints it",
                 error.cause
             ),
         };
@@ -236,7 +236,7 @@ async fn wait(env: &Env, end: Instant, address: &str, cause: String) -> Result<(
     if env.clock.now() >= end {
         return Err(JoinError::Unreachable { address: address.to_owned(), cause });
     }
-    tracing::info!(address, cause, "the cluster does not let this node in yet; it is asked again");
+    tracing::info!(address, cause, "the cluster has not admitted this node yet; retrying");
     sleep(Duration::from_secs(1)).await;
     Ok(())
 }

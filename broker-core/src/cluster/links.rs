@@ -177,12 +177,12 @@ impl Links {
         let transport = self.transport(address, lane);
         let answer = match timeout(limit, transport.call(request.into())).await {
             Ok(Ok(ResponseKind::Envelope(answer))) => answer,
-            Ok(Ok(_)) => return Err(failed("it answered with something else".to_owned())),
+            Ok(Ok(_)) => return Err(failed("it sent an unexpected response".to_owned())),
             Ok(Err(error)) => {
                 self.close(address, lane, &transport);
                 return Err(failed(cause(&error)));
             }
-            Err(_) => return Err(failed(format!("no answer within {} ms", limit.as_millis()))),
+            Err(_) => return Err(failed(format!("no response within {} ms", limit.as_millis()))),
         };
         if let Some(code) = ErrorCode::from_code(answer.error_code).filter(|code| *code != ErrorCode::None) {
             return Err(failed(code.message().to_owned()));
@@ -284,7 +284,7 @@ impl Peers for Links {
             match links.ask_on(lane, &address, NodeRequest::Consensus { to, request }, limit).await? {
                 NodeAnswer::Consensus(answer) => Ok(answer),
                 NodeAnswer::Refused { reason, .. } => Err(PeerError { address, cause: reason }),
-                _ => Err(PeerError { address, cause: "it answered with something else".to_owned() }),
+                _ => Err(PeerError { address, cause: "it sent an unexpected response".to_owned() }),
             }
         })
     }

@@ -292,7 +292,7 @@ impl Cluster {
                     NodeAnswer::refused("that member is gone: this node has lost its disk since")
                 }
                 Some(raft) => NodeAnswer::Consensus(answer_peer(&raft, request).await),
-                None => NodeAnswer::refused("this node is in no cluster"),
+                None => NodeAnswer::refused("this node is not in a cluster"),
             },
             NodeRequest::Nodes => NodeAnswer::Nodes(nodes(&image)),
             NodeRequest::Status => self.current_status().await,
@@ -303,7 +303,7 @@ impl Cluster {
             NodeRequest::Poll { .. } => NodeAnswer::Occupied { admits: self.holds_lease() },
             NodeRequest::Join(newcomer) => self.admit(newcomer).await,
             NodeRequest::Watch { .. } if self.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
-                NodeAnswer::refused("this node has left the consensus, and is about to end")
+                NodeAnswer::refused("this node has left the metadata quorum, and is about to exit")
             }
             // The controller fences it then. The node cannot do so itself if its metadata log is on that disk.
             NodeRequest::Watch { .. } if self.steps_aside_for_hung_disk() => {
@@ -331,13 +331,13 @@ impl Cluster {
     /// Nodes of another cluster know this address as one of theirs. Where this start found no data, that is because it lost them.
     fn meet_foreigner(&self, theirs: &str, image: &MetadataImage) -> NodeAnswer {
         let ours = &image.cluster_id;
-        tracing::error!(ours = &**ours, theirs, "another cluster takes this node for one of its own");
+        tracing::error!(ours = &**ours, theirs, "another cluster has a node registered at this address");
         if self.startup_guard.applies() && self.quorum.raft().is_none() {
             self.startup_guard.claim();
             let text = format!(
-                "the cluster {theirs} knows this node, and the node found no data and began the cluster {ours}. To bring the node back: empty the \
+                "the cluster {theirs} knows this node, and the node found no data and created the cluster {ours}. To bring the node back: empty the \
                  data directory, and start with --join HOST:PORT of another node. If it is to be alone: `levada cluster remove ID` on another node \
-                 has that cluster forget it"
+                 removes it from that cluster"
             );
             self.misplaced.send_replace(Some(text));
         }

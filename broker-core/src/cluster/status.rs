@@ -258,21 +258,21 @@ fn advice(status: &ClusterStatus) -> Vec<String> {
     }
     if let ([only], 2) = (voters.as_slice(), status.nodes.len()) {
         advice.push(format!(
-            "Two nodes hold two copies, and can't go on without node {}: it alone votes on the metadata. Add a third node.",
+            "Two nodes hold two replicas, and cannot continue without node {}: it alone votes on the metadata. Add a third node.",
             only.id
         ));
     }
     let away = voters.iter().filter(|node| node.state == "away").count();
     if voters.len() > 1 && away > 0 && away * 2 + 2 > voters.len() {
         advice.push(
-            "No further voter may stop: the cluster would have no majority. Start the one that is away.".to_owned(),
+            "No further voter may stop: the cluster would have no majority. Start the one that is offline.".to_owned(),
         );
     }
     for node in status.nodes.iter().filter(|node| node.draining && node.replicas == 0) {
         let id = node.id;
         advice.push(match node.state.as_str() {
-            "away" => format!("Node {id} is empty and has stopped: `levada cluster remove {id}` forgets it."),
-            _ => format!("Node {id} is empty: stop it, then `levada cluster remove {id}` forgets it."),
+            "away" => format!("Node {id} is empty and has stopped: run `levada cluster remove {id}`."),
+            _ => format!("Node {id} is empty: stop it, then run `levada cluster remove {id}`."),
         });
     }
     advice

@@ -70,7 +70,7 @@ fn give_back_now_and_then() {
 }
 
 async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags) -> Result<(), CliError> {
-    let no_signals = |cause| CliError::environment(format!("signals could not be taken over: {cause}"));
+    let no_signals = |cause| CliError::environment(format!("cannot install signal handlers: {cause}"));
     let mut signals = StopSignal::install().map_err(no_signals)?;
     let mut hang_up = HangUp::install().map_err(no_signals)?;
     let limit = settings.get(keys::node::SHUTDOWN_TIMEOUT_MS);
@@ -78,7 +78,7 @@ async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags) ->
         node = Node::start(env, settings.clone(), logs.clone()) => node.map_err(cli_error)?,
         // Nothing has been promised to anyone yet.
         name = signals.recv() => {
-            tracing::info!("{name} during the start: ending");
+            tracing::info!("{name} during startup: exiting");
             return Ok(());
         }
     };
@@ -98,16 +98,16 @@ async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags) ->
             }
         }
     };
-    tracing::info!("{name}: stopping in order; a second signal hurries");
+    tracing::info!("{name}: shutting down gracefully; a second signal exits at once");
     tokio::select! {
         () = node.stop() => {
             tracing::info!("stopped");
             Ok(())
         }
-        name = signals.recv() => Err(CliError::runtime(format!("{name} again: ended without an orderly stop"))),
+        name = signals.recv() => Err(CliError::runtime(format!("{name} again: exited without a graceful shutdown"))),
         () = time::sleep(limit) => {
             let limit = limit.as_millis();
-            Err(CliError::runtime(format!("the orderly stop took longer than node.shutdown.timeout.ms={limit}")))
+            Err(CliError::runtime(format!("the graceful shutdown took longer than node.shutdown.timeout.ms={limit}")))
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, String> {
 }
 
 fn describe(text: &str, error: &toml::de::Error) -> String {
-    let message = error.message().lines().next().unwrap_or("no TOML").to_owned();
+    let message = error.message().lines().next().unwrap_or("invalid TOML").to_owned();
     let Some(start) = error.span().map(|span| span.start) else { return message };
     let before = text.get(..start).unwrap_or(text);
     let line = before.matches('\n').count() + 1;

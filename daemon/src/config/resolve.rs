@@ -207,9 +207,8 @@ impl<'a> Resolver<'a> {
         let key = keys::worker::REST_EXTENSION_CLASSES;
         if let Some(value) = self.settings.get(key).filter(|value| *value != BASIC_AUTH) {
             let source = self.settings.source(key);
-            let reason = format!(
-                "can't be kept: the only extension there is is {BASIC_AUTH}. Leave the key empty to run without one"
-            );
+            let reason =
+                format!("is not supported: the only extension is {BASIC_AUTH}. Leave the key empty to run without one");
             self.errors.push(wrong(key.table, key.name, value, &source, &reason));
         }
     }
@@ -217,8 +216,8 @@ impl<'a> Resolver<'a> {
     /// Files of larger clusters ask for more replicas than one node has. That is refused at each use, as Kafka does.
     fn judge_replicas(&mut self) {
         let uses = [
-            (keys::broker::DEFAULT_REPLICATION_FACTOR, "topics that name no factor can't be made"),
-            (keys::broker::MIN_INSYNC_REPLICAS, "records sent with acks=all are refused"),
+            (keys::broker::DEFAULT_REPLICATION_FACTOR, "topics without a replication factor cannot be created"),
+            (keys::broker::MIN_INSYNC_REPLICAS, "records sent with acks=all are rejected"),
         ];
         for (key, refused) in uses {
             let value = self.settings.get(key);

@@ -134,7 +134,7 @@ async fn first_answer(cluster: &Cluster, addresses: &str) -> Result<MetadataResp
         match call(cluster, request, START_PATIENCE).await {
             Ok(answer) => return Ok(answer),
             Err(error) if error.is_retriable() && Instant::now() < deadline => {
-                tracing::warn!(%error, "no broker of worker.bootstrap.servers answers, will try again");
+                tracing::warn!(%error, "no broker of worker.bootstrap.servers responds; retrying");
                 time::sleep(RETRY).await;
             }
             Err(error) => {

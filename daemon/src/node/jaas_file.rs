@@ -21,7 +21,7 @@ fn users_file(text: &str) -> Result<String, String> {
         text.lines().filter(|line| !line.trim_start().starts_with("//")).flat_map(|line| [line, "\n"]).collect();
     let (_, rest) = without_comments.split_once(SECTION).ok_or_else(|| format!("it has no section {SECTION}"))?;
     let inside = rest.trim_start().strip_prefix('{').and_then(|rest| rest.split_once("};"));
-    let (inside, _) = inside.ok_or_else(|| format!("the section {SECTION} must stand in {{ }};"))?;
+    let (inside, _) = inside.ok_or_else(|| format!("the section {SECTION} must be enclosed in {{ }};"))?;
     let mut entry = parse_jaas(inside).map_err(|cause| format!("section {SECTION}: {cause}"))?;
     if entry.class != "PropertyFileLoginModule" {
         return Err(format!("section {SECTION} has {}; only PropertyFileLoginModule is available", entry.class));

@@ -259,7 +259,7 @@ async fn start_broker(
     let require_data = settings.get(keys::node::REQUIRE_DATA);
     if !require_data {
         data_dir::create(&log_dir).map_err(|cause| {
-            environment(&format!("the data directory {} can't be made", data_dir.display()), &cause)
+            environment(&format!("the data directory {} cannot be created", data_dir.display()), &cause)
         })?;
     }
     data_dir::warn_if_open(&log_dir);

@@ -60,7 +60,7 @@ fn start_anew(known: &[PathBuf], hangs: &Hangs) -> NodeError {
     let names: Option<Vec<&str>> = known.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
     let Some(names) = names else { return NodeError::Environment(format!("{hangs}; {mend}")) };
     let cause = levada_env::process::start_anew(["--set".to_owned(), format!("worker.{HANGS}={}", names.join(","))]);
-    NodeError::Environment(format!("{hangs}, and the process could not start anew without it: {cause}; {mend}"))
+    NodeError::Environment(format!("{hangs}, and the process could not restart without it: {cause}; {mend}"))
 }
 
 fn libraries(disk: &dyn Disk, directories: &[PathBuf], timeout: Duration) -> Vec<Scanned> {
@@ -83,7 +83,7 @@ fn tell(registry: &Registry) {
         tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
     }
     for refused in registry.refused() {
-        tracing::warn!(path = %refused.path.display(), reason = refused.reason, "no plugin");
+        tracing::warn!(path = %refused.path.display(), reason = refused.reason, "skipped a library that is not a plugin");
     }
 }
 

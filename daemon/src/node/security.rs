@@ -100,14 +100,14 @@ pub(super) fn open_listeners(config: &BrokerConfig, rest: &[&RestAddress], has_u
     let mut words: Vec<String> = open
         .map(|listener| {
             format!(
-                "{listener} can be reached from other machines and asks for no login: whoever reaches it may read and write everything. Use a listener \
+                "{listener} can be reached from other machines and has no authentication: anyone who reaches it can read and write everything. Use a listener \
                  SASL_SSL://HOST:PORT with broker.sasl.enabled.mechanisms and broker.ssl.keystore.location"
             )
         })
         .collect();
     for address in rest.iter().filter(|address| !has_users && !address.socket.ip().is_loopback()) {
         words.push(format!(
-            "{}://{} can be reached from other machines and asks for no login: whoever reaches it may change connectors and schemas. Set \
+            "{}://{} can be reached from other machines and has no authentication: anyone who reaches it can change connectors and schemas. Set \
              worker.rest.users.file",
             address.scheme(),
             address.socket
@@ -129,7 +129,7 @@ pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Opt
         return Ok(None);
     }
     super::data_dir::create(&log_dir).map_err(|cause| {
-        super::environment(&format!("the data directory {} can't be made", log_dir.display()), &cause)
+        super::environment(&format!("the data directory {} cannot be created", log_dir.display()), &cause)
     })?;
     let mut given = settings.given(Table::Broker);
     given.retain(|key, _| !OF_LISTENERS.iter().any(|begin| key.starts_with(begin)));

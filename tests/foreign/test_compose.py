@@ -1,0 +1,92 @@
+"""The Compose files: their commands, environment, files and health checks work as real processes (see containers.py)."""
+import pathlib
+import shutil
+import tempfile
+
+import boto3
+import pytest
+
+import compose
+import levada
+from containers import Network
+from lake import Lake
+from steady_client import SteadyClient
+
+CLUSTER, VARIABLES = "deploy/compose/cluster.yml", {"LEVADA_JOIN_SECRET": "0123456789abcdef0123"}
+NODES = ["levada-1", "levada-2", "levada-3"]
+
+
+@pytest.fixture
+def network(external):
+    """Not in tmp_path, which the user postgres cannot reach."""
+    if external:
+        pytest.skip("starts its own nodes")
+    directory = pathlib.Path(tempfile.mkdtemp(prefix="levada-compose-"))
+    directory.chmod(0o755)
+    made = Network(directory)
+    yield made
+    made.end()
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def check_pipeline(project, change):
+    """After `change`, the second database and the Parquet files equal the source."""
+    project.sql(change, "shop")
+    query, keys = "SELECT id, item, quantity FROM orders ORDER BY id", project["s3"].spec.environment
+    rows = project.sql(query, "shop")
+    store = boto3.client("s3", endpoint_url=f"http://{project['s3'].ip}:8333", region_name="us-east-1",
+                         aws_access_key_id=keys["AWS_ACCESS_KEY_ID"], aws_secret_access_key=keys["AWS_SECRET_ACCESS_KEY"])
+    levada.wait_for(lambda: project.sql(query, "copy", check=False) == rows, 120, project.network.logs)
+    lake = Lake(store, "lake")
+    levada.wait_for(lambda: lake.rows("id", "item", "quantity") == rows, 120, project.network.logs)
+
+
+@pytest.mark.parametrize("path", ["docker-compose.yml", CLUSTER])
+def test_mounts_exist_and_advertised_ports_are_published_on_loopback(path):
+    for name, service in compose.services(levada.ROOT / path, VARIABLES).items():
+        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", []))
+        if name.startswith("levada"):
+            (advertised,) = (value for key, value in service["environment"].items() if key.endswith("ADVERTISED_LISTENERS"))
+            inner, outer = advertised.split(",")
+            assert inner == f"INTERNAL://{name}:19092"
+            assert f"{outer.removeprefix('PLAINTEXT://')}:9092" in service["ports"]
+
+
+@pytest.mark.long
+def test_single_node_runs_the_pipeline_and_resumes_on_a_new_address(network):
+    project = compose.Project(network, "docker-compose.yml").up()
+    check_pipeline(project, "INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
+    assert project.brokers("levada:19092") == {"levada:19092"}
+    assert project.brokers("levada:9092") == {"127.0.0.1:9092"}
+    listed = project["levada"].execute("levada", "connectors")
+    assert all(name in listed.stdout for name in ("shop", "copy", "lake")), listed.stderr
+    project["levada"].stop()
+    project["bucket"].kill()
+    assert project["bucket"].start().process.wait(120) == 0, "a second `up` succeeds"
+    project["levada"].start()
+    project.wait_until_healthy("levada")
+    check_pipeline(project, "DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
+    assert "updated the connector" not in project["levada"].log_path.read_text()
+
+
+@pytest.mark.long
+def test_three_nodes_run_the_pipeline_through_a_rolling_restart(network):
+    project = compose.Project(network, CLUSTER, VARIABLES, without=["grafana"]).up()
+    check_pipeline(project, "INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
+    assert project.brokers("levada-1:19092") == {f"{name}:19092" for name in NODES}
+    with SteadyClient(network, {"bootstrap.servers": "levada-1:19092,levada-2:19092"}) as client:
+        for name in NODES:
+            client.wait_for_progress()
+            project[name].stop()
+            project[name].start()
+            project.wait_until_healthy(name)
+        client.finish()
+    check_pipeline(project, "DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
+    status = project["levada-1"].execute("levada", "cluster")
+    assert status.stdout.count("running") == 3, status.stdout + status.stderr
+
+    def prometheus(path):
+        response = project["prometheus"].get(f"/api/v1/{path}", port=9090)
+        return response.json()["data"]
+    levada.wait_for(lambda: len(prometheus('query?query=up{job="levada"}==1')["result"]) == 3, 90, lambda: prometheus("targets"))
+    assert prometheus("rules")["groups"]
