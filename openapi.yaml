@@ -4,11 +4,11 @@ info:
   version: 0.1.0
   license: {name: Apache-2.0, identifier: Apache-2.0}
   description: |
-    The REST interface of a Levada node: Kafka Connect's own paths, statuses and bodies; `/metrics` and Levada's additions under
+    The REST API of a Levada node: Kafka Connect's own paths, statuses and bodies; `/metrics` and Levada's additions under
     `/v1/`.
     Connector names in paths are percent-encoded (`/`, `%` and spaces included).
-    Error bodies made by the HTTP layer (unknown path, method or media type) have the form of `Error`, too.
-    Where `rest.users.file` is set, every path but those of `/health` needs a login: 401 without one, 403 where the user's role does not allow it.
+    Error bodies from the HTTP layer (unknown path, method or media type) have the form of `Error`, too.
+    Where `rest.users.file` is set, every path but those of `/health` requires authentication: 401 without valid credentials, 403 where the user's role does not allow it.
 servers:
   - url: http://127.0.0.1:8083
 security: [{}, {password: []}, {token: []}]
@@ -24,11 +24,11 @@ paths:
   /health:
     get:
       operationId: getHealth
-      summary: Whether the worker is up and its herder answers
+      summary: Whether the worker is up and its herder responds
       responses:
         "200": {description: Healthy, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
-        "503": {description: Starting or the log takes no writes, x-not-provoked: only in the first moments after the start or with a full disk, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
-        "500": {description: The herder does not answer, x-not-provoked: a fault inside the process, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+        "503": {description: Starting or the log rejects writes, x-not-provoked: only in the first moments after the start or with a full disk, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+        "500": {description: The herder does not respond, x-not-provoked: a fault inside the process, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
 
   /health/live:
     get:
@@ -36,16 +36,16 @@ paths:
       summary: Whether the process is up and needs no restart
       responses:
         "200": {description: Up, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
-        "503": {description: The log takes no writes until a restart, x-not-provoked: a disk that fails, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+        "503": {description: The log rejects writes until a restart, x-not-provoked: a disk that fails, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
 
   /health/ready:
     get:
       operationId: getReadiness
-      summary: Whether the worker takes requests; as /health
+      summary: Whether the worker accepts requests; as /health
       responses:
         "200": {description: Healthy, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
-        "503": {description: Starting or the log takes no writes, x-not-provoked: only in the first moments after the start or with a full disk, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
-        "500": {description: The herder does not answer, x-not-provoked: a fault inside the process, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+        "503": {description: Starting or the log rejects writes, x-not-provoked: only in the first moments after the start or with a full disk, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+        "500": {description: The herder does not respond, x-not-provoked: a fault inside the process, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
 
   /metrics:
     get:
@@ -273,7 +273,7 @@ paths:
         "200": {description: Altered, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
-        "500": {description: The connector refused the offsets, x-not-provoked: depends on the connector, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+        "500": {description: The connector rejected the offsets, x-not-provoked: depends on the connector, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     delete:
       operationId: resetOffsets
       summary: Reset all offsets of a stopped connector
@@ -319,13 +319,13 @@ paths:
     parameters: [{$ref: "#/components/parameters/plugin"}]
     put:
       operationId: validateConfig
-      summary: Check a configuration; every error of every key at once
+      summary: Validate a configuration; every error of every key at once
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
       responses:
         "200":
-          description: Checked, right or wrong
+          description: The result of the validation
           content:
             application/json:
               schema:
@@ -378,7 +378,7 @@ paths:
   /v1/routes:
     get:
       operationId: listRoutes
-      summary: Every path this server answers, with its methods
+      summary: Every path that this server serves, with its methods
       responses:
         "200":
           description: OK
@@ -408,7 +408,7 @@ paths:
   /v1/plugins:
     get:
       operationId: listPluginOrigins
-      summary: Plugins with where they come from, and files of the plugin path that gave none, with the reason
+      summary: Plugins with their origin, and rejected files of the plugin path with the reason
       responses:
         "200":
           description: OK
@@ -455,7 +455,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/plugin"}]
     put:
       operationId: findInConfig
-      summary: Check a configuration, and tell too what is no error but may be unintended
+      summary: Validate a configuration, with warnings as well as errors
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
@@ -483,12 +483,15 @@ paths:
                     health: {enum: [STARTING, HEALTHY, PAUSED, STOPPED, DEGRADED, STALLED, FAILED]}
                     since: {type: [integer, "null"], description: "since when, in milliseconds since 1970"}
                     causes: {type: array, items: {type: string}}
-                    findings: {type: array, items: {type: string}, description: What people should know of although it is no cause}
+                    findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                     tasks: {type: integer, minimum: 0}
                     records_per_second: {type: [number, "null"], description: over the last 10 s}
                     lag: {type: [integer, "null"], description: Records that a sink's group has not committed}
-                    dead_letters: {type: [string, "null"], description: topic of the connector's dead letters}
+                    dead_letters: {type: [string, "null"], description: topic of its dead letter queue}
                     unsent_dead_letters: {type: [integer, "null"], description: Records in that queue that have not been resent}
+                    class: {type: string}
+                    topics: {type: array, items: {type: string}, description: The topics that it reads or has written}
+                    progress: {$ref: "#/components/schemas/SnapshotProgress"}
                   additionalProperties: false
 
   /v1/connectors/{connector}/health:
@@ -508,9 +511,10 @@ paths:
                   name: {type: string}
                   health: {enum: [STARTING, HEALTHY, PAUSED, STOPPED, DEGRADED, STALLED, FAILED]}
                   causes: {type: array, items: {type: string}}
-                  findings: {type: array, items: {type: string}, description: What people should know of although it is no cause}
+                  findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
+                  progress: {$ref: "#/components/schemas/SnapshotProgress"}
                   tasks:
                     type: array
                     items:
@@ -523,7 +527,7 @@ paths:
                         ms_in_call: {type: [integer, "null"]}
                         lag: {type: [integer, "null"]}
                         in_flight_bytes: {type: [integer, "null"]}
-                        guarantee: {enum: [exactly_once, at_least_once, null], description: "What holds for a source task now; null for a sink, and before the task has started"}
+                        guarantee: {enum: [exactly_once, at_least_once, null], description: "The delivery guarantee of a source task; null for a sink, and before the task has started"}
                       additionalProperties: false
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
@@ -532,7 +536,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getConnectorFindings
-      summary: What a check of the connector's configuration finds now, errors and what may be unintended
+      summary: Validate the stored configuration again, with warnings as well as errors
       responses:
         "200": {$ref: "#/components/responses/Findings"}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -541,7 +545,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getConnectorProgress
-      summary: How far the tasks that run on this node have come, by their own account
+      summary: The progress that the tasks on this node report
       responses:
         "200":
           description: OK
@@ -568,7 +572,7 @@ paths:
                           type: [object, "null"]
                           required: [phase, percent, tables, rows, eta_ms, lag_ms, lag_bytes, items, gauges]
                           properties:
-                            phase: {type: string, description: "snapshot, incremental snapshot, streaming; done when all that was asked for is read"}
+                            phase: {type: string, description: "snapshot, incremental snapshot, streaming; done after a snapshot-only run"}
                             percent: {type: [number, "null"], minimum: 0, maximum: 100}
                             tables: {$ref: "#/components/schemas/Done"}
                             rows: {$ref: "#/components/schemas/Done"}
@@ -587,7 +591,7 @@ paths:
                                 additionalProperties: false
                             gauges:
                               type: array
-                              description: numbers of the task's own, also in `/metrics` as `levada_connect_task_NAME`
+                              description: the task's own gauges, also in `/metrics` as `levada_connect_task_NAME`
                               items:
                                 type: object
                                 required: [name, labels, value]
@@ -630,11 +634,53 @@ paths:
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
 
+  /v1/connectors/{connector}/history:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getConfigHistory
+      summary: The newest 100 configurations since the connector was created, oldest first
+      description: Compaction of the config topic removes earlier versions. With authentication, secrets are redacted.
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, versions]
+                properties:
+                  name: {type: string}
+                  versions:
+                    type: array
+                    items:
+                      type: object
+                      required: [version, timestamp, config]
+                      properties:
+                        version: {type: integer, description: its offset in the config topic}
+                        timestamp: {type: integer, description: milliseconds since 1970}
+                        config: {$ref: "#/components/schemas/Config"}
+                      additionalProperties: false
+                additionalProperties: false
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/rollback:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    post:
+      operationId: rollBackConfig
+      summary: Validate and store an earlier configuration again, with the secrets that it had
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: object, required: [version], properties: {version: {type: integer}}, additionalProperties: false}}}
+      responses:
+        "200": {description: Replaced, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+
   /v1/connectors/{connector}/snapshot:
     parameters: [{$ref: "#/components/parameters/connector"}]
     post:
       operationId: executeSnapshot
-      summary: Has a running source read tables anew while it goes on with their changes; how far it is, `progress` tells
+      summary: Start a snapshot of tables while the source keeps streaming; see `progress`
       requestBody:
         required: true
         content:
@@ -652,7 +698,7 @@ paths:
                     properties:
                       data-collection: {type: string}
                       filter: {type: string, description: "an SQL condition; for `blocking` a whole query too"}
-                type: {type: string, enum: [incremental, blocking], default: incremental, description: "`blocking`: changes wait meanwhile"}
+                type: {type: string, enum: [incremental, blocking], default: incremental, description: "`blocking`: streaming pauses meanwhile"}
                 surrogate-key: {type: string}
               additionalProperties: false
       responses:
@@ -668,7 +714,7 @@ paths:
       - {name: action, in: path, required: true, description: "`pause`, `resume` or `stop`; anything else is 404", schema: {type: string, enum: [pause, resume, stop]}}
     post:
       operationId: changeSnapshot
-      summary: Pauses, resumes or stops the reading of tables
+      summary: Pause, resume or stop an incremental snapshot
       requestBody:
         required: false
         content:
@@ -677,7 +723,7 @@ paths:
               type: object
               properties:
                 data-collections: {type: array, items: {type: string}, description: "`stop`: only these tables; all without it"}
-                type: {type: string, enum: [incremental], description: a blocking snapshot ends by itself}
+                type: {type: string, enum: [incremental], description: a blocking snapshot cannot be paused or stopped}
               additionalProperties: false
       responses:
         "202": {$ref: "#/components/responses/Signalled", x-not-provoked: it needs a database}
@@ -690,7 +736,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getConnectorMetrics
-      summary: Numbers of the last hour, on this node; all lists have the same length, oldest first
+      summary: Metrics of the last hour, on this node; all lists have the same length, oldest first
       responses:
         "200":
           description: OK
@@ -715,7 +761,7 @@ paths:
       operationId: getConnectorLogs
       summary: The latest lines of this node's log about a connector, oldest first
       parameters:
-        - {name: after, in: query, description: "`next` of the last answer, to follow the log", schema: {type: integer, minimum: 0}}
+        - {name: after, in: query, description: "`next` of the last response, to follow the log", schema: {type: integer, minimum: 0}}
         - {name: limit, in: query, schema: {type: integer, default: 500, maximum: 5000}}
       responses:
         "200":
@@ -748,13 +794,13 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: listDeadLetters
-      summary: What a sink could not handle, newest first, and which errors these are
+      summary: Dead letter records of a sink, newest first, and their errors
       parameters:
         - {name: error, in: query, description: id of an error, schema: {type: string}}
-        - {name: sent, in: query, description: only letters that were sent again, or were not, schema: {type: boolean}}
+        - {name: sent, in: query, description: "only records that were resent, or were not", schema: {type: boolean}}
         - {name: limit, in: query, schema: {type: integer, default: 50, maximum: 500}}
-        - {name: before, in: query, description: "`before` of the last answer, for older letters", schema: {type: string}}
-        - {name: max_chars, in: query, description: longest text of a key or value, schema: {type: integer, default: 2000}}
+        - {name: before, in: query, description: "`before` of the last response, for older records", schema: {type: string}}
+        - {name: max_chars, in: query, description: maximum length of a key or value, schema: {type: integer, default: 2000}}
       responses:
         "200":
           description: OK
@@ -766,8 +812,8 @@ paths:
                 properties:
                   connector: {type: string}
                   topic: {type: string}
-                  records: {type: integer, description: letters in the whole topic}
-                  looked_at: {type: integer, description: "letters that this answer looked at, the newest 10,000 of a partition at most; `errors` counts these"}
+                  records: {type: integer, description: records in the whole topic}
+                  looked_at: {type: integer, description: "records scanned for this response, the newest 10,000 of a partition at most; `errors` counts these"}
                   errors:
                     type: array
                     items:
@@ -779,7 +825,7 @@ paths:
                         stage: {type: [string, "null"]}
                         message: {type: [string, "null"]}
                         records: {type: integer}
-                        sent: {type: integer, description: how many of them were sent again}
+                        sent: {type: integer, description: how many of them were resent}
                         first: {type: integer}
                         last: {type: integer}
                       additionalProperties: false
@@ -819,16 +865,16 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getResend
-      summary: How the last request to send dead letters again is doing
+      summary: Progress of the latest resend
       responses:
         "200": {$ref: "#/components/responses/Resend"}
         "404": {$ref: "#/components/responses/NotFound"}
     post:
       operationId: resendDeadLetters
-      summary: Send dead letters again to where they came from, each once
+      summary: Resend dead letter records to their original topic, each once
       description: |
-        Every consumer of the topic gets these records again, not only this connector. A letter that was sent is never sent a second time,
-        whoever asks and whatever crashes in between. For sinks that upsert or delete, and for CDC and compacted topics, a record whose key has
+        Every consumer of the topic gets these records again, not only this connector. A record is never resent twice,
+        even after a crash. For sinks that upsert or delete, and for CDC and compacted topics, a record whose key has
         a later record is skipped.
       requestBody:
         required: true
@@ -851,9 +897,9 @@ paths:
                       key: {description: "another key; as in POST /v1/topics/{topic}/records"}
                       value: {description: another value}
                     additionalProperties: false
-                dry_run: {type: boolean, description: only say what would be sent}
-                rate: {type: integer, minimum: 1, description: most records per second}
-                topic: {type: string, description: "where to, instead of where each came from"}
+                dry_run: {type: boolean, description: only report what would be sent}
+                rate: {type: integer, minimum: 1, description: maximum records per second}
+                topic: {type: string, description: "the destination, instead of each record's original topic"}
                 include_superseded: {type: boolean, description: "Also resend records whose key has a later record, although they overwrite it"}
               additionalProperties: false
       responses:
@@ -865,7 +911,7 @@ paths:
         "409": {$ref: "#/components/responses/Conflict", x-not-provoked: two requests at the same time}
     delete:
       operationId: stopResend
-      summary: Stop it after the records under way
+      summary: Stop the resend after the records in flight
       responses:
         "200": {$ref: "#/components/responses/Resend"}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -951,22 +997,25 @@ paths:
     parameters: [{$ref: "#/components/parameters/topic"}]
     get:
       operationId: listRecords
-      summary: Records as texts, newest first, or forward from a place or time
+      summary: Records as strings, newest first, or forward from an offset or time
       description: |
-        At most one of `from`, `offset`, `timestamp` and `cursor`. A search answers after 2 s at the latest with what it has found; `looked_at`
-        says how far it has looked, and the cursors go on from there.
+        At most one of `from`, `offset`, `timestamp` and `cursor`. A search returns its matches after 2 s at the latest; `looked_at`
+        reports how far it has scanned, and the cursors resume from there.
       parameters:
         - {name: partition, in: query, schema: {type: integer}}
         - {name: from, in: query, schema: {enum: [latest, earliest], default: latest}}
         - {name: offset, in: query, schema: {type: integer}}
         - {name: timestamp, in: query, description: "milliseconds since 1970: the first record that is not older", schema: {type: integer}}
-        - {name: cursor, in: query, description: "`older` or `newer` of an answer", schema: {type: string}}
+        - {name: cursor, in: query, description: "`older` or `newer` of a response", schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, default: 50, maximum: 500}}
         - {name: key, in: query, description: only records with this key, schema: {type: string}}
         - {name: search, in: query, description: "only records with this text in key, value or a header, in any case", schema: {type: string}}
+        - {name: filter, in: query, description: "only records for which this CEL expression over `key`, `value`, `headers`, `topic`, `partition` and `timestamp` is true", schema: {type: string}}
+        - {name: isolation, in: query, description: "`read_committed` omits aborted records and ends at the first open transaction", schema: {enum: [read_uncommitted, read_committed], default: read_uncommitted}}
+        - {name: decode, in: query, description: "add `decoded` to keys and values that have a schema", schema: {type: boolean, default: false}}
         - {name: key_format, in: query, description: "`auto`, or a converter as `string`, `json`, `long`", schema: {type: string, default: auto}}
         - {name: value_format, in: query, schema: {type: string, default: auto}}
-        - {name: max_chars, in: query, description: longest text of a key or value, schema: {type: integer, default: 2000}}
+        - {name: max_chars, in: query, description: maximum length of a key or value, schema: {type: integer, default: 2000}}
         - {name: wait_ms, in: query, description: how long to wait for a record where there is none, schema: {type: integer, default: 0, maximum: 20000}}
       responses:
         "200":
@@ -995,11 +1044,13 @@ paths:
                     type: object
                     required: [records, left, timestamp]
                     properties:
-                      records: {type: integer, description: records read for this answer}
+                      records: {type: integer, description: records scanned for this response}
                       left: {type: integer, description: offsets that are left in this direction}
                       timestamp: {type: [integer, "null"], description: of the last record read}
+                      filter_errors: {type: integer, description: "records omitted because `filter` failed on them"}
+                      filter_error: {type: [string, "null"], description: the first of these errors}
                     additionalProperties: false
-                  offline_partitions: {type: array, items: {type: integer}, description: partitions that were not read because they have no leader that answers}
+                  offline_partitions: {type: array, items: {type: integer}, description: partitions that were not read because they have no reachable leader}
                   older: {type: [string, "null"], description: cursor back in time; null at the start}
                   newer: {type: string, description: cursor forward}
                 additionalProperties: false
@@ -1008,7 +1059,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     post:
       operationId: produceRecords
-      summary: Write records; answers when they are on disk on every in-sync replica
+      summary: Produce records; responds when they are on disk on every in-sync replica
       requestBody:
         required: true
         content:
@@ -1021,7 +1072,7 @@ paths:
                   type: array
                   items:
                     type: object
-                    description: "Keys, values and headers: a text, null, `{\"base64\": TEXT}` for bytes, or any other JSON, which is written as its text"
+                    description: "Keys, values and headers: a string, null, `{\"base64\": TEXT}` for bytes, or any other JSON, which is serialized"
                     properties:
                       key: {}
                       value: {}
@@ -1148,7 +1199,7 @@ paths:
                 to: {description: "`earliest`, `latest`, `{\"timestamp\": MS}`, `{\"offset\": N}` or `{\"shift\": N}`"}
                 topic: {type: string, description: only this topic}
                 partition: {type: integer, description: only this partition}
-                dry_run: {type: boolean, description: only say what would change}
+                dry_run: {type: boolean, description: only report what would change}
               additionalProperties: false
       responses:
         "200":
@@ -1214,7 +1265,7 @@ paths:
                       additionalProperties: false
                   rest_users:
                     type: [array, "null"]
-                    description: the users of this node; null where the node asks for no login
+                    description: the users of this node; null where the node requires no authentication
                     items:
                       type: object
                       required: [name, role]
@@ -1223,10 +1274,37 @@ paths:
                         role: {enum: [read, operate, admin]}
                       additionalProperties: false
                 additionalProperties: false
+
+  /v1/role:
+    get:
+      operationId: getRole
+      summary: The caller's role; admin if the node requires no authentication
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: object, required: [role], properties: {role: {enum: [read, operate, admin]}}, additionalProperties: false}}}}
+
+  /v1/acls:
+    post:
+      operationId: createAcl
+      summary: Create an ACL; `/v1/users` lists them
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AclInput"}}}}
+      responses:
+        "204": {description: The ACL exists now, x-not-provoked: it needs an authorizer}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "409": {$ref: "#/components/responses/NoAuthorizer"}
+    delete:
+      operationId: deleteAcl
+      summary: Delete exactly this ACL
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AclInput"}}}}
+      responses:
+        "204": {description: Deleted, x-not-provoked: it needs an authorizer}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs an authorizer}
+        "409": {$ref: "#/components/responses/NoAuthorizer"}
+
   /v1/cluster/status:
     get:
       operationId: getClusterStatus
-      summary: What the cluster lacks and what to do, as `levada cluster` shows it
+      summary: The cluster's problems and their fixes, as `levada cluster` shows it
       responses:
         "200":
           description: OK
@@ -1266,12 +1344,12 @@ paths:
                         replicas: {type: array, items: {type: integer}}
                         in_sync: {type: array, items: {type: integer}}
                         lack: {type: string, examples: [no leader, refuses acks=all, copies missing]}
-                  lacking_in_all: {type: integer, description: "partitions that lack something; `lacking` may list fewer"}
+                  lacking_in_all: {type: integer, description: "unhealthy partitions; `lacking` may list fewer"}
                   advice: {type: array, items: {type: string}}
   /v1/cluster:
     get:
       operationId: getCluster
-      summary: Nodes with their disks, and how the partitions are
+      summary: Nodes with their disks, and the health of the partitions
       responses:
         "200":
           description: OK
@@ -1293,7 +1371,7 @@ paths:
                         host: {type: string}
                         port: {type: integer}
                         rack: {type: [string, "null"]}
-                        fenced: {type: boolean, description: the others count it as gone}
+                        fenced: {type: boolean, description: the controller considers it offline}
                         leads: {type: integer, description: partitions that it leads}
                         replicas: {type: integer}
                         behind: {type: integer, description: replicas that are not in sync}
@@ -1330,7 +1408,7 @@ components:
 
   responses:
     Findings:
-      description: All of it, errors first; `key` is null for what is about no single key
+      description: All findings, errors first; `key` is null for one that concerns no single key
       content:
         application/json:
           schema:
@@ -1351,14 +1429,15 @@ components:
                     message: {type: string}
                   additionalProperties: false
             additionalProperties: false
-    BadRequest: {description: The request or the configuration is wrong; the message names every error, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
-    Forbidden: {description: "Records of the node's own topics; the message says what to use instead", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
-    NotFound: {description: No such thing, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
-    Conflict: {description: "It exists already, or is in use; the message says what is in the way", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
-    NotRunning: {description: "The connector does not run, or has not taken earlier requests yet", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
-    NoSignals: {description: The connector is no source that reads tables, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    BadRequest: {description: The request or the configuration is invalid; the message names every error, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    Forbidden: {description: "Records of internal topics; the message says what to use instead", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    NotFound: {description: Not found, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    Conflict: {description: "It exists already, or is in use; the message names the conflict", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    NotRunning: {description: "The connector is not running, or has not processed earlier requests yet", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    NoAuthorizer: {description: "`authorizer.class.name` is not set", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    NoSignals: {description: The connector does not support snapshots, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     Signalled:
-      description: The connector will do it
+      description: Accepted by the connector
       content:
         application/json:
           schema:
@@ -1370,7 +1449,7 @@ components:
               type: {type: string}
             additionalProperties: false
     Resend:
-      description: A dry run, or how far it has come
+      description: A dry run, or the progress of a resend
       content:
         application/json:
           schema:
@@ -1379,9 +1458,9 @@ components:
             properties:
               id: {type: string}
               state: {enum: [dry run, running, done, stopped, failed]}
-              letters: {type: integer, description: letters that the request covers}
-              already_sent: {type: integer, description: "those that were sent before, and are not sent again"}
-              without_origin: {type: integer, description: those that don't say where they came from; they need a `topic`}
+              letters: {type: integer, description: records that the request covers}
+              already_sent: {type: integer, description: "those that were already resent, and are skipped"}
+              without_origin: {type: integer, description: those without an original topic; they need a `topic`}
               superseded: {type: integer, description: "Records skipped because their key has a later record, or may have had one that expired"}
               snapshots:
                 type: array
@@ -1402,6 +1481,29 @@ components:
     UnsupportedMediaType: {description: The body is not application/json, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
 
   schemas:
+    AclInput:
+      type: object
+      required: [principal, resource_type, resource_name, operation]
+      properties:
+        principal: {type: string, examples: ["User:alice"]}
+        resource_type: {type: string, examples: [TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID]}
+        resource_name: {type: string, description: "a name, a prefix or `*`; `kafka-cluster` for the cluster"}
+        pattern_type: {enum: [LITERAL, PREFIXED], default: LITERAL}
+        operation: {type: string, examples: [READ, WRITE, ALL]}
+        permission: {enum: [ALLOW, DENY], default: ALLOW}
+        host: {type: string, default: "*"}
+      additionalProperties: false
+    SnapshotProgress:
+      description: Null unless a snapshot is running
+      type: [object, "null"]
+      required: [phase, percent, eta_ms, rows_done, rows_total]
+      properties:
+        phase: {type: string}
+        percent: {type: [number, "null"], minimum: 0, maximum: 100}
+        eta_ms: {type: [integer, "null"]}
+        rows_done: {type: [integer, "null"]}
+        rows_total: {type: [integer, "null"], description: an estimate}
+      additionalProperties: false
     Part:
       description: A key, value or header as text; null where there is none
       type: [object, "null"]
@@ -1410,8 +1512,9 @@ components:
         text: {type: string, description: base64 where `format` is `bytes`}
         format: {type: string, description: "`json`, `string`, `bytes`, or the converter that read it"}
         bytes: {type: integer, description: length of the original}
-        cut: {type: boolean, description: whether `text` is only the beginning}
+        cut: {type: boolean, description: whether `text` is truncated}
         error: {type: [string, "null"], description: why the chosen converter could not read it}
+        decoded: {type: string, description: "the payload as JSON, with decimals as numbers and times in ISO 8601; absent if it exceeds `max_chars`"}
       additionalProperties: false
     Headers:
       type: array
@@ -1492,7 +1595,7 @@ components:
       additionalProperties: {type: [string, "null"]}
     ConfigInput:
       type: object
-      description: Numbers and booleans are taken as their text.
+      description: Numbers and booleans are converted to strings.
       additionalProperties: {type: [string, number, boolean, "null"]}
     CreateConnector:
       type: object

@@ -108,6 +108,10 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("PUT", f"{base}/config", raw=b"x", headers={"Content-Type": "text/plain"}).status == 415
     assert worker.call("PATCH", f"{base}/config", {"batch.size": None}).status == 200
     assert worker.call("PATCH", f"{base}/config", {"tasks.max": "x"}).status == 400
+    first, *_, last = worker.get(f"/v1{base}/history").body["versions"]
+    assert first["config"] == last["config"] == worker.get(f"{base}/config").body and first["version"] < last["version"]
+    for body, status in (({"version": first["version"]}, 200), ({"version": -1}, 404), ({}, 400)):
+        assert worker.call("POST", f"/v1{base}/rollback", body).status == status
     other = unique("openapi")
     assert worker.put(f"/connectors/{other}/config", config).status == 201
     assert worker.delete(other).status == 204
@@ -134,7 +138,7 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("DELETE", f"{base}/offsets").status == 200
     assert worker.put(f"{base}/topics/reset").status == 202
     assert worker.delete(name).status == 204
-    for get in ("health", "findings", "progress", "events"):
+    for get in ("health", "findings", "progress", "events", "history"):
         assert worker.get(f"/v1{base}/{get}").status == 404
     for path_of, good in (("/snapshot", tables), ("/snapshot/pause", {})):
         assert worker.call("POST", f"/v1{base}{path_of}", good).status == 404
@@ -176,8 +180,12 @@ def of_the_log(worker, unique):
     records = [{"key": "a", "value": {"n": 1}, "headers": {"h": "x"}, "partition": 0}, {"value": "no JSON", "partition": 0}, {"value": {"base64": "AAE="}, "partition": 1}]
     assert worker.call("POST", f"{at}/records", {"records": records}).status == 200
     assert worker.call("POST", f"{at}/records", {"record": 1}).status == 400
-    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster", "/v1/cluster/status", "/v1/users"):
+    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster", "/v1/cluster/status", "/v1/users", "/v1/role"):
         assert worker.get(get).status == 200
+    acl = {"principal": "User:alice", "resource_type": "TOPIC", "resource_name": topic, "operation": "READ"}
+    for method in ("POST", "DELETE"):
+        assert worker.call(method, "/v1/acls", acl).status == 409
+        assert worker.call(method, "/v1/acls", {**acl, "pattern_type": "MATCH"}).status == 400
     assert worker.get(f"{at}/records?from=nowhere").status == 400
     # Configurations hold passwords, and whoever writes them makes connectors.
     assert worker.get("/v1/topics/connect-configs/records").status == 403

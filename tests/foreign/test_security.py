@@ -306,6 +306,6 @@ def test_the_command_line_logs_in_over_https_as_a_user_of_connects_extension(nod
     try:
         daemon.start()
         assert daemon.list_connectors("wrong-secret").returncode != 0
-        levada.wait_for(lambda: "a REST login failed" in daemon.log_tail(), 30, daemon.log_tail)
+        levada.wait_for(lambda: "REST authentication failed" in daemon.log_tail(), 30, daemon.log_tail)
     finally:
         daemon.stop()

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Reads a body; the error names the key.
 pub(crate) fn typed<T: DeserializeOwned>(body: Value) -> Result<T, RestError> {
-    serde_json::from_value(body).map_err(|error| RestError::bad_request(format!("the request body is wrong: {error}")))
+    serde_json::from_value(body).map_err(|error| RestError::bad_request(format!("invalid request body: {error}")))
 }
 
 /// The bytes of a record's key, value or header: a text as it is, `{"base64": TEXT}` decoded, null as none, other JSON as its text.
@@ -18,7 +18,9 @@ pub(crate) fn bytes(value: &Value) -> Result<Option<Vec<u8>>, RestError> {
         Value::Object(map) if map.len() == 1 && map.contains_key("base64") => {
             let text = map.get("base64").and_then(Value::as_str).unwrap_or_default();
             let decoded = STANDARD.decode(text.trim());
-            decoded.map(Some).map_err(|error| RestError::bad_request(format!("\"base64\" is no valid base64: {error}")))
+            decoded
+                .map(Some)
+                .map_err(|error| RestError::bad_request(format!("\"base64\" is not valid Base64: {error}")))
         }
         other => Ok(Some(other.to_string().into_bytes())),
     }

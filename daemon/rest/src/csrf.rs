@@ -11,7 +11,7 @@ pub(crate) fn check(rest: &RestState, method: &Method, headers: &HeaderMap) -> R
         let mut allowed = rest.headers.iter().filter(|(name, _)| name == "access-control-allow-origin");
         if !allowed.any(|(_, allowed)| allowed == "*" || allowed == origin) {
             let text =
-                format!("A page of {origin} may change nothing here; access.control.allow.origin names one that may");
+                format!("Cross-origin request from {origin} rejected; to allow it, set access.control.allow.origin");
             return Err(RestError::new(StatusCode::FORBIDDEN, text));
         }
     }

@@ -30,8 +30,8 @@ fn queue(rest: &RestState, name: &str) -> Result<String> {
         return Err(not_found(name));
     }
     let missing = || {
-        let mend = "set errors.tolerance=all and errors.deadletterqueue.topic.name in its configuration";
-        RestError::not_found(format!("Connector {name} has no dead letter queue; {mend}"))
+        let fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name in its configuration";
+        RestError::not_found(format!("Connector {name} has no dead letter queue; {fix}"))
     };
     queue_of(rest.herder.view(), name).ok_or_else(missing)
 }
@@ -97,8 +97,7 @@ pub(crate) async fn resend(
         (false, Some(error), None) => Choice::Error(error),
         (false, None, Some(letters)) => Choice::Letters(letters.into_iter().map(change).collect::<Result<_>>()?),
         _ => {
-            let text =
-                "say which letters: one of \"all\": true, \"error\": ID, \"letters\": [{\"partition\", \"offset\"}]";
+            let text = "select the records with one of \"all\": true, \"error\": ID, \"letters\": [{\"partition\", \"offset\"}]";
             return Err(RestError::bad_request(text));
         }
     };
@@ -118,7 +117,7 @@ pub(crate) async fn resend(
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };
     let resend = rest.admin.resend(name, &queue, request).await?;
     if !dry_run {
-        let text = format!("dead letters are sent again, id {}", resend.id);
+        let text = format!("resending dead letter records, id {}", resend.id);
         rest.herder.view().events().add(name, "dead letters", None, text);
     }
     Ok((status, Json(resend)).into_response())
@@ -137,14 +136,17 @@ fn change(mut letter: Map<String, Value>) -> Result<LetterChange> {
     match letter.keys().next() {
         Some(unknown) => {
             let known = "partition, offset, key, value";
-            Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\" of a letter; known are {known}")))
+            Err(RestError::bad_request(format!(
+                "Unrecognized field \"{unknown}\" in \"letters\"; expected one of {known}"
+            )))
         }
         None => Ok(change),
     }
 }
 
 fn last(name: &str, resend: Option<Resend>) -> Result<Json<Resend>> {
-    let missing = || RestError::not_found(format!("No dead letters of {name} were sent again since this node's start"));
+    let missing =
+        || RestError::not_found(format!("No dead letter records of {name} were resent since this node started"));
     Ok(Json(resend.ok_or_else(missing)?))
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn offsets(offsets: &Offsets) -> Value {
 pub(crate) fn parse_offsets(body: Value) -> Result<Offsets, RestError> {
     let mut body = object(body)?;
     if let Some(unknown) = body.keys().find(|key| *key != "offsets") {
-        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; known is \"offsets\"")));
+        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; expected \"offsets\"")));
     }
     let Some(Value::Array(list)) = body.remove("offsets") else {
         return Err(RestError::bad_request("Partitions / offsets need to be provided for an offset alter request"));
@@ -100,11 +100,11 @@ pub(crate) fn parse_create(body: Value) -> Result<CreateRequest, RestError> {
     let mut body = object(body)?;
     if let Some(unknown) = body.keys().find(|key| !["name", "config", "initial_state"].contains(&key.as_str())) {
         let known = "\"name\", \"config\", \"initial_state\"";
-        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; known are {known}")));
+        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; expected one of {known}")));
     }
     let name = match body.remove("name") {
         None | Some(Value::Null) => String::new(),
-        Some(value) => text(value).ok_or_else(|| RestError::bad_request("\"name\" must be a text"))?,
+        Some(value) => text(value).ok_or_else(|| RestError::bad_request("\"name\" must be a string"))?,
     };
     let config = match body.remove("config") {
         None | Some(Value::Null) => return Err(RestError::bad_request("\"config\" is missing")),
@@ -135,7 +135,7 @@ pub fn parse_config(value: Value) -> Result<RawConfig, RestError> {
         Value::Null => Ok((key, None)),
         value => match text(value) {
             Some(text) => Ok((key, Some(text))),
-            None => Err(RestError::bad_request(format!("the value of \"{key}\" must be a text, number or boolean"))),
+            None => Err(RestError::bad_request(format!("the value of \"{key}\" must be a string, number or boolean"))),
         },
     };
     map.into_iter().map(entry).collect()

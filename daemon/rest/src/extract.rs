@@ -51,7 +51,7 @@ impl Query {
     /// The first value of a name as a number.
     pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, RestError> {
         let Some(value) = self.first(name).filter(|value| !value.is_empty()) else { return Ok(None) };
-        let wrong = || RestError::bad_request(format!("{name}={value} must be a whole number"));
+        let wrong = || RestError::bad_request(format!("{name}={value} must be an integer"));
         value.parse().map(Some).map_err(|_| wrong())
     }
 
@@ -109,7 +109,7 @@ impl<S: Send + Sync> FromRequest<S> for OptionalJsonBody {
         }
         let value = serde_json::from_slice(&body);
         let value =
-            value.map_err(|error| RestError::bad_request(format!("the request body is no valid JSON: {error}")));
+            value.map_err(|error| RestError::bad_request(format!("the request body is not valid JSON: {error}")));
         value.map(|value| Self(Some(value)))
     }
 }

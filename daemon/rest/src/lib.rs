@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod auth;
 mod body;
+mod config_history;
 mod config_schema;
 mod connectors;
 mod csrf;
@@ -98,6 +99,6 @@ pub struct RestState {
     pub max_body_bytes: usize,
     /// Who may do what; `None` for everybody everything.
     pub users: Option<Arc<auth::RestUsers>>,
-    /// Headers added to every answer.
+    /// Headers added to every response.
     pub headers: Arc<Vec<(String, String)>>,
 }

@@ -5,18 +5,19 @@ use super::{
     connectors::not_found,
     error::RestError,
     extract::{Params, Query},
-    v1::{ConnectorLogs, ConnectorMetrics, ConnectorSummary, LogLine},
+    v1::{ConnectorLogs, ConnectorMetrics, ConnectorSummary, LogLine, SnapshotProgress},
 };
 use crate::admin::queue_of;
 use axum::{Json, extract::State};
 use levada_connect::{
-    history::{self, INTERVAL},
+    history::{self, INTERVAL, Running},
     validate,
 };
+use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// Most lines of one answer.
+/// Most lines of one response.
 const LINES: usize = 5000;
 
 /// `GET /v1/connectors`.
@@ -29,7 +30,11 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
         let status = view.status(&name);
         let (_, health) = view.health(&name, status.as_ref(), tasks);
         let latest = rest.history.latest(&name, health.state);
+        let config = view.describe(&name).map(|connector| connector.config).unwrap_or_default();
         ConnectorSummary {
+            class: config.get("connector.class").map_or("", |class| class.trim()).to_owned(),
+            topics: topics(&rest, &name),
+            progress: snapshot_progress(tasks, &name),
             kind: status.as_ref().map_or("unknown", |status| status.kind).to_owned(),
             health: health.state.name().to_owned(),
             since: latest.since,
@@ -44,6 +49,29 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
         }
     };
     Json(view.names().into_iter().map(of).collect())
+}
+
+/// A sink's subscription, which is known before it reads a record; the topics that a source has written.
+fn topics(rest: &RestState, name: &str) -> Vec<String> {
+    let view = rest.herder.view();
+    let Some(positions) = view.positions(name) else { return view.topics(name) };
+    let existing = positions.partitions.iter().map(|position| &*position.partition.topic);
+    let all: BTreeSet<&str> = existing.chain(positions.missing.iter().map(String::as_str)).collect();
+    all.into_iter().map(str::to_owned).collect()
+}
+
+/// The progress of the connector's first task that is taking a snapshot.
+pub(super) fn snapshot_progress(running: &Running, name: &str) -> Option<SnapshotProgress> {
+    let tasks = running.iter().filter(|(id, task)| *id.connector == *name && !task.health().ended);
+    let (_, progress) =
+        tasks.filter_map(|(_, task)| task.progress()).find(|(_, progress)| progress.phase.contains("snapshot"))?;
+    Some(SnapshotProgress {
+        percent: progress.percent(),
+        eta_ms: progress.eta_ms,
+        rows_done: progress.rows.map(|rows| rows.done),
+        rows_total: progress.rows.and_then(|rows| rows.total),
+        phase: progress.phase,
+    })
 }
 
 /// Warnings about the keys of a stored configuration that nothing reads.

@@ -61,12 +61,24 @@ pub(crate) async fn page(
         limit,
         key: text("key"),
         search: text("search"),
+        read_committed: read_committed(&query)?,
+        decode: query.flag("decode", false),
         key_format: rest.admin.format(query.first("key_format").unwrap_or_default(), true)?,
         value_format: rest.admin.format(query.first("value_format").unwrap_or_default(), false)?,
         max_chars: query.number("max_chars")?.unwrap_or(2000),
         wait: Duration::from_millis(query.number("wait_ms")?.unwrap_or(0).min(LONGEST_WAIT)),
     };
     Ok(Json(rest.admin.records(topic, &page).await?))
+}
+
+fn read_committed(query: &Query) -> Result<bool> {
+    match query.first("isolation") {
+        None | Some("read_uncommitted") => Ok(false),
+        Some("read_committed") => Ok(true),
+        Some(other) => {
+            Err(RestError::bad_request(format!("isolation={other} must be read_committed or read_uncommitted")))
+        }
+    }
 }
 
 fn start(query: &Query) -> Result<Start> {

@@ -144,7 +144,7 @@ impl ServerStop {
         self.stop.send_replace(true);
         let all = u32::try_from(self.options.max_connections).unwrap_or(u32::MAX);
         if time::timeout(self.options.drain_timeout, self.permits.acquire_many(all)).await.is_err() {
-            tracing::warn!("some REST requests were cut off by the stop");
+            tracing::warn!("some REST requests were aborted by the shutdown");
         }
     }
 }
@@ -188,7 +188,9 @@ async fn accept(
                             None => connection(stream, router, limits, stop).await,
                             Some(tls) => match tls.accept(stream).await {
                                 Ok(stream) => connection(stream, router, limits, stop).await,
-                                Err(error) => tracing::debug!(%peer, error, "a REST connection could not be encrypted"),
+                                Err(error) => {
+                                    tracing::debug!(%peer, error, "TLS handshake of a REST connection failed")
+                                }
                             },
                         }
                     };
@@ -289,7 +291,7 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
         Ok(Err(cause)) => {
             return refuse(StatusCode::BAD_REQUEST, format!("the request body could not be read: {cause}"));
         }
-        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "the request body did not come in time".to_owned()),
+        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned()),
     };
     if let Err(error) = host {
         return error.into_response();

@@ -1,4 +1,4 @@
-//! `/v1/connectors/{connector}/snapshot`: asks a running source to read tables anew, by a signal as Debezium's channels
+//! `/v1/connectors/{connector}/snapshot`: asks a running source to read tables again, by a signal as Debezium's channels
 //! bring them.
 
 use super::{
@@ -49,16 +49,16 @@ pub(crate) async fn action(
         Some(body) => checked(dto::object(body)?, &["data-collections", "type"])?,
     };
     if data.get("type").is_some_and(|kind| is_word(kind, "blocking")) {
-        return Err(wrong("type", "a blocking snapshot ends by itself; only incremental ones are paused or stopped"));
+        return Err(wrong("type", "only incremental snapshots can be paused or stopped"));
     }
     if action != "stop" && data.contains_key("data-collections") {
-        return Err(wrong("data-collections", "only stop takes it; leave it out"));
+        return Err(wrong("data-collections", "only stop accepts it; omit it"));
     }
     signal(&rest, params.get(0), &format!("{action}-snapshot"), data)
 }
 
-fn wrong(key: &str, mend: &str) -> RestError {
-    RestError::bad_request(format!("Invalid value for {key}: {mend}."))
+fn wrong(key: &str, fix: &str) -> RestError {
+    RestError::bad_request(format!("Invalid value for {key}: {fix}."))
 }
 
 /// The body, when all of its keys are known and have the right form.
@@ -66,9 +66,12 @@ fn checked(body: Map<String, Value>, known: &[&str]) -> Result<Map<String, Value
     let text = |value: &Value| value.as_str().is_some_and(|text| !text.trim().is_empty());
     let each = |value: &Value, is: &dyn Fn(&Value) -> bool| value.as_array().is_some_and(|all| all.iter().all(is));
     for (key, value) in &body {
-        let mend = match key.as_str() {
+        let fix = match key.as_str() {
             unknown if !known.contains(&unknown) => {
-                return Err(RestError::bad_request(format!("Unknown key {key}; known are {}.", known.join(", "))));
+                return Err(RestError::bad_request(format!(
+                    "Unknown key {key}; expected one of {}.",
+                    known.join(", ")
+                )));
             }
             "data-collections" if !each(value, &text) => "it must be an array of names, as [\"schema.table\"]",
             "additional-conditions" if !each(value, &|one| text(&one["data-collection"]) && text(&one["filter"])) => {
@@ -80,7 +83,7 @@ fn checked(body: Map<String, Value>, known: &[&str]) -> Result<Map<String, Value
             "surrogate-key" if !text(value) => "it must be the name of a column",
             _ => continue,
         };
-        return Err(wrong(key, mend));
+        return Err(wrong(key, fix));
     }
     Ok(body)
 }
@@ -107,16 +110,16 @@ fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) ->
     }
     if !taken {
         if let SignalError::Refused(reason) = refused {
-            return Err(RestError::bad_request(format!("Connector {name} can't follow this: {reason}.")));
+            return Err(RestError::bad_request(format!("Connector {name} rejected the request: {reason}.")));
         }
-        let (status, mend) = match refused {
+        let (status, fix) = match refused {
             SignalError::NotTaken => (StatusCode::NOT_IMPLEMENTED, "only sources that read tables do"),
             SignalError::NotRunning => (StatusCode::CONFLICT, "resume or restart it first"),
             SignalError::Full | SignalError::Refused(_) => (StatusCode::CONFLICT, "try again later"),
         };
-        return Err(RestError::new(status, format!("Connector {name} can't be signalled: {refused}; {mend}.")));
+        return Err(RestError::new(status, format!("Connector {name} can't be signalled: {refused}; {fix}.")));
     }
-    view.events().add(name, "signal", None, format!("{kind} was asked for, id {id}"));
+    view.events().add(name, "signal", None, format!("{kind} requested, id {id}"));
     Ok((StatusCode::ACCEPTED, Json(SignalAccepted { id, connector: name.to_owned(), kind: kind.to_owned() }))
         .into_response())
 }

@@ -34,9 +34,12 @@ impl RestTls {
                 let files = Arc::clone(&disk);
                 let renewed = run(&*disk, IoClass::Maintenance, move || tls.renew(&|path| read(&*files, path))).await;
                 match renewed {
-                    Ok(Ok(true)) => tracing::info!("the certificates of the REST listener were read again"),
+                    Ok(Ok(true)) => tracing::info!("reloaded the certificates of the REST listener"),
                     Ok(Err(error)) => {
-                        tracing::error!(error, "changed certificates cannot be used; REST keeps those it has");
+                        tracing::error!(
+                            error,
+                            "changed certificates cannot be used; the REST listener keeps the previous ones"
+                        );
                     }
                     _ => {}
                 }

@@ -21,7 +21,7 @@ use serde_json::{Map, Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// `GET /`. Browsers are sent to the page.
+/// `GET /`. Browsers are redirected to the web UI.
 pub(crate) async fn root(State(rest): State<RestState>, headers: HeaderMap) -> Response {
     if ui::is_wanted(&headers) {
         return Redirect::to(ui::ADDRESS).into_response();
@@ -85,7 +85,8 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
     if status.is_none() && !view.contains(name) {
         return Err(not_found(name));
     }
-    let (all, health) = view.health(name, status.as_ref(), &view.running_tasks());
+    let running = view.running_tasks();
+    let (all, health) = view.health(name, status.as_ref(), &running);
     let positions = view.positions(name);
     let tasks = all
         .iter()
@@ -107,6 +108,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         unsent_dead_letters: rest.unsent.of(name),
         lag: positions.map(|positions| positions.lag()),
         tasks,
+        progress: monitoring::snapshot_progress(&running, name),
     }))
 }
 

@@ -1,17 +1,22 @@
-//! Lists Kafka's SCRAM users and ACLs. Kafka's responses contain no salt or hash, so none can reach a caller.
+//! Lists Kafka's SCRAM users, and manages ACLs. Kafka's responses contain no salt or hash, so none can reach a caller.
 
-use super::{LogAdmin, Result, error::check};
+use super::{AdminError, LogAdmin, Result, error::check};
 use levada_client::scram::ScramMechanism;
 use levada_wire::{
     ErrorCode,
-    messages::{DescribeUserScramCredentialsRequest, describe_acls::DescribeAclsRequest},
+    messages::{
+        DescribeUserScramCredentialsRequest,
+        create_acls::{AclCreation, CreateAclsRequest},
+        delete_acls::{DeleteAclsFilter, DeleteAclsRequest},
+        describe_acls::DescribeAclsRequest,
+    },
 };
 use serde::{Deserialize, Serialize};
 
 /// The code that matches everything in a filter of ACLs.
 const ANY: i8 = 1;
 
-// Kafka's names, in the order of their codes behind `ANY`.
+// Kafka's names, in the order of their codes after `ANY`.
 const RESOURCE_TYPES: &[&str] = &["TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
 const PATTERN_TYPES: &[&str] = &["MATCH", "LITERAL", "PREFIXED"];
 const PERMISSIONS: &[&str] = &["DENY", "ALLOW"];
@@ -105,6 +110,54 @@ impl LogAdmin {
         acls.sort();
         Ok(Some(acls))
     }
+
+    /// Creates an ACL; one that exists is no error.
+    pub(crate) async fn create_acl(&self, acl: Acl) -> Result<()> {
+        let response = self.call(CreateAclsRequest { creations: vec![encode(acl)?] }).await?;
+        response.results.into_iter().try_for_each(|result| check("ACL", result.error_code, result.error_message))
+    }
+
+    /// Deletes exactly this ACL.
+    pub(crate) async fn delete_acl(&self, acl: Acl) -> Result<()> {
+        let acl = encode(acl)?;
+        let filter = DeleteAclsFilter {
+            resource_type_filter: acl.resource_type,
+            resource_name_filter: Some(acl.resource_name),
+            pattern_type_filter: acl.resource_pattern_type,
+            principal_filter: Some(acl.principal),
+            host_filter: Some(acl.host),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        };
+        for result in self.call(DeleteAclsRequest { filters: vec![filter] }).await?.filter_results {
+            check("ACL", result.error_code, result.error_message)?;
+            if result.matching_acls.is_empty() {
+                return Err(AdminError::NotFound("ACL not found; GET /v1/users lists the ACLs".to_owned()));
+            }
+            result.matching_acls.into_iter().try_for_each(|acl| check("ACL", acl.error_code, acl.error_message))?;
+        }
+        Ok(())
+    }
+}
+
+/// Rejects the wildcards of filters, `ANY` and `MATCH`, so that a deletion matches one ACL at most.
+fn encode(acl: Acl) -> Result<AclCreation> {
+    let code = |member: &str, names: &[&str], name: &str| {
+        let known = || names.iter().copied().zip(ANY + 1..).filter(|(known, _)| *known != "MATCH");
+        known().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, code)| code).ok_or_else(|| {
+            let known: Vec<_> = known().map(|(known, _)| known).collect();
+            AdminError::invalid(format!("{member} is \"{name}\"; it must be one of {}", known.join(", ")))
+        })
+    };
+    Ok(AclCreation {
+        resource_type: code("resource_type", RESOURCE_TYPES, &acl.resource_type)?,
+        resource_pattern_type: code("pattern_type", PATTERN_TYPES, &acl.pattern_type)?,
+        operation: code("operation", OPERATIONS, &acl.operation)?,
+        permission_type: code("permission", PERMISSIONS, &acl.permission)?,
+        resource_name: acl.resource_name,
+        principal: acl.principal,
+        host: acl.host,
+    })
 }
 
 fn name_of(names: &[&'static str], code: i8) -> String {

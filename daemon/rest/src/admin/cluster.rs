@@ -131,7 +131,7 @@ impl LogAdmin {
         match answer {
             Ok(answer) => answer.results,
             Err(error) => {
-                tracing::debug!(node = id, %error, "a node does not tell of its disks");
+                tracing::debug!(node = id, %error, "a node did not report its disks");
                 Vec::new()
             }
         }

@@ -1,9 +1,9 @@
-//! Why an administrative call was refused.
+//! Why an administrative call was rejected.
 
 use levada_client::ClientError;
 use levada_wire::ErrorCode;
 
-/// A refused call; REST gives each kind its status.
+/// A rejected call; REST gives each kind its status.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// There is no such topic, group or record.
@@ -68,6 +68,7 @@ pub(super) fn of_code(code: ErrorCode, text: String) -> AdminError {
         | ErrorCode::GroupSubscribedToTopic
         | ErrorCode::UnknownMemberId
         | ErrorCode::IllegalGeneration
+        | ErrorCode::SecurityDisabled
         | ErrorCode::RebalanceInProgress => AdminError::Conflict(text),
         ErrorCode::InvalidTopicException
         | ErrorCode::InvalidPartitions

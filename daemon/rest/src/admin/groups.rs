@@ -208,8 +208,7 @@ impl LogAdmin {
         });
         let chosen: Vec<_> = all.filter(|(name, number, _)| chosen(name, *number)).collect();
         if chosen.is_empty() {
-            let text =
-                format!("Group {group} has committed no offset of such a partition; name a \"topic\" that there is");
+            let text = format!("Group {group} has committed no offset of such a partition; name an existing \"topic\"");
             return Err(AdminError::NotFound(text));
         }
         let starts = self.offsets(&chosen, EARLIEST).await?;
@@ -276,7 +275,7 @@ fn member(member: DescribedGroupMember) -> GroupMember {
 fn answered(offsets: &Offsets, key: &(String, i32)) -> Result<i64> {
     offsets.get(key).copied().ok_or_else(|| {
         let (topic, partition) = key;
-        AdminError::Log(format!("partition {topic}-{partition} can't be read at the moment; no offset was moved"))
+        AdminError::Log(format!("partition {topic}-{partition} is unavailable; no offset was moved"))
     })
 }
 

@@ -30,7 +30,7 @@ impl InternalTopics {
             return Ok(());
         }
         let text = format!(
-            "Records of topic {topic} hold passwords and are not shown; GET /connectors?expand=info has the configurations"
+            "Records of topic {topic} contain passwords and are not shown; GET /connectors?expand=info has the configurations"
         );
         Err(AdminError::Forbidden(text))
     }

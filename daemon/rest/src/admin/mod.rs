@@ -6,6 +6,7 @@
 mod acls;
 mod assignment;
 mod cluster;
+mod config_history;
 mod dead_letters;
 mod error;
 mod groups;
@@ -14,7 +15,8 @@ mod lag_history;
 mod records;
 mod topics;
 
-pub(crate) use acls::{Acl, ScramUser};
+pub use acls::Acl;
+pub(crate) use acls::ScramUser;
 pub use cluster::{ClusterView, Disk, NodeView, StatusSource};
 pub(crate) use dead_letters::{CdcSource, Choice, DeadLetterQuery, KeyOrder, LetterChange, ResendRequest, queue_of};
 pub use dead_letters::{DeadLetters, Origin, Resend, SnapshotOffer, UnsentCounts};
@@ -23,7 +25,7 @@ pub(crate) use groups::{GroupEntry, GroupView, MoveTo, MovedOffset};
 pub use internal_topics::InternalTopics;
 pub use lag_history::LagHistory;
 pub(crate) use records::{Cursor, NewRecord, Query, Start, Written};
-pub use records::{Format, FoundRecord, Page, Part};
+pub use records::{Format, FoundRecord, Page, Part, readable};
 pub use topics::{NewTopic, TopicPartition};
 pub(crate) use topics::{TopicChange, TopicEntry, TopicView};
 

@@ -253,6 +253,16 @@ impl LogAdmin {
 
     /// Offsets of partitions at a timestamp; those that no node can tell are left out.
     pub(super) async fn offsets(&self, partitions: &[(String, i32, i32)], timestamp: i64) -> Result<Offsets> {
+        self.offsets_isolated(partitions, timestamp, false).await
+    }
+
+    /// As [`Self::offsets`]. With `read_committed`, `LATEST` is the last stable offset.
+    pub(super) async fn offsets_isolated(
+        &self,
+        partitions: &[(String, i32, i32)],
+        timestamp: i64,
+        read_committed: bool,
+    ) -> Result<Offsets> {
         if partitions.is_empty() {
             return Ok(Offsets::new());
         }
@@ -264,7 +274,12 @@ impl LogAdmin {
         let topics =
             topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
         let timeout_ms = DEADLINE.as_millis() as i32;
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: topics.collect(), timeout_ms };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: read_committed.into(),
+            topics: topics.collect(),
+            timeout_ms,
+        };
         let mut offsets = Offsets::new();
         for topic in self.call(request).await?.topics {
             for partition in topic.partitions.into_iter().filter(|partition| partition.error_code == 0) {

@@ -61,7 +61,7 @@ pub(crate) async fn guard<F: Future<Output = Response>>(
     let Some(user) = user else {
         if let Some(credentials) = credentials {
             let (user, peer) = (users::name_in(credentials), request.extensions().get::<Peer>().map(|peer| peer.0));
-            tracing::warn!(user, peer = ?peer, "a REST login failed: no such user, or another password or token");
+            tracing::warn!(user, peer = ?peer, "REST authentication failed: unknown user, or wrong password or token");
         }
         let mut response = RestError::new(StatusCode::UNAUTHORIZED, UNAUTHORIZED).into_response();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"levada\""));

@@ -72,7 +72,7 @@ pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Res
             if value.as_deref() == Some(HIDDEN) {
                 let known = stored.get(key).ok_or_else(|| {
                     let text =
-                        format!("{key} is {HIDDEN}, which stands for a password that was not shown: give the password");
+                        format!("{key} is {HIDDEN}, the placeholder for a redacted secret; provide the actual value");
                     RestError::bad_request(text)
                 })?;
                 *value = Some(known.clone());

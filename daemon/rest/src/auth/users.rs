@@ -230,7 +230,7 @@ impl RestUsers {
         let (disk, from) = (Arc::clone(&self.disk), path.clone());
         let read = spawn_blocking(move || disk.read_file(&from, LARGEST_FILE)).await;
         let Ok(Ok(text)) = read else {
-            tracing::warn!(file = %path.display(), "rest.users.file cannot be read; the users stay as they were");
+            tracing::warn!(file = %path.display(), "rest.users.file cannot be read; keeping the previous users");
             return;
         };
         let mut state = self.state.lock();
@@ -243,7 +243,7 @@ impl RestUsers {
                 state.right.clear();
             }
             Err(cause) => {
-                tracing::error!(file = %path.display(), cause, "rest.users.file is wrong; the users stay as they were");
+                tracing::error!(file = %path.display(), cause, "rest.users.file is invalid; keeping the previous users");
             }
         }
         state.text = text;

@@ -54,7 +54,7 @@ impl Peers {
         let mut bytes = Vec::new();
         while let Some(chunk) = answer.chunk().await.map_err(peer_error)? {
             if bytes.len() + chunk.len() > LARGEST {
-                return Err(PeerError::NoAnswer(format!("its answer exceeds {LARGEST} bytes")));
+                return Err(PeerError::NoAnswer(format!("its response exceeds {LARGEST} bytes")));
             }
             bytes.extend_from_slice(&chunk);
         }
@@ -72,7 +72,8 @@ impl Peers {
         let (scheme, path) = (if self.ssl.is_some() { "https" } else { "http" }, parts.uri.path());
         // Parsing drops segments such as `..`, and the request would then mean something else.
         let url = Url::parse(&format!("{scheme}://{address}{path}")).ok().filter(|url| url.path() == path);
-        let mut url = url.ok_or_else(|| PeerError::Unreachable("its address and this path make no URL".to_owned()))?;
+        let mut url =
+            url.ok_or_else(|| PeerError::Unreachable("its address and this path do not form a valid URL".to_owned()))?;
         url.set_query(parts.uri.query());
         Ok(url)
     }

@@ -49,16 +49,16 @@ pub(crate) async fn relay(
     let text = match ask(rest, &worker, &parts, body.clone()).await {
         Ok(response) => return response.map(Body::from),
         Err(PeerError::Unreachable(cause)) if matches!(destination, Destination::Only(..)) => format!(
-            "The worker {address} must do this and can't be reached: {cause}. Try again; if that worker runs, check its \
+            "The worker {address} must handle this request and can't be reached: {cause}. Try again; if that worker runs, check its \
              worker.listeners and worker.rest.advertised.host.name"
         ),
         Err(PeerError::NoAnswer(cause)) if !parts.method.is_safe() => {
             format!(
-                "The worker {address} got this request and did not answer: {cause}. It may have completed the request"
+                "The worker {address} received this request and did not respond: {cause}. It may have completed the request"
             )
         }
         Err(error) => {
-            tracing::debug!(worker = address, ?error, "a request could not be forwarded and is answered here");
+            tracing::debug!(worker = address, ?error, "a request could not be forwarded and is handled locally");
             return handler(Request::from_parts(parts, Body::from(body)), rest.clone()).await;
         }
     };

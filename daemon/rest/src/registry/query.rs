@@ -25,7 +25,7 @@ impl<S: Send + Sync> FromRequest<S> for Object {
         match serde_json::from_slice(&body) {
             Ok(Json::Object(object)) => Ok(Self(object)),
             Ok(_) => Err(Failure::body("the request body must be a JSON object")),
-            Err(cause) => Err(Failure::body(format!("the request body is no valid JSON: {cause}"))),
+            Err(cause) => Err(Failure::body(format!("the request body is not valid JSON: {cause}"))),
         }
     }
 }

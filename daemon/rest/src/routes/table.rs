@@ -4,8 +4,8 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    connectors, dead_letters, groups, health, monitoring, plugins, records, registry, snapshot, tasks, topics, ui,
-    users, v1::RouteEntry, worker,
+    config_history, connectors, dead_letters, groups, health, monitoring, plugins, records, registry, snapshot, tasks,
+    topics, ui, users, v1::RouteEntry, worker,
 };
 use axum::Json;
 
@@ -52,6 +52,8 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/findings" => connectors::findings, Read, Owner;
     GET    "/v1/connectors/{connector}/progress" => worker::progress, Read, Owner;
     GET    "/v1/connectors/{connector}/events" => worker::events, Read, Owner;
+    GET    "/v1/connectors/{connector}/history" => config_history::list, Read, CatchUp;
+    POST   "/v1/connectors/{connector}/rollback" => config_history::roll_back, Admin, Owner;
     // A snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;
@@ -75,6 +77,9 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/cluster" => groups::cluster, Read, Local;
     GET    "/v1/cluster/status" => groups::cluster_status, Read, Local;
     GET    "/v1/users" => users::list, Admin, Local;
+    GET    "/v1/role" => users::role, Read, Local;
+    POST   "/v1/acls" => users::create_acl, Admin, Local;
+    DELETE "/v1/acls" => users::delete_acl, Admin, Local;
 };
 
 /// The web UI's files.

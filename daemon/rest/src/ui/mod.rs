@@ -1,4 +1,4 @@
-//! The web page: its files are in the binary, and everything it shows comes through the REST interface.
+//! The web UI: its files are in the binary, and everything it shows comes through the REST interface.
 //!
 //! REST's router serves them under `/ui/`. They are plain HTML, CSS and JavaScript modules: nothing is built, and nothing is fetched from
 //! another place, which the content security policy makes sure of.
@@ -30,21 +30,32 @@ files! {
     "index.html": HTML,
     "page.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
+    "acls.js": SCRIPT,
     "api.js": SCRIPT,
+    "catalog.js": SCRIPT,
     "chart.js": SCRIPT,
     "cluster.js": SCRIPT,
+    "config-history.js": SCRIPT,
     "config.js": SCRIPT,
     "connector.js": SCRIPT,
     "connectors.js": SCRIPT,
+    "diff.js": SCRIPT,
     "dom.js": SCRIPT,
     "group.js": SCRIPT,
     "groups.js": SCRIPT,
     "health.js": SCRIPT,
+    "json.js": SCRIPT,
     "letters.js": SCRIPT,
     "live.js": SCRIPT,
     "main.js": SCRIPT,
+    "new-connector.js": SCRIPT,
+    "pipeline.js": SCRIPT,
+    "preview.js": SCRIPT,
     "records.js": SCRIPT,
+    "schema-edit.js": SCRIPT,
     "schemas.js": SCRIPT,
+    "setting.js": SCRIPT,
+    "snapshot.js": SCRIPT,
     "topic.js": SCRIPT,
     "topics.js": SCRIPT,
     "users.js": SCRIPT,
@@ -73,7 +84,7 @@ pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
 
 fn file(name: &str, headers: &HeaderMap) -> Response {
     let Some((_, kind, content)) = FILES.iter().find(|(known, ..)| *known == name) else {
-        return (StatusCode::NOT_FOUND, "There is no such page.").into_response();
+        return (StatusCode::NOT_FOUND, "Not found.").into_response();
     };
     // Browsers ask each time whether it is still the same: after an upgrade all files change together.
     let tag = format!("\"{:016x}\"", fingerprint(content));

@@ -1,5 +1,6 @@
 //! Bodies of `/v1/connectors`.
 
+use levada_connector_api::Config;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -30,6 +31,50 @@ pub struct ConnectorSummary {
     pub unsent_dead_letters: Option<u64>,
     /// The connector's name.
     pub name: String,
+    /// Its `connector.class`.
+    pub class: String,
+    /// The topics that it reads or has written.
+    pub topics: Vec<String>,
+    /// `None` unless a snapshot is running.
+    pub progress: Option<SnapshotProgress>,
+}
+
+/// The progress of a running snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SnapshotProgress {
+    /// For example `snapshot` or `incremental snapshot, paused`.
+    pub phase: String,
+    /// From 0 to 100.
+    pub percent: Option<f64>,
+    /// Estimated time to completion.
+    pub eta_ms: Option<u64>,
+    /// Rows read.
+    pub rows_done: Option<u64>,
+    /// Estimated rows in all.
+    pub rows_total: Option<u64>,
+}
+
+/// `GET /v1/connectors/{connector}/history`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConfigHistory {
+    /// The connector's name.
+    pub name: String,
+    /// Oldest first; the last is the current configuration.
+    pub versions: Vec<ConfigVersion>,
+}
+
+/// A configuration that a connector has or had.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConfigVersion {
+    /// Its offset in the config topic.
+    pub version: i64,
+    /// When it was stored, in milliseconds since the epoch.
+    pub timestamp: i64,
+    /// The configuration.
+    pub config: Config,
 }
 
 /// `GET /v1/connectors/{connector}/health`.
@@ -50,6 +95,8 @@ pub struct ConnectorHealth {
     pub unsent_dead_letters: Option<u64>,
     /// The tasks that run on this worker.
     pub tasks: Vec<TaskHealth>,
+    /// `None` unless a snapshot is running.
+    pub progress: Option<SnapshotProgress>,
 }
 
 /// The health of one task.

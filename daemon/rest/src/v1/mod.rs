@@ -10,12 +10,15 @@ mod log;
 mod worker;
 
 pub(crate) use connectors::TaskHealth;
-pub use connectors::{ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary, LogLine};
+pub use connectors::{
+    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
+    LogLine, SnapshotProgress,
+};
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub use levada_connect::validate::FindingList;
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
-pub(crate) use worker::RouteEntry;
+pub(crate) use worker::{CallerRole, RouteEntry};
 pub(crate) use worker::{LoadedPlugin, RejectedLibrary, RestUser, SupersededPlugin};
 pub use worker::{PluginCatalog, UserList};

@@ -65,6 +65,12 @@ pub struct RejectedLibrary {
     pub reason: String,
 }
 
+/// `GET /v1/role`.
+#[derive(Serialize)]
+pub(crate) struct CallerRole {
+    pub(crate) role: &'static str,
+}
+
 /// `GET /v1/users`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -177,9 +177,7 @@ impl LogAdmin {
         };
         let mut found: Vec<_> = partitions.into_iter().filter_map(bounds).collect();
         if found.is_empty() || found.len() < topic.partitions.len() {
-            return Err(AdminError::Log(format!(
-                "a partition of topic {name} can't be read at the moment; try again later"
-            )));
+            return Err(AdminError::Log(format!("a partition of topic {name} is unavailable; try again later")));
         }
         found.sort_unstable();
         Ok(found)

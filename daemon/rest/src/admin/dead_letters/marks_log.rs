@@ -33,7 +33,7 @@ impl LogAdmin {
             ends = self.all_offsets(&place, LATEST).await?;
         }
         let Some(end) = ends.get(&key).copied() else {
-            return Err(crate::admin::AdminError::Log(format!("topic {TOPIC} can't be read at the moment")));
+            return Err(crate::admin::AdminError::Log(format!("topic {TOPIC} is unavailable; try again later")));
         };
         if end < log.next {
             *log = MarksLog::default();
@@ -48,7 +48,7 @@ impl LogAdmin {
             match (batch, mark.transpose()) {
                 (Some(batch), Ok(mark)) => marks.apply(&batch, mark),
                 (_, Err(error)) => {
-                    tracing::warn!(offset = record.offset, %error, "a mark of topic {TOPIC} is passed over");
+                    tracing::warn!(offset = record.offset, %error, "skipped a malformed record of topic {TOPIC}");
                 }
                 (None, _) => {}
             }

@@ -128,7 +128,7 @@ pub(super) fn shown(
     sent: bool,
     max_chars: usize,
 ) -> DeadLetter {
-    let read = |bytes: Option<&bytes::Bytes>| format.read(topic, bytes, max_chars);
+    let read = |bytes: Option<&bytes::Bytes>| format.read_decoded(topic, bytes, max_chars);
     let Failure { id, exception, stage, message } = failure(record);
     let header = |header: &RecordHeader| FoundHeader {
         name: String::from_utf8_lossy(&header.key).into_owned(),

@@ -170,7 +170,7 @@ impl LogAdmin {
             [Some(queue), request.topic.as_deref()].into_iter().flatten().find(|topic| own.is_own(topic))
         {
             return Err(AdminError::Forbidden(format!(
-                "Topic {topic} is one of the node's own; no record is sent from or to it"
+                "Topic {topic} is an internal topic; records cannot be resent from or to it"
             )));
         }
         if request.dry_run {
@@ -201,7 +201,7 @@ impl LogAdmin {
         let mut jobs = self.shared.resends.jobs.lock();
         let is_running = |job: &Arc<Job>| job.progress.lock().state == "running";
         if jobs.get(owner).is_some_and(is_running) {
-            let text = format!("Dead letters of {owner} are being sent already; wait for the end or stop that");
+            let text = format!("A resend of {owner} is already running; wait for it or stop it");
             return Err(AdminError::Conflict(text));
         }
         if jobs.len() >= KEPT {
@@ -438,7 +438,9 @@ fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
     let span = |letter: &LetterChange| {
         let LetterChange { partition, offset, .. } = letter;
         let known = queue.iter().any(|(known, start, end)| known == partition && (start..end).contains(&offset));
-        let missing = || AdminError::NotFound(format!("there is no letter at partition {partition}, offset {offset}"));
+        let missing = || {
+            AdminError::NotFound(format!("there is no dead letter record at partition {partition}, offset {offset}"))
+        };
         known.then_some(Span { partition: *partition, from: *offset, to: offset + 1 }).ok_or_else(missing)
     };
     letters.iter().map(span).collect()

@@ -4,6 +4,7 @@ mod page;
 mod part;
 mod produce;
 mod query;
+mod readable;
 mod span;
 
 pub(crate) use page::FoundHeader;
@@ -12,4 +13,5 @@ pub use part::{Format, Part};
 pub(super) use produce::send;
 pub(crate) use produce::{NewRecord, Written};
 pub(crate) use query::{Cursor, Query, Start};
+pub use readable::readable;
 pub(super) use span::Span;

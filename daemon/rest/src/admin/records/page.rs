@@ -119,20 +119,23 @@ impl LogAdmin {
             return Ok(page);
         }
         let cursor: Cursor = page.newer.parse()?;
-        self.wait_for_record(topic, &cursor, query.wait).await?;
+        self.wait_for_record(topic, &cursor, query).await?;
         let start = Start::Cursor(cursor);
         self.look(topic, &Query { start, ..query.clone() }).await
     }
 
-    /// Ends with the first new record behind the cursor, or after `wait`.
-    async fn wait_for_record(&self, topic: &str, cursor: &Cursor, wait: Duration) -> Result<()> {
+    /// Ends with the first new record after the cursor, or after the query's `wait`.
+    async fn wait_for_record(&self, topic: &str, cursor: &Cursor, query: &Query) -> Result<()> {
         // On a way of its own, so that nobody else waits for it.
         let way = (self.shared.transports)("levada-admin-live");
-        let mut reader = PartitionReader::new(way, ReaderOptions::default());
+        let mut reader = PartitionReader::new(
+            way,
+            ReaderOptions { read_committed: query.read_committed, ..ReaderOptions::default() },
+        );
         let name: Arc<str> = topic.into();
         let partitions = cursor.offsets.iter().map(|(partition, at)| (Arc::clone(&name), *partition, Some(*at)));
         reader.assign(&partitions.collect::<Vec<_>>()).await?;
-        reader.next(wait, |_, _, _, _| {}).await?;
+        reader.next(query.wait, |_, _, _, _| {}).await?;
         Ok(())
     }
 
@@ -170,12 +173,13 @@ impl LogAdmin {
         if partitions.is_empty() {
             return Err(match query.partition {
                 Some(number) => {
-                    AdminError::NotFound(format!("Topic {topic} has no partition {number}, or nobody leads it"))
+                    AdminError::NotFound(format!("Topic {topic} has no partition {number}, or it has no leader"))
                 }
-                None => AdminError::Log(format!("nobody leads a partition of topic {topic} at the moment")),
+                None => AdminError::Log(format!("no partition of topic {topic} has a leader; try again later")),
             });
         }
-        let (starts, ends) = (self.offsets(&partitions, EARLIEST).await?, self.offsets(&partitions, LATEST).await?);
+        let starts = self.offsets(&partitions, EARLIEST).await?;
+        let ends = self.offsets_isolated(&partitions, LATEST, query.read_committed).await?;
         let by_time = match query.start {
             Start::Timestamp(timestamp) => Some(self.offsets(&partitions, timestamp).await?),
             _ => None,
@@ -231,7 +235,9 @@ impl LogAdmin {
             found.extend(filter.take(lane.partition, &record));
             found.len() < limit
         };
-        lane.at = self.read_span(topic, span, Some(Instant::now() + TURN), each).await?;
+        lane.at = self
+            .read_span_isolated(topic, span, filter.query.read_committed, Some(Instant::now() + TURN), each)
+            .await?;
         Ok(())
     }
 
@@ -258,7 +264,7 @@ impl LogAdmin {
             true
         };
         let began = Instant::now();
-        self.read_span(topic, span, None, each).await?;
+        self.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
         looked.timestamp = oldest.or(looked.timestamp);
         lane.found.extend(window.into_iter().rev());
         lane.at = from;
@@ -336,8 +342,9 @@ impl<'a> Filter<'a> {
         let query = self.query;
         if let Some(wanted) = &query.key {
             let key = record.key.as_ref()?;
-            let is_same = |part: Part| part.text == *wanted;
-            if **key != *wanted.as_bytes() && !query.key_format.read(self.topic, Some(key), 10_000).is_some_and(is_same)
+            let is_same = |part: Part| part.text == *wanted || part.decoded.as_ref() == Some(wanted);
+            if **key != *wanted.as_bytes()
+                && !query.key_format.read_decoded(self.topic, Some(key), 10_000).is_some_and(is_same)
             {
                 return None;
             }
@@ -356,12 +363,13 @@ impl<'a> Filter<'a> {
             name: String::from_utf8_lossy(&header.key).into_owned(),
             value: super::Format::default().read(topic, header.value.as_ref(), max_chars),
         };
+        let read = if query.decode { super::Format::read_decoded } else { super::Format::read };
         FoundRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: query.key_format.read(topic, record.key.as_ref(), max_chars),
-            value: query.value_format.read(topic, record.value.as_ref(), max_chars),
+            key: read(&query.key_format, topic, record.key.as_ref(), max_chars),
+            value: read(&query.value_format, topic, record.value.as_ref(), max_chars),
             headers: record.headers.iter().map(header).collect(),
         }
     }

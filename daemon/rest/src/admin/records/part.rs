@@ -1,5 +1,6 @@
 //! Keys, values and headers as texts, by the converters there are; where they can't be read, why.
 
+use super::readable;
 use crate::admin::AdminError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -22,6 +23,9 @@ pub struct Part {
     pub cut: bool,
     /// Why the chosen converter could not read it.
     pub error: Option<String>,
+    /// On request, for content with a schema: the payload as JSON, with decimals as numbers and times in ISO 8601.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<String>,
 }
 
 /// How keys or values are read.
@@ -68,10 +72,7 @@ impl Format {
         };
         let Some(class) = known.iter().map(|info| info.class).find(|class| is_named(class)) else {
             let known: Vec<String> = known.iter().map(|info| short(info.class)).collect();
-            return Err(AdminError::invalid(format!(
-                "there is no format {name}; there are auto, {}",
-                known.join(", ")
-            )));
+            return Err(AdminError::invalid(format!("unknown format {name}; use one of auto, {}", known.join(", "))));
         };
         let converter = make(class).map_err(|error| AdminError::invalid(format!("format {name}: {error}")))?;
         Ok(Self { name: short(class), waits: converter.may_wait() && schemas.is_some(), converters: vec![converter] })
@@ -98,7 +99,13 @@ impl Format {
             match read {
                 Ok(Some(text)) => {
                     let (text, cut) = shortened(&text, max_chars);
-                    return Some(Part { text, format: short(converter.class()), bytes: bytes.len(), cut, error: None });
+                    return Some(Part {
+                        text,
+                        format: short(converter.class()),
+                        bytes: bytes.len(),
+                        cut,
+                        ..Part::default()
+                    });
                 }
                 Err(error) if self.is_converted() => {
                     return Some(Part { error: Some(error.to_string()), ..by_looks() });
@@ -107,6 +114,31 @@ impl Format {
             }
         }
         Some(by_looks())
+    }
+
+    /// As [`Self::read`], with [`Part::decoded`] if the content has a schema and its payload fits into `max_chars`.
+    pub(in crate::admin) fn read_decoded(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
+        let part = self.read(topic, bytes, max_chars)?;
+        let envelope = bytes.and_then(|bytes| self.envelope(topic, bytes));
+        let decoded = envelope.map(|envelope| readable(envelope).to_string());
+        Some(Part { decoded: decoded.filter(|text| text.chars().nth(max_chars).is_none()), ..part })
+    }
+
+    /// Content that has a schema, in the form that JsonConverter writes.
+    fn envelope(&self, topic: &str, bytes: &Bytes) -> Option<serde_json::Value> {
+        if bytes.starts_with(b"{\"schema\":") {
+            return serde_json::from_slice(bytes).ok();
+        }
+        if !names_schema(bytes) {
+            return None;
+        }
+        let read =
+            || self.converters.iter().find_map(|converter| converter.to_connect(topic, Some(bytes.clone())).ok());
+        let read = if self.waits { tokio::task::block_in_place(read) } else { read() }?;
+        let schema = read.schema.filter(|_| !matches!(read.value, Value::Bytes(_) | Value::String(_)))?;
+        let config = [("replace.null.with.default".to_owned(), "false".to_owned())].into_iter().collect();
+        let (json, mut scratch) = (JsonConverter::from_config(&config).ok()?, Vec::new());
+        serde_json::from_slice(json.from_connect(topic, Some(&schema), &read.value, &mut scratch).ok()??).ok()
     }
 
     /// The whole content as JSON, if it is JSON or a converter can read it.
@@ -162,12 +194,12 @@ fn by_looks(bytes: &Bytes, max_chars: usize) -> Part {
     if let Some(text) = text {
         let format = if is_json(text) { "json" } else { "string" };
         let (text, cut) = shortened(text, max_chars);
-        return Part { text, format: format.to_owned(), bytes: length, cut, error: None };
+        return Part { text, format: format.to_owned(), bytes: length, cut, ..Part::default() };
     }
     // Whole groups, so that the beginning is valid by itself.
     let shown = (max_chars / 4 * 3).min(length);
     let text = STANDARD.encode(bytes.get(..shown).unwrap_or_default());
-    Part { text, format: "bytes".to_owned(), bytes: length, cut: shown < length, error: None }
+    Part { text, format: "bytes".to_owned(), bytes: length, cut: shown < length, ..Part::default() }
 }
 
 /// Whether a text is a JSON object or list; numbers and words count as text.
@@ -233,6 +265,16 @@ mod tests {
         assert!(part.error.is_some());
         assert!(names_schema(b"\0\0\0\0\x11x") && !names_schema(b"\0\0\0\0\0\0\0\x11") && !names_schema(b"\0\0"));
         assert!(matches!(Format::parse("xml", false, None), Err(AdminError::Invalid(text)) if text.contains("xml")));
+    }
+
+    #[test]
+    fn a_payload_is_decoded_although_its_schema_exceeds_the_limit() {
+        let date = br#"{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}"#;
+        let decoded = |bytes: &'static [u8], max_chars| {
+            Format::default().read_decoded("t", Some(&Bytes::from_static(bytes)), max_chars).unwrap().decoded
+        };
+        assert_eq!(decoded(date, 12).as_deref(), Some("\"1970-01-02\""));
+        assert_eq!((decoded(date, 11), decoded(b"{\"a\":1}", 99)), (None, None));
     }
 
     #[test]

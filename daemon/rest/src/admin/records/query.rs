@@ -43,6 +43,10 @@ pub struct Query {
     pub key: Option<String>,
     /// Only records with this text in key, value or a header, whatever the case.
     pub search: Option<String>,
+    /// Whether to omit records of aborted transactions, and to end at the first open one.
+    pub read_committed: bool,
+    /// Whether to fill [`super::Part::decoded`].
+    pub decode: bool,
     /// How keys are read.
     pub key_format: Format,
     /// How values are read.
@@ -64,7 +68,7 @@ impl std::str::FromStr for Cursor {
     type Err = AdminError;
 
     fn from_str(text: &str) -> Result<Self, AdminError> {
-        let wrong = || AdminError::invalid("the cursor must be \"older\" or \"newer\" of an answer, as it was");
+        let wrong = || AdminError::invalid("the cursor must be \"older\" or \"newer\" of a response, unchanged");
         let mut parts = text.split('~');
         let back = match parts.next() {
             Some("older") => true,

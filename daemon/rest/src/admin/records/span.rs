@@ -24,13 +24,26 @@ impl LogAdmin {
         topic: &Arc<str>,
         span: Span,
         until: Option<Instant>,
+        each: impl FnMut(Record) -> bool,
+    ) -> Result<i64> {
+        self.read_span_isolated(topic, span, false, until, each).await
+    }
+
+    /// As [`Self::read_span`]. With `read_committed`, the span must end at or before the last stable offset.
+    pub(super) async fn read_span_isolated(
+        &self,
+        topic: &Arc<str>,
+        span: Span,
+        read_committed: bool,
+        until: Option<Instant>,
         mut each: impl FnMut(Record) -> bool,
     ) -> Result<i64> {
         let Span { partition, from, to } = span;
         if from >= to {
             return Ok(to);
         }
-        let options = ReaderOptions { request_timeout: crate::admin::DEADLINE, ..ReaderOptions::default() };
+        let options =
+            ReaderOptions { read_committed, request_timeout: crate::admin::DEADLINE, ..ReaderOptions::default() };
         let mut reader = PartitionReader::new(Arc::clone(&self.shared.transport), options);
         reader.assign(&[(Arc::clone(topic), partition, Some(from))]).await?;
         let (mut at, mut empty, mut wants_more) = (from, 0, true);

@@ -1,4 +1,4 @@
-// The REST interface, relative to where the page came from.
+// The REST API, relative to where the page came from.
 
 const base = new URL("..", document.baseURI);
 
@@ -15,11 +15,11 @@ export function query(to, parameters) {
 export async function callText(method, to, body, signal) {
   const options = { method, signal, body, headers: { Accept: "application/json" } };
   if (body !== undefined) options.headers["Content-Type"] = "application/json";
-  const answer = await fetch(new URL(to.slice(1), base), options);
-  const text = await answer.text();
-  if (!answer.ok) {
-    const error = new Error(parsed(text)?.message || `the server answered ${answer.status}`);
-    error.status = answer.status;
+  const response = await fetch(new URL(to.slice(1), base), options);
+  const text = await response.text();
+  if (!response.ok) {
+    const error = new Error(parsed(text)?.message || `the server responded with status ${response.status}`);
+    error.status = response.status;
     throw error;
   }
   return text;
@@ -31,6 +31,9 @@ function parsed(text) {
 
 /** Sends and returns JSON as values. */
 export const call = async (method, to, body, signal) => parsed(await callText(method, to, JSON.stringify(body), signal));
+
+/** Whether the user may do everything. The style sheet hides elements of the classes `admin` and `operate` from lesser roles. */
+export const isAdmin = () => document.documentElement.dataset.role === "admin";
 
 export const get = (to, signal) => call("GET", to, undefined, signal);
 export const post = (to, body = {}) => call("POST", to, body);

@@ -5,17 +5,17 @@ import { get } from "./api.js";
 export function show({ main, life }) {
   const title = h("h1", {}, "Cluster"), lead = h("p.lead", {}, "…"), figures = h("dl.figures"), body = h("tbody");
   fill(main, h("div.head", {}, h("div.grow", {}, title, lead)), figures,
-    h("section.card", {}, table("Nodes", [["Node"], ["State"], ["Address"], ["Leads", "num"], ["Replicas", "num"], ["Data", "num"], ["Disk"]], body)));
+    h("section.card", {}, table("Nodes", [["Node"], ["State"], ["Address"], ["Leaders", "num"], ["Replicas", "num"], ["Data", "num"], ["Disk"]], body)));
   life.watch(async signal => {
     const now = await get("/v1/cluster", signal);
     const gone = now.nodes.filter(node => node.fenced).length;
-    fill(title, now.offline ? `${counted(now.offline, "partition")} ${now.offline === 1 ? "has" : "have"} no leader` : gone ? `${count(gone)} of ${count(now.nodes.length)} nodes ${gone === 1 ? "is" : "are"} gone`
-      : now.under_replicated ? `${counted(now.under_replicated, "partition")} ${now.under_replicated === 1 ? "is" : "are"} catching up` : now.nodes.length === 1 ? "The node is well" : `All ${count(now.nodes.length)} nodes are well`);
+    fill(title, now.offline ? `${counted(now.offline, "partition")} ${now.offline === 1 ? "has" : "have"} no leader` : gone ? `${count(gone)} of ${count(now.nodes.length)} nodes ${gone === 1 ? "is" : "are"} offline`
+      : now.under_replicated ? `${counted(now.under_replicated, "partition")} ${now.under_replicated === 1 ? "is" : "are"} under-replicated` : now.nodes.length === 1 ? "The node is healthy" : `All ${count(now.nodes.length)} nodes are healthy`);
     fill(lead, `Cluster ${now.id}`);
     const figure = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, count(value)));
-    fill(figures, figure("Nodes", now.nodes.length), figure("Topics", now.topics), figure("Partitions", now.partitions), figure("Behind", now.under_replicated), figure("Without leader", now.offline));
+    fill(figures, figure("Nodes", now.nodes.length), figure("Topics", now.topics), figure("Partitions", now.partitions), figure("Under-replicated", now.under_replicated), figure("Offline partitions", now.offline));
     fill(body, now.nodes.map(node => h("tr", {}, h("td.name", {}, String(node.id)),
-      h("td", {}, node.fenced ? state("Gone", "bad") : node.behind ? state(`${count(node.behind)} behind`, "warn") : state("Well", "good"), node.id === now.controller && [" ", h("span.tag", {}, "controller")]),
+      h("td", {}, node.fenced ? state("Offline", "bad") : node.behind ? state(`${count(node.behind)} out of sync`, "warn") : state("Healthy", "good"), node.id === now.controller && [" ", h("span.tag", {}, "controller")]),
       h("td.mono", {}, `${node.host}:${node.port}`, node.rack && ` (${node.rack})`), h("td.num", {}, count(node.leads)), h("td.num", {}, count(node.replicas)),
       h("td.num", {}, node.disks.length ? bytes(node.disks.reduce((sum, disk) => sum + disk.bytes, 0)) : "–"), h("td", {}, node.disks.map(disk)))));
   }, 10000);

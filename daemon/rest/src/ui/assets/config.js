@@ -1,37 +1,29 @@
 // A configuration as a form made from its keys, as JSON beside it, and what a save would change.
-import { choice, fill, h, toast } from "./dom.js";
-import { get, path, post, put } from "./api.js";
-
-/** The view that makes a connector. */
-export async function show({ main, life, parameters }) {
-  const kind = parameters.get("class") || "";
-  const head = h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/connectors" }, "Connectors")), h("h1", {}, "New connector")));
-  const place = h("div");
-  if (kind) {
-    fill(main, head, place);
-    await form(place, { name: "", kind, config: { "connector.class": kind } });
-    return "New connector";
-  }
-  const plugins = await get("/connector-plugins", life.signal);
-  const group = (type, title, text) => h("section.card", {}, h("header", {}, h("h2", {}, title), h("span.soft", {}, text)),
-    h("div.pad.row", {}, plugins.filter(plugin => plugin.type === type).map(plugin =>
-      h("a.button", { href: `#/new?${new URLSearchParams({ class: plugin.class })}`, title: plugin.class }, plugin.class.split(".").at(-1)))));
-  fill(main, head, h("div.cards", {}, group("source", "Sources", "from somewhere into topics"), group("sink", "Sinks", "from topics to somewhere")));
-  return "New connector";
-}
+import { fill, h, toast } from "./dom.js";
+import { get, isAdmin, path, post, put } from "./api.js";
+import { choicesOf } from "./catalog.js";
+import { configChanges, diffLines } from "./diff.js";
+import { preview } from "./preview.js";
+import { setting } from "./setting.js";
 
 const FIRST = ["connector.class", "name"];
+const CONVERTERS = { "key.converter": "converter", "value.converter": "converter", "header.converter": "header_converter" };
 
-/** Fills `place` with the form of a connector; a new one has no name yet. */
-export async function form(place, { name, kind, config }) {
-  const keys = (await get(path`/connector-plugins/${kind}/config`)).filter(key => !FIRST.includes(key.name));
+/** Fills `place` with the form of a connector; a new one has no name yet. `examples` has sample values by key. */
+export async function form(place, { name, kind, config, life, examples = {} }) {
+  const [definitions, schema, plugins] = await Promise.all([path`/connector-plugins/${kind}/config`, path`/v1/plugins/${kind}/schema`,
+    "/connector-plugins?connectorsOnly=false"].map(to => get(to, life.signal)));
+  const keys = definitions.filter(key => !FIRST.includes(key.name));
+  const choices = key => schema.properties[key]?.anyOf?.[0].enum ?? choicesOf(schema.title)[key]
+    ?? (CONVERTERS[key] && plugins.filter(plugin => plugin.type === CONVERTERS[key]).map(plugin => plugin.class));
   const stored = name ? { ...config } : {};
   const values = { ...config };
   // Off by default only so that existing connectors keep their schemas.
   if (!name && keys.some(key => key.name === "native.types")) values["native.types"] = "true";
   const text = h("textarea", { rows: "8", spellcheck: "false", "aria-label": "Configuration as JSON" });
-  const changes = h("div.changes"), wrong = h("p.finding.error", { role: "alert" }), save = h("button.main", { type: "button" }, name ? "Save" : "Create");
-  const title = h("input", { type: "text", "aria-label": "Name of the connector", placeholder: "Name of the connector", value: name });
+  const changes = h("div.changes"), wrong = h("p.finding.error", { role: "alert" }), save = h("button.main.admin", { type: "button" }, name ? "Save" : "Create");
+  const title = h("input", { type: "text", id: "connector-name", value: name });
+  const tryOut = h("button.admin", { type: "button" }, "Preview"), previewed = h("div");
   const find = h("input", { type: "search", placeholder: "Find a key", "aria-label": "Find a key" });
   const every = h("input", { type: "checkbox" });
   const controls = new Map();
@@ -39,25 +31,24 @@ export async function form(place, { name, kind, config }) {
 
   const groups = new Map();
   for (const key of keys) {
-    const group = key.group || "This connector";
+    const group = key.group || "Connector";
     if (!groups.has(group)) groups.set(group, []);
     groups.get(group).push(key);
   }
-  let number = 0;
+  // A new connector's form shows the findings of the keys that the user has edited, and all of them after an attempt to use it.
+  const edited = new Set();
+  let showsAll = name !== "";
   const one = key => {
-    const id = `key-${number++}`;
-    const control = key.type === "BOOLEAN" ? choice([["", `default (${key.default_value ?? "none"})`], ["true", "true"], ["false", "false"]], "", { id })
-      : h("input", { id, type: key.type === "PASSWORD" ? "password" : "text", autocomplete: "off", placeholder: key.default_value ?? "" });
-    control.addEventListener("input", () => { control.value === "" ? delete values[key.name] : values[key.name] = control.value; fromValues(control); });
-    const finding = h("div.finding", { id: `${id}-finding` });
-    control.setAttribute("aria-describedby", `${id}-help ${id}-finding`);
-    const element = h("div.setting", {}, h("label", { for: id }, key.name, key.required && h("span.soft", {}, " (needed)")), control,
-      h("div.help", { id: `${id}-help` }, key.documentation), finding);
-    controls.set(key.name, { control, finding, element, key });
-    return element;
+    const onInput = control => {
+      control.value === "" ? delete values[key.name] : values[key.name] = control.value;
+      edited.add(key.name);
+      fromValues(control);
+    };
+    controls.set(key.name, setting(key, { choices: choices(key.name), example: examples[key.name], onInput }));
+    return controls.get(key.name).element;
   };
   for (const [group, own] of groups) {
-    fields.append(h("fieldset", {}, h("legend", {}, group), own.sort((a, b) => a.order_in_group - b.order_in_group).map(one)));
+    fields.append(h("fieldset", { disabled: !isAdmin() }, h("legend", {}, group), own.sort((a, b) => a.order_in_group - b.order_in_group).map(one)));
   }
 
   function filter() {
@@ -71,17 +62,26 @@ export async function form(place, { name, kind, config }) {
 
   /** Everything that follows from `values`, but for what the user is typing in. */
   function fromValues(source) {
-    for (const [key, { control }] of controls) if (control !== source) control.value = values[key] ?? "";
+    for (const [key, { control, setValue }] of controls) if (control !== source) setValue(values[key] ?? "");
+    rejection = "";
     if (source !== text) text.value = JSON.stringify(values, null, 2);
-    const names = [...new Set([...Object.keys(stored), ...Object.keys(values)])].filter(key => (stored[key] ?? null) !== (values[key] ?? null));
-    fill(changes, names.length ? names.map(key => h("div", {}, key in stored && h("del", {}, `− ${key} = ${stored[key]}`), key in stored && key in values && h("br"),
-      key in values && h("ins", {}, `+ ${key} = ${values[key]}`))) : h("span.soft", {}, "Nothing is changed."));
-    save.disabled = name !== "" && !names.length;
+    const changed = configChanges(stored, values);
+    fill(changes, changed.length ? diffLines(changed) : h("span.soft", {}, "No changes."));
+    save.disabled = name !== "" && !changed.length;
+    tryOut.disabled = false;
     clearTimeout(timer);
-    timer = setTimeout(check, 400);
+    if (isAdmin() && (showsAll || edited.size)) timer = setTimeout(check, 400);
   }
 
-  let timer = null, turn = 0;
+  /** `rejection` is the error of the last save, until the next edit. */
+  let timer = null, turn = 0, rejection = "";
+  life.signal.addEventListener("abort", () => clearTimeout(timer));
+
+  function showAllFindings() {
+    showsAll = true;
+    check();
+  }
+
   async function check() {
     const own = ++turn;
     let told;
@@ -92,35 +92,31 @@ export async function form(place, { name, kind, config }) {
       return;
     }
     if (own !== turn) return;
-    for (const { finding, control } of controls.values()) { fill(finding); control.removeAttribute("aria-invalid"); }
-    const rest = [];
-    for (const { key, severity, message } of told.findings) {
-      const known = controls.get(key);
-      if (!known) { rest.push(`${key ? `${key}: ` : ""}${message}`); continue; }
-      known.finding.className = `finding ${severity}`;
-      known.finding.append(message, " ");
-      if (severity === "error") known.control.setAttribute("aria-invalid", "true");
-    }
-    fill(wrong, rest.join("\n"));
+    const findings = told.findings.filter(({ key }) => showsAll || edited.has(key) || (key && !controls.has(key) && key in values));
+    for (const [key, { showFindings }] of controls) showFindings(findings.filter(finding => finding.key === key));
+    const rest = findings.filter(({ key }) => !controls.has(key)).map(({ key, message }) => key ? `${key}: ${message}` : message);
+    fill(wrong, rest.join("\n") || rejection);
     filter();
   }
 
   text.addEventListener("input", () => {
     try {
       const read = JSON.parse(text.value);
-      if (read?.constructor !== Object) throw new Error("a configuration is an object");
+      if (read?.constructor !== Object) throw new Error("the configuration must be an object");
       const nested = Object.keys(read).find(key => read[key] !== null && typeof read[key] === "object");
       if (nested) throw new Error(`the value of ${nested} must be a string`);
       for (const key of Object.keys(values)) delete values[key];
       for (const [key, value] of Object.entries(read)) if (value !== null) values[key] = String(value);
+      for (const key of Object.keys(values)) edited.add(key);
       fill(wrong);
       fromValues(text);
+      filter();
     } catch (error) {
       // A save would store the last valid text, not the one on the screen. A check under way would wipe the error.
-      save.disabled = true;
+      save.disabled = tryOut.disabled = true;
       clearTimeout(timer);
       turn++;
-      fill(wrong, `No valid JSON: ${error.message}`);
+      fill(wrong, `Invalid JSON: ${error.message}`);
     }
   });
   save.addEventListener("click", async () => {
@@ -129,22 +125,33 @@ export async function form(place, { name, kind, config }) {
     save.disabled = true;
     try {
       const named = { ...values, name: wanted };
-      // POST refuses a name that is taken; PUT would replace that connector.
+      // POST rejects a name that is taken; PUT would replace that connector.
       await (name ? put(path`/connectors/${name}/config`, named) : post("/connectors", { name: wanted, config: named }));
       toast(name ? `Saved: ${wanted}` : `Created: ${wanted}`);
       location.hash = `#/connector/${encodeURIComponent(wanted)}`;
     } catch (error) {
-      fill(wrong, error.message);
+      fill(wrong, rejection = error.message);
       save.disabled = false;
+      showAllFindings();
     }
   });
   find.addEventListener("input", filter);
   every.addEventListener("change", filter);
   title.addEventListener("input", () => fromValues(title));
 
-  fill(place, h("div.sides", {},
-    h("section.card", {}, h("header", {}, !name && title, find, h("span.grow"), h("label", {}, every, " All keys")), fields),
-    h("section.card", {}, h("header", {}, h("h2", {}, "As JSON"), h("span.grow"), save), h("div.pad.detail", {}, wrong, text, h("h2", {}, "What changes"), changes))));
+  tryOut.addEventListener("click", async () => {
+    tryOut.disabled = true;
+    const accepted = await preview(previewed, name || title.value.trim(), values);
+    tryOut.disabled = false;
+    if (!accepted) showAllFindings();
+  });
+  text.readOnly = !isAdmin();
+
+  fill(place, previewed, h("div.sides", {},
+    h("section.card", {}, h("header", {}, find, h("span.grow"), h("label", {}, every, " All keys")),
+      !name && h("div.setting.first", {}, h("label", { for: title.id }, "Connector name"), title), fields),
+    h("section.card.aside", {}, h("header", {}, h("h2", {}, "JSON"), h("span.grow"), tryOut, save),
+      h("div.pad.detail", {}, wrong, text, name !== "" && isAdmin() && [h("h2", {}, "Changes"), changes]))));
   fromValues(null);
   filter();
 }

@@ -1,43 +1,49 @@
-// One connector: what is wrong, what to do, how it fares.
+// One connector: its health, metrics, configuration, offsets and log.
 import { ago, ask, fill, h, pretty, rate, say, short, state, table, time, toast } from "./dom.js";
 import { callText, get, path, query, remove } from "./api.js";
-import { act, actions, badge, isIll } from "./health.js";
+import { act, actionButtons, badge, isUnhealthy } from "./health.js";
 import { chart } from "./chart.js";
 import { letters } from "./letters.js";
+import { findPlugin, isCdc } from "./catalog.js";
 import { form } from "./config.js";
+import { configHistory } from "./config-history.js";
+import { snapshotCard, startSnapshot } from "./snapshot.js";
 
-const TABS = { "": "Overview", config: "Configuration", offsets: "Offsets", letters: "Dead letters", log: "Log" };
+const TABS = { "": "Overview", config: "Configuration", history: "History", offsets: "Offsets", letters: "Dead letters", log: "Log" };
 
 export async function show({ main, life, parts: [name, tab = ""], parameters }) {
   const at = path`/connectors/${name}`, own = `#/connector/${encodeURIComponent(name)}`;
-  const info = await get(at, life.signal);
+  const [info, { plugins }] = await Promise.all([get(at, life.signal), get("/v1/plugins", life.signal)]);
+  const cdc = isCdc(findPlugin(plugins, info.config["connector.class"]));
   const health = h("span"), lead = h("p.lead", {}, info.type, " · ", info.config["connector.class"]);
   const tabs = Object.entries(TABS).filter(([key]) => key !== "letters" || info.type === "sink");
   const place = h("div");
   const refresh = () => look();
-  const button = action => h("button", { type: "button", onclick: async () => { await act(action, [name]); refresh(); } }, actions[action][0]);
+  const buttons = actionButtons(refresh);
+  const snapshot = h("button.admin", { type: "button", hidden: true, onclick: () => startSnapshot(name).then(refresh) }, "Start snapshot…");
   const destroy = async () => {
-    const text = "Its offsets stay: a connector that is made again under this name goes on where this one was.";
+    const text = "Its offsets are kept: a new connector with this name resumes from them.";
     const { config } = info, setting = key => (config[key] || "").trim().toLowerCase();
-    const keepsSlot = /Postgres(Connector|Source)?$/.test(config["connector.class"].trim()) && info.type === "source"
-      && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
+    const keepsSlot = cdc && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
     const slot = config["slot.name"] || "debezium";
-    const warning = keepsSlot && h("p", {}, `The replication slot ${slot} stays and keeps retaining WAL, which can fill the server's disk. `,
-      "Unless a connector will read it again, run this there: ", h("code", {}, `SELECT pg_drop_replication_slot('${slot}');`));
+    const warning = keepsSlot && h("p", {}, `The replication slot ${slot} is kept and retains WAL, which can fill the server's disk. `,
+      "Unless a connector will read it again, run this in the database: ", h("code", {}, `SELECT pg_drop_replication_slot('${slot}');`));
     const done = await ask(`Delete ${name}?`, [h("p", {}, text), warning], "Delete", () => remove(at), { danger: true });
     if (done) { toast(`Deleted: ${name}`); location.hash = "#/connectors"; }
   };
   fill(main,
     h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/connectors" }, "Connectors")), h("div.row", {}, h("h1", {}, name), health), lead),
-      Object.keys(actions).map(button), h("button.danger", { type: "button", onclick: destroy }, "Delete")),
-    h("nav.tabs", { "aria-label": "Parts of the connector" }, tabs.map(([key, text]) =>
+      h("div.row", {}, snapshot, buttons.elements, h("button.danger.admin", { type: "button", onclick: destroy }, "Delete"))),
+    h("nav.tabs", { "aria-label": "Connector tabs" }, tabs.map(([key, text]) =>
       h("a", { href: own + (key && `/${key}`), "aria-current": key === tab ? "page" : null }, text))),
     place);
-  const context = { name, at, info, life, parameters, own };
-  const after = await ({ "": overview, config, offsets, letters: dead, log }[tab] || overview)(place, context);
+  const context = { name, at, info, life, parameters, own, refresh };
+  const after = await ({ "": overview, config, history: configHistory, offsets, letters: dead, log }[tab] || overview)(place, context);
   const look = life.watch(async signal => {
     const now = await get(`/v1${at}/health`, signal);
     if (health.textContent.toUpperCase() !== now.health) fill(health, badge(now.health));
+    buttons.update([now]);
+    snapshot.hidden = !cdc || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
     await after?.(now, signal);
   });
   return name;
@@ -45,27 +51,28 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
 
 /** The way to the records that failed. */
 const toLetters = ({ causes, findings }, { own, info }) => info.config["errors.deadletterqueue.topic.name"]
-  && /records? (fail|were passed)/i.test([...causes, ...findings]) && h("a.button", { href: `${own}/letters` }, "Look at the dead letters");
+  && /records? (fail|(was|were) (passed|skipped))/i.test([...causes, ...findings]) && h("a.button", { href: `${own}/letters` }, "View dead letter records");
 
 /** What people can do about a cause, beside what its text says. */
-function mends(now, tasks, { name, own, info }) {
+function remedies(now, tasks, { name, own, info }) {
   const texts = [...now.causes, ...tasks.map(task => task.trace || "")].join("\n");
   const links = [];
   if (now.health === "FAILED" || tasks.some(task => task.state === "FAILED")) {
-    links.push(h("button.main", { type: "button", onclick: () => act("restart", [name]) }, "Restart"));
+    links.push(h("button.main.operate", { type: "button", onclick: () => act("restart", [name]) }, "Restart"));
   }
-  if (/config|converter|password|must be|set |key\b/i.test(texts)) links.push(h("a.button", { href: `${own}/config` }, "Change the configuration"));
+  if (/config|converter|password|must be|set |key\b/i.test(texts)) links.push(h("a.button.admin", { href: `${own}/config` }, "Edit configuration"));
   links.push(toLetters(now, { own, info }));
-  links.push(h("a.button", { href: `${own}/log` }, "Read the log"));
+  links.push(h("a.button", { href: `${own}/log` }, "View log"));
   return links;
 }
 
 function overview(place, context) {
   const { at } = context;
   const trouble = h("div"), charts = h("div.cards"), tasks = h("tbody"), events = h("tbody"), figures = h("dl.figures");
-  fill(place, trouble, figures, charts,
-    h("section.card", {}, h("header", {}, h("h2", {}, "Tasks")), table("Tasks", [["Task"], ["State"], ["What it does"], ["Lag", "num"], ["Node"]], tasks)),
-    h("section.card.gap", {}, h("header", {}, h("h2", {}, "Events")), table("Events", [["Time"], ["Event"], ["Text"]], events)));
+  const snapshot = snapshotCard(context.name, context.refresh);
+  fill(place, trouble, snapshot.element, figures, charts,
+    h("section.card", {}, h("header", {}, h("h2", {}, "Tasks")), table("Tasks", [["Task"], ["State"], ["Activity"], ["Lag", "num"], ["Node"]], tasks)),
+    h("section.card.gap", {}, h("header", {}, h("h2", {}, "Events")), table("Events", [["Time"], ["Event"], ["Message"]], events)));
   let shown = "";
   return async (now, signal) => {
     const [status, progress, metrics, told] = await Promise.all([
@@ -74,24 +81,26 @@ function overview(place, context) {
     const text = JSON.stringify([now.causes, now.findings, now.health]);
     if (text !== shown) {
       shown = text;
-      fill(trouble, now.causes.length > 0 && h(isIll(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "What is wrong" },
-        h("h2", {}, now.causes.length === 1 ? "What is wrong" : `${now.causes.length} things are wrong`), h("ul", {}, now.causes.map(cause => h("li", {}, cause))),
-        h("div.row", {}, mends(now, status.tasks, context))),
-      now.findings.length > 0 && h("section.trouble.note", { "aria-label": "Good to know" }, h("h2", {}, "Good to know"), h("ul", {}, now.findings.map(finding => h("li", {}, finding))),
+      fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Problems" },
+        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, now.causes.map(cause => h("li", {}, cause))),
+        h("div.row", {}, remedies(now, status.tasks, context))),
+      now.findings.length > 0 && h("section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, now.findings.map(finding => h("li", {}, finding))),
         !now.causes.length && h("div.row", {}, toLetters(now, context))));
     }
     const figure = (name, value, unit) => h("div", {}, h("dt", {}, name), h("dd", {}, value, unit && h("small", {}, ` ${unit}`)));
     const phase = progress.tasks.map(task => task.progress).find(told => told && (told.percent !== null || told.phase));
     fill(figures, figure("Throughput", rate(metrics.records_per_second.at(-1)), "records/s"),
       now.lag !== null && figure("Lag", short(now.lag), "records"),
-      now.unsent_dead_letters > 0 && figure("Dead letters not resent", h("a", { href: `${context.own}/letters` }, short(now.unsent_dead_letters))),
-      phase && figure("Phase", phase.phase, phase.percent !== null && `${Math.floor(phase.percent)} %`));
+      now.unsent_dead_letters > 0 && figure("Dead letter records not resent", h("a", { href: `${context.own}/letters` }, short(now.unsent_dead_letters))),
+      phase && figure("Phase", phase.phase),
+      phase?.lag_ms != null && figure("Replication lag", short(phase.lag_ms), "ms"));
+    snapshot.update(now.progress ? progress.tasks.map(task => task.progress) : []);
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),
       metrics.lag.some(lag => lag !== null) && chart("Lag in records", metrics.timestamps, metrics.lag, short),
       metrics.failed_records.some(failed => failed) && chart("Failed records", metrics.timestamps, metrics.failed_records, short, "warn"));
     if (!tasks.querySelector("details[open]")) fill(tasks, taskRows(status, now, progress));
     fill(events, told.events.slice(-40).reverse().map(event => h("tr", {}, h("td.time", {}, time(event.timestamp)),
-      h("td", {}, event.kind, event.task !== null && ` (task ${event.task})`), h("td", {}, h("span.clip", { title: event.text }, event.text)))));
+      h("td", {}, event.kind, event.task !== null && ` (task ${event.task})`), h("td.wide", {}, h("span.clip", { title: event.text }, event.text)))));
   };
 }
 
@@ -99,39 +108,39 @@ const STATES = { RUNNING: "good", FAILED: "bad" };
 
 function taskRows(status, now, progress) {
   const all = [...(status.connector.trace ? [{ ...status.connector, id: "connector" }] : []), ...status.tasks];
-  if (!all.length) return h("tr", {}, h("td.empty", { colspan: "5" }, "No tasks run."));
+  if (!all.length) return h("tr", {}, h("td.empty", { colspan: "5" }, "No tasks are running."));
   return all.map(task => {
     const of = now.tasks.find(other => other.id === task.id), told = progress.tasks.find(other => other.id === task.id)?.progress;
-    const doing = [told?.phase, of && `moved ${ago(Date.now() - of.ms_since_progress)} ago`, of?.guarantee?.replaceAll("_", " ")].filter(Boolean).join(", ");
+    const doing = [told?.phase, of && `last progress ${ago(Date.now() - of.ms_since_progress)} ago`, of?.guarantee?.replaceAll("_", " ")].filter(Boolean).join(", ");
     const trace = task.trace && h("details", {}, h("summary", {}, task.trace.split("\n")[0].slice(0, 300)), h("pre.sunk", { tabindex: "0" }, task.trace));
     return h("tr", {}, h("td", {}, String(task.id)), h("td", {}, state(task.state.toLowerCase(), STATES[task.state])),
-      h("td", {}, trace || doing), h("td.num", {}, of?.lag == null ? "" : short(of.lag)), h("td.soft", {}, task.worker_id));
+      h("td.wide", {}, trace || doing), h("td.num", {}, of?.lag == null ? "" : short(of.lag)), h("td.soft", {}, task.worker_id));
   });
 }
 
-async function config(place, { name, info }) {
-  await form(place, { name, kind: info.config["connector.class"], config: info.config });
+async function config(place, { name, info, life }) {
+  await form(place, { name, life, kind: info.config["connector.class"], config: info.config });
 }
 
 function dead(place, context) {
   if (!context.info.config["errors.deadletterqueue.topic.name"]) {
     fill(place, h("p.empty", {}, "This connector has no dead letter queue. Set errors.tolerance=all and errors.deadletterqueue.topic.name in its ",
-      h("a", { href: `${context.own}/config` }, "configuration"), " to keep what it can't handle."));
+      h("a", { href: `${context.own}/config` }, "configuration"), " to keep the records that fail."));
     return null;
   }
   return letters(place, context);
 }
 
 async function offsets(place, { at, life, name }) {
-  const note = h("p.soft"), body = h("tbody"), edit = h("button", { type: "button" }, "Change"), reset = h("button.danger", { type: "button" }, "Reset all");
-  fill(place, h("section.card", {}, h("header", {}, h("h2", {}, "Where it goes on"), h("span.grow"), edit, reset),
+  const note = h("p.soft"), body = h("tbody"), edit = h("button.admin", { type: "button", hidden: true }, "Edit"), reset = h("button.danger.admin", { type: "button", hidden: true }, "Reset all");
+  fill(place, h("section.card", {}, h("header", {}, h("h2", {}, "Committed offsets"), h("span.grow"), edit, reset),
     table("Offsets", [["Partition"], ["Offset"]], body), h("div.pad", {}, note)));
   let stored = "";
   const load = async () => {
     stored = await callText("GET", `${at}/offsets`, undefined, life.signal);
     const known = JSON.parse(quoteNumbers(stored));
     fill(body, known.offsets.length ? known.offsets.map(({ partition, offset }) => h("tr", {}, h("td.mono", {}, words(partition)), h("td.mono", {}, words(offset))))
-      : h("tr", {}, h("td.empty", { colspan: "2" }, "Nothing is committed yet.")));
+      : h("tr", {}, h("td.empty", { colspan: "2" }, "No offsets are committed yet.")));
   };
   edit.addEventListener("click", () => {
     const text = h("textarea", { rows: "12", "aria-label": "Offsets as JSON", spellcheck: "false" });
@@ -141,12 +150,12 @@ async function offsets(place, { at, life, name }) {
       await load();
     });
   });
-  reset.addEventListener("click", () => ask(`Reset all offsets of ${name}?`, h("p", {}, "It begins anew when it is resumed, and moves everything again."), "Reset",
+  reset.addEventListener("click", () => ask(`Reset all offsets of ${name}?`, h("p", {}, "When it is resumed, it starts from the beginning and processes all records again."), "Reset",
     async () => { toast((await remove(`${at}/offsets`)).message); await load(); }, { danger: true }));
   await load();
   return now => {
     const stopped = now.health === "STOPPED";
-    edit.disabled = reset.disabled = !stopped;
+    edit.hidden = reset.hidden = !stopped;
     say(note, stopped ? "The connector is stopped: its offsets can be changed." : "Stop the connector to change its offsets; resume it afterwards.");
   };
 }
@@ -158,7 +167,7 @@ const words = map => map === null ? "none" : Object.entries(map).map(([key, valu
 
 function log(place, { at }) {
   const lines = h("div.log", { tabindex: "0", role: "log", "aria-label": "Log lines" }), follow = h("input", { type: "checkbox", checked: true });
-  const empty = h("p.empty", {}, "Nothing was logged of it since this node's start.");
+  const empty = h("p.empty", {}, "No log lines since this node started.");
   fill(place, h("section.card", {}, h("header", {}, h("h2", {}, "Log of this node"), h("span.grow"), h("label", {}, follow, " Follow")), empty, lines));
   let next = 0;
   return async (now, signal) => {

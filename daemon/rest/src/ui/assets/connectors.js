@@ -1,7 +1,8 @@
-// The first page: is all well, and if not, where?
+// The list of connectors, unhealthy first.
 import { ago, count, counted, fill, h, rate, rows, say, short, table } from "./dom.js";
 import { get } from "./api.js";
-import { ORDER, badge, buttons, isIll, kind, words } from "./health.js";
+import { ORDER, actionButtons, badge, isUnhealthy, kind, words } from "./health.js";
+import { progressText } from "./snapshot.js";
 
 /** Rows that are shown before somebody asks for more. */
 const FIRST = 200;
@@ -10,18 +11,18 @@ export function show({ main, life, parameters }) {
   let all = [], most = FIRST, wanted = parameters.get("health") || "", text = parameters.get("find") || "";
   const chosen = new Set();
   const verdict = h("h1", {}, "Connectors"), lead = h("p.lead", {}, "…");
-  const chips = h("div.row", { role: "group", "aria-label": "Only with this health" });
+  const chips = h("div.row", { role: "group", "aria-label": "Filter by health" });
   const find = h("input", { type: "search", placeholder: "Find by name or cause", "aria-label": "Find by name or cause", value: text });
   const body = h("tbody");
-  const pickAll = h("input", { type: "checkbox", "aria-label": "Choose all that are shown" });
-  const columns = [["Name"], ["Health"], ["Cause"], ["Records/s", "num"], ["Lag", "num"], ["Tasks", "num"]];
+  const pickAll = h("input.operate", { type: "checkbox", "aria-label": "Select all shown" });
+  const columns = [["", "pick"], ["Name"], ["Health"], ["Details"], ["Records/s", "num"], ["Lag", "num"], ["Tasks", "num"]];
   const list = table("Connectors", columns, body);
-  list.querySelector("thead tr").prepend(h("td.pick", {}, pickAll));
+  list.querySelector("th.pick").replaceWith(h("td.pick", {}, pickAll));
   const more = h("p.empty", { hidden: true }), chosenText = h("span.soft", {});
-  const look = () => refresh();
-  const bar = h("div.row", { role: "group", "aria-label": "With those chosen" }, chosenText, buttons(() => [...chosen], look));
+  const buttons = actionButtons(() => refresh());
+  const bar = h("div.row", { role: "group", "aria-label": "Actions on the selection" }, chosenText, buttons.elements);
   fill(main,
-    h("div.head", {}, h("div.grow", {}, verdict, lead), h("a.button", { href: "#/new" }, "New connector")),
+    h("div.head", {}, h("div.grow", {}, verdict, lead), h("a.button.admin", { href: "#/new" }, "New connector")),
     h("section.card", {}, h("header", {}, find, chips, h("span.grow"), bar), list, more));
 
   function remember() {
@@ -31,7 +32,7 @@ export function show({ main, life, parameters }) {
 
   function make(item) {
     const { name } = item;
-    const pick = h("input", { type: "checkbox", "aria-label": `Choose ${name}`, checked: chosen.has(name),
+    const pick = h("input.operate", { type: "checkbox", "aria-label": `Select ${name}`, checked: chosen.has(name),
       onchange: () => { pick.checked ? chosen.add(name) : chosen.delete(name); showChosen(); } });
     const shown = h("span"), since = h("span.soft.small"), health = h("td.near", {}, shown, " ", since), cause = h("span"), per = h("td.num"), lag = h("td.num"), tasks = h("td.num");
     const element = h("tr", {}, h("td.pick", {}, pick), h("td.name", {}, h("a", { href: `#/connector/${encodeURIComponent(name)}` }, name)),
@@ -40,8 +41,8 @@ export function show({ main, life, parameters }) {
     return { element, pick, update(now) {
       pick.checked = chosen.has(name);
       if (before !== now.health) fill(shown, badge(before = now.health));
-      say(since, now.since && isIll(now.health) ? ago(now.since) : "");
-      say(cause, now.causes[0] || (now.unsent_dead_letters ? `${counted(now.unsent_dead_letters, "dead letter record")} not resent` : now.findings[0]) || "");
+      say(since, now.since && isUnhealthy(now.health) ? ago(now.since) : "");
+      say(cause, now.causes[0] || (now.progress && progressText(now.progress)) || (now.unsent_dead_letters ? `${counted(now.unsent_dead_letters, "dead letter record")} not resent` : now.findings[0]) || "");
       say(per, rate(now.records_per_second));
       say(lag, now.type === "sink" ? short(now.lag) : "");
       say(tasks, count(now.tasks));
@@ -50,15 +51,16 @@ export function show({ main, life, parameters }) {
 
   function showChosen() {
     bar.hidden = !chosen.size;
-    say(chosenText, `${count(chosen.size)} chosen`);
+    say(chosenText, `${count(chosen.size)} selected`);
+    buttons.update(all.filter(item => chosen.has(item.name)));
   }
 
   function draw() {
-    const ill = all.filter(item => isIll(item.health));
+    const unhealthy = all.filter(item => isUnhealthy(item.health));
     const moving = all.reduce((sum, item) => sum + (item.records_per_second || 0), 0);
-    say(verdict, !all.length ? "No connectors yet" : ill.length ? `${count(ill.length)} of ${count(all.length)} connectors ${ill.length === 1 ? "needs" : "need"} you`
-      : all.length === 1 ? "The connector is well" : `All ${count(all.length)} connectors are well`);
-    say(lead, all.length ? `${counted(moving, "record", rate)} per second` : "A connector moves data from files, databases, S3 or HTTP into topics, or from topics there.");
+    say(verdict, !all.length ? "No connectors yet" : unhealthy.length ? `${count(unhealthy.length)} of ${count(all.length)} connectors ${unhealthy.length === 1 ? "needs" : "need"} attention`
+      : all.some(item => item.health !== "HEALTHY") ? "No connector needs attention" : all.length === 1 ? "The connector is healthy" : `All ${count(all.length)} connectors are healthy`);
+    say(lead, all.length ? `${counted(moving, "record", rate)} per second` : "Connectors move data between topics and databases, S3, HTTP or files.");
     const counts = new Map(ORDER.map(name => [name, 0]));
     for (const item of all) counts.set(item.health, counts.get(item.health) + 1);
     fill(chips, [...counts].filter(([name, number]) => number || name === wanted).map(([name, number]) =>
@@ -77,7 +79,7 @@ export function show({ main, life, parameters }) {
     };
     more.hidden = shown.length > 0 && shown.length <= most;
     fill(more, shown.length ? h("button", { type: "button", onclick: () => { most = Infinity; draw(); } }, `Show all ${count(shown.length)}`)
-      : all.length ? "None of them fits." : h("a.button", { href: "#/new" }, "Make the first one"));
+      : all.length ? "No connector matches." : h("a.button.admin", { href: "#/new" }, "Create a connector"));
     showChosen();
   }
 

@@ -81,7 +81,10 @@ export const state = (name, kind, title) => h(`span.state${kind ? `.${kind}` : "
 /** A table with a heading row; columns are [text, class]. */
 export function table(label, columns, body = h("tbody")) {
   const heads = columns.map(([text, kind]) => h(kind ? `th.${kind}` : "th", { scope: "col" }, text));
-  return h("div.scroll", { tabindex: "0", role: "region", "aria-label": label }, h("table", {}, h("thead", {}, h("tr", {}, heads)), body));
+  const element = h("table", {}, h("thead", {}, h("tr", {}, heads)), body);
+  // On a phone, the style sheet puts these headings in front of the cells.
+  columns.forEach(([text], at) => element.style.setProperty(`--heading-${at + 1}`, JSON.stringify(`${text} `)));
+  return h("div.scroll", { tabindex: "0", role: "region", "aria-label": label }, element);
 }
 
 /** Keeps the rows of `body` in step with `items`, each under its key, so that focus and selection stay. */

@@ -7,19 +7,19 @@ import { chart } from "./chart.js";
 export function show({ main, life, parts: [name] }) {
   const at = `/v1${path`/groups/${name}`}`;
   const health = h("span"), lead = h("p.lead"), place = h("div.cards"), offsets = h("tbody"), members = h("tbody");
-  const move = h("button", { type: "button", onclick: shift }, "Move offsets…"), drop = h("button.danger", { type: "button", onclick: destroy }, "Delete");
+  const move = h("button.admin", { type: "button", hidden: true, onclick: shift }, "Reset offsets…"), drop = h("button.danger.admin", { type: "button", hidden: true, onclick: destroy }, "Delete");
   fill(main, h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/groups" }, "Groups")), h("div.row", {}, h("h1", {}, name), health), lead), move, drop), place,
-    h("section.card", {}, h("header", {}, h("h2", {}, "Offsets")), table("Offsets", [["Topic"], ["Partition", "num"], ["Next", "num"], ["End", "num"], ["Lag", "num"]], offsets)),
-    h("section.card.gap", {}, h("header", {}, h("h2", {}, "Members")), table("Members", [["Client"], ["Address"], ["Reads"]], members)));
+    h("section.card", {}, h("header", {}, h("h2", {}, "Offsets")), table("Offsets", [["Topic"], ["Partition", "num"], ["Committed", "num"], ["End", "num"], ["Lag", "num"]], offsets)),
+    h("section.card.gap", {}, h("header", {}, h("h2", {}, "Members")), table("Members", [["Client"], ["Address"], ["Assignment"]], members)));
   let group = null;
 
   async function destroy() {
-    const done = await ask(`Delete group ${name}?`, h("p", {}, "Its offsets are lost: whoever reads under this name begins anew."), "Delete", () => remove(at), { danger: true });
+    const done = await ask(`Delete group ${name}?`, h("p", {}, "Its committed offsets are deleted. A consumer that uses this group id again starts as its auto.offset.reset says."), "Delete", () => remove(at), { danger: true });
     if (done) { toast(`Deleted: ${name}`); location.hash = "#/groups"; }
   }
 
   async function shift() {
-    const to = choice([["earliest", "the first record"], ["latest", "the end"], ["timestamp", "a time"], ["offset", "an offset"], ["shift", "some records on or back"]], "timestamp");
+    const to = choice([["earliest", "earliest"], ["latest", "latest"], ["timestamp", "a time"], ["offset", "an offset"], ["shift", "shift by a number of records"]], "timestamp");
     const moment = h("input", { type: "datetime-local", step: "1" }), number = h("input", { type: "number", value: "0" });
     const topic = choice([["", "all"], ...[...new Set(group.offsets.map(offset => offset.topic))].map(topic => [topic, topic])], "");
     const now = new Date(Date.now() - new Date().getTimezoneOffset() * 60000 - 3600000);
@@ -32,28 +32,27 @@ export function show({ main, life, parts: [name] }) {
       numbers.hidden = !["offset", "shift"].includes(to.value);
       try {
         const { offsets: moved } = await request(true);
-        fill(told, h("pre.sunk", { tabindex: "0", "aria-label": "What would change" }, moved.map(one => `${one.topic}-${one.partition}: ${one.before === null ? "none" : count(one.before)} → ${count(one.after)}`).join("\n")));
+        fill(told, h("pre.sunk", { tabindex: "0", "aria-label": "Changes" }, moved.map(one => `${one.topic}-${one.partition}: ${one.before === null ? "none" : count(one.before)} → ${count(one.after)}`).join("\n")));
       } catch (error) { fill(told, h("p.finding.error", {}, error.message)); }
     };
     for (const control of [to, moment, number, topic]) control.addEventListener("change", look);
     look();
-    const done = await ask("Move offsets", [h("div.row", {}, field("To", to), times, numbers, field("Topic", topic)), told], "Move", () => request(false));
-    if (done) { toast("Offsets are moved"); refresh(); }
+    const done = await ask("Reset offsets", [h("div.row", {}, field("To", to), times, numbers, field("Topic", topic)), told], "Reset", () => request(false));
+    if (done) { toast("Offsets reset"); refresh(); }
   }
 
   const refresh = life.watch(async signal => {
     group = await get(at, signal);
     const busy = group.members.length > 0;
-    move.disabled = drop.disabled = busy;
-    move.title = drop.title = busy ? "Only while nobody reads under this name" : "";
+    move.hidden = drop.hidden = busy;
     fill(health, state(words(group.state), STATES[group.state]));
-    fill(lead, `${counted(group.lag, "record", short)} behind`, group.connector && [", the group of ", h("a", { href: `#/connector/${encodeURIComponent(group.connector)}` }, group.connector)],
-      busy && ". Its offsets can be moved while nobody reads under this name.");
+    fill(lead, `Lag: ${counted(group.lag, "record", short)}`, group.connector && [", the group of ", h("a", { href: `#/connector/${encodeURIComponent(group.connector)}` }, group.connector)],
+      busy && ". Offsets can be reset only while the group has no members.");
     fill(place, chart("Lag in records", group.history.timestamps, group.history.lag, short));
     fill(offsets, group.offsets.length ? group.offsets.map(one => h("tr", {}, h("td.name", {}, h("a", { href: `#/topic/${encodeURIComponent(one.topic)}` }, one.topic)), h("td.num", {}, String(one.partition)),
-      h("td.num", {}, count(one.committed)), h("td.num", {}, count(one.end)), h("td.num", {}, short(one.lag)))) : h("tr", {}, h("td.empty", { colspan: "5" }, "Nothing is committed.")));
-    fill(members, busy ? group.members.map(member => h("tr", {}, h("td.name", { title: member.id }, member.client), h("td", {}, member.host), h("td", {}, member.partitions ? member.partitions.join(", ") : "by its own assignor")))
-      : h("tr", {}, h("td.empty", { colspan: "3" }, "Nobody reads under this name now.")));
+      h("td.num", {}, count(one.committed)), h("td.num", {}, count(one.end)), h("td.num", {}, short(one.lag)))) : h("tr", {}, h("td.empty", { colspan: "5" }, "No committed offsets.")));
+    fill(members, busy ? group.members.map(member => h("tr", {}, h("td.name", { title: member.id }, member.client), h("td", {}, member.host), h("td", {}, member.partitions ? member.partitions.join(", ") : "custom assignor")))
+      : h("tr", {}, h("td.empty", { colspan: "3" }, "The group has no members.")));
   }, 10000);
   return name;
 }

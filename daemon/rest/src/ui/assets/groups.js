@@ -8,7 +8,7 @@ export const words = name => name.replace(/([a-z])([A-Z])/g, "$1 $2").replace(/ 
 export function show({ main, life }) {
   const body = h("tbody"), lead = h("p.lead", {}, "…");
   const find = h("input", { type: "search", placeholder: "Find a group", "aria-label": "Find a group" });
-  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Groups"), lead)),
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Consumer groups"), lead)),
     h("section.card", {}, h("header", {}, find), table("Groups", [["Name"], ["State"], ["Lag", "num"], ["Topics", "num"], ["Connector"]], body)));
   let all = [];
   const make = item => {
@@ -24,7 +24,7 @@ export function show({ main, life }) {
   };
   const draw = () => {
     const wanted = find.value.trim().toLowerCase();
-    say(lead, all.length ? `${counted(all.length, "group")}, ${counted(all.reduce((sum, group) => sum + (group.lag || 0), 0), "record", short)} behind` : "Nobody has read a topic as a group yet.");
+    say(lead, all.length ? `${counted(all.length, "group")}, total lag ${counted(all.reduce((sum, group) => sum + (group.lag || 0), 0), "record", short)}` : "No consumer groups yet.");
     rows(body, all.filter(group => group.name.toLowerCase().includes(wanted)).sort((a, b) => (b.lag || 0) - (a.lag || 0) || (a.name < b.name ? -1 : 1)), group => group.name, make);
   };
   find.addEventListener("input", draw);

@@ -1,4 +1,4 @@
-// Dead letters: by error, with the record and the cause; sent again, each once.
+// Dead letter records by error, and resending them.
 import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
 import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
@@ -6,22 +6,22 @@ import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
 /** All queues. */
 export async function show({ main, life }) {
   const body = h("tbody");
-  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Dead letters"), h("p.lead", {}, "Records that sinks could not handle, with the cause, ready to be mended and sent again."))),
-    h("section.card", {}, table("Dead letter queues", [["Connector"], ["Topic"], ["Letters", "num"], ["Not resent", "num"], ["Most frequent error"]], body)));
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Dead letters"), h("p.lead", {}, "Records that sinks could not handle, with the cause, ready to be fixed and resent."))),
+    h("section.card", {}, table("Dead letter queues", [["Connector"], ["Topic"], ["Records", "num"], ["Not resent", "num"], ["Most frequent error"]], body)));
   life.watch(async signal => {
     const queues = (await get("/v1/connectors", signal)).filter(item => item.dead_letters);
     const told = await Promise.all(queues.slice(0, 100).map(item => get(`/v1${path`/connectors/${item.name}/dead-letters`}?limit=1`, signal)));
     fill(body, told.length ? told.map((page, at) => h("tr", {}, h("td.name", {}, h("a", { href: `#/connector/${encodeURIComponent(page.connector)}/letters` }, page.connector)),
       h("td", {}, h("a", { href: `#/topic/${encodeURIComponent(page.topic)}` }, page.topic)), h("td.num", {}, count(page.records)),
       h("td.num", {}, count(queues[at].unsent_dead_letters)), h("td.cause", {}, h("span", {}, page.errors[0]?.message || page.errors[0]?.exception || ""))))
-      : h("tr", {}, h("td.empty", { colspan: "5" }, "No connector has a dead letter queue. A sink gets one by errors.tolerance=all and errors.deadletterqueue.topic.name.")));
+      : h("tr", {}, h("td.empty", { colspan: "5" }, "No connector has a dead letter queue. To give a sink one, set errors.tolerance=all and errors.deadletterqueue.topic.name.")));
   }, 15000);
   return "Dead letters";
 }
 
 const STAGES = {
-  KEY_CONVERTER: "reading the key", VALUE_CONVERTER: "reading the value", HEADER_CONVERTER: "reading the headers",
-  TRANSFORMATION: "a transform", TASK_PUT: "writing",
+  KEY_CONVERTER: "key converter", VALUE_CONVERTER: "value converter", HEADER_CONVERTER: "header converter",
+  TRANSFORMATION: "transform", TASK_PUT: "sink",
 };
 const OVERWRITE = " Resend even if a later record has the same key, and overwrite it";
 const simple = name => (name || "unknown error").split(".").at(-1);
@@ -30,27 +30,27 @@ const simple = name => (name || "unknown error").split(".").at(-1);
 export async function letters(place, { name, at, life, parameters, own }) {
   const base = `/v1${at}/dead-letters`;
   let error = parameters.get("error") || "", before = null, page = null;
-  const errors = h("tbody"), body = h("tbody"), title = h("h2", {}, "Letters"), note = h("span.soft");
-  const older = h("button", { type: "button" }, "Older ones"), end = h("div.pad.row", {}, older), progress = h("div");
+  const errors = h("tbody"), body = h("tbody"), title = h("h2", {}, "Dead letter records"), note = h("span.soft");
+  const older = h("button", { type: "button" }, "Load older"), end = h("div.pad.row", {}, older), progress = h("div");
   const open = h("input", { type: "checkbox", checked: true });
-  const again = h("button.main", { type: "button" }, "Send again…");
+  const again = h("button.main.admin", { type: "button", hidden: true }, "Resend…");
   fill(place, progress,
-    h("section.card", {}, h("header", {}, h("h2", {}, "Errors"), note), table("Errors", [["Error"], ["Where"], ["Letters", "num"], ["Sent again", "num"], ["Last record"]], errors)),
-    h("section.card.gap", {}, h("header", {}, title, h("span.grow"), h("label", {}, open, " Only those not sent"), again),
-      table("Letters", [["Record of"], ["From"], ["Key"], ["Value"], ["Error"]], body), end));
+    h("section.card", {}, h("header", {}, h("h2", {}, "Errors"), note), table("Errors", [["Error"], ["Stage"], ["Records", "num"], ["Resent", "num"], ["Last record"]], errors)),
+    h("section.card.gap", {}, h("header", {}, title, h("span.grow"), h("label", {}, open, " Hide resent"), again),
+      table("Dead letter records", [["Time"], ["Origin"], ["Key"], ["Value"], ["Error"]], body), end));
 
   async function load(more = false) {
     page = await get(query(base, { error, max_chars: MAX_CHARS, before: more ? before : null, sent: open.checked ? "false" : null }), life.signal);
     before = page.before;
     if (!more) {
-      fill(note, `${count(page.records)} in topic ${page.topic}${page.looked_at < page.records ? `; counted are the newest ${count(page.looked_at)}` : ""}`);
+      fill(note, `${count(page.records)} in topic ${page.topic}${page.looked_at < page.records ? `; the counts cover the newest ${count(page.looked_at)}` : ""}`);
       fill(errors, page.errors.length ? page.errors.map(errorRow) : h("tr", {}, h("td.empty", { colspan: "5" }, "The queue is empty.")));
     }
-    fill(title, error ? "Letters with this error" : "Letters");
+    fill(title, error ? "Records with this error" : "Dead letter records");
     const rows = page.letters.map(letterRow);
-    if (more) body.append(...rows); else fill(body, rows.length ? rows : h("tr", {}, h("td.empty", { colspan: "5" }, "There are none.")));
+    if (more) body.append(...rows); else fill(body, rows.length ? rows : h("tr", {}, h("td.empty", { colspan: "5" }, "No records.")));
     end.hidden = !before;
-    again.disabled = !page.records;
+    again.hidden = !page.records;
   }
 
   function errorRow(group) {
@@ -59,7 +59,7 @@ export async function letters(place, { name, at, life, parameters, own }) {
       error = chosen ? "" : group.id;
       history.replaceState(null, "", `${own}/letters${error ? `?error=${error}` : ""}`);
       load().catch(life.failed);
-    } }, chosen ? "All" : "Only these");
+    } }, chosen ? "Show all" : "Filter");
     return h("tr", {}, h("td.cause", {}, h("span", { title: group.message }, h("strong", {}, simple(group.exception)), " ", group.message)),
       h("td.soft", {}, STAGES[group.stage] || group.stage || ""), h("td.num", {}, count(group.records)), h("td.num", {}, count(group.sent)),
       h("td.time", {}, h("div.row", {}, time(group.last), choose)));
@@ -68,54 +68,54 @@ export async function letters(place, { name, at, life, parameters, own }) {
   function letterRow(letter) {
     const { origin } = letter;
     const button = h("button.row-open", { type: "button" }, time(letter.timestamp));
-    const cells = { button, list: [h("td.time", {}, button), h("td.near", {}, origin ? `${origin.topic}-${origin.partition} @ ${count(origin.offset)}` : h("span.soft", {}, "not told")),
-      h("td.cut.key", {}, line(letter.key)), h("td.cut", {}, line(letter.value)), h("td.cause", {}, letter.sent && h("span.tag", {}, "sent again"), h("span", {}, letter.message))] };
-    return opening(cells, `Letter ${letter.partition}/${letter.offset}`, () => h("div.detail", {}, letter.trace && h("pre.sunk", { tabindex: "0" }, letter.trace),
+    const cells = { button, list: [h("td.time", {}, button), h("td.near", {}, origin ? `${origin.topic}-${origin.partition} @ ${count(origin.offset)}` : h("span.soft", {}, "unknown")),
+      h("td.cut.key", {}, line(letter.key)), h("td.cut", {}, line(letter.value)), h("td.cause", {}, letter.sent && h("span.tag", {}, "resent"), h("span", {}, letter.message))] };
+    return opening(cells, `Record ${letter.partition}/${letter.offset}`, () => h("div.detail", {}, letter.trace && h("pre.sunk", { tabindex: "0" }, letter.trace),
       whole("Key", letter.key), whole("Value", letter.value), headers(letter.headers),
-      !letter.sent && h("div.row", {}, h("button", { type: "button", onclick: () => one(letter) }, "Mend and send again…"))));
+      !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: () => one(letter) }, "Edit and resend…"))));
   }
 
   /** One letter, changed or as it is. */
   async function one(letter) {
-    const full = letter.value?.cut ? "Its value is too long to be changed here; it is sent as it came." : "";
+    const full = letter.value?.cut ? "Its value is too long to edit here; it is resent unchanged." : "";
     const text = h("textarea", { rows: "10", "aria-label": "Value", spellcheck: "false" });
     text.value = letter.value?.text ?? "";
     const changes = letter.value && !letter.value.cut && ["json", "string"].includes(letter.value.format);
     // A text area changes line ends, so an edit is measured against what the area showed.
     const unedited = text.value;
-    const where = letter.origin ? `It goes to topic ${letter.origin.topic}; everybody who reads that topic gets it again.` : "The queue does not say where it came from: name a topic.";
+    const where = letter.origin ? `It goes to topic ${letter.origin.topic}; every consumer of that topic receives it again.` : "Its original topic is unknown: enter a topic.";
     const topic = h("input", { type: "text", value: letter.origin?.topic || "" });
     const overwrite = h("input", { type: "checkbox" });
-    const done = await ask("Send one letter again", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text), h("label", {}, overwrite, OVERWRITE)], "Send", async () => {
+    const done = await ask("Resend one record", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text), h("label", {}, overwrite, OVERWRITE)], "Resend", async () => {
       const chosen = { partition: letter.partition, offset: letter.offset };
       if (changes && text.value !== unedited) chosen.value = text.value;
       const told = await post(`${base}/resend`, { letters: [chosen], include_superseded: overwrite.checked, topic: topic.value === letter.origin?.topic ? undefined : topic.value });
       if (told.state === "failed") throw new Error(told.error);
-      if (told.superseded) throw new Error("Not sent: a later record has the same key, or may have expired.");
-      toast(told.sent ? `Sent again to ${Object.keys(told.topics)[0]}` : told.already_sent ? "It was sent before, and is not sent twice" : "It is being sent");
+      if (told.superseded) throw new Error("Not resent: a later record has the same key, or may have expired.");
+      toast(told.sent ? `Resent to ${Object.keys(told.topics)[0]}` : told.already_sent ? "Already resent; skipped" : "Resending");
     });
     if (done) await load();
   }
 
   again.addEventListener("click", async () => {
     const request = error ? { error } : { all: true };
-    const rate = h("input", { type: "number", min: "1", placeholder: "no limit" }), topic = h("input", { type: "text", placeholder: "where each came from" });
-    const told = h("p", { role: "status" }, "Looking what would be sent…");
+    const rate = h("input", { type: "number", min: "1", placeholder: "no limit" }), topic = h("input", { type: "text", placeholder: "original topic" });
+    const told = h("p", { role: "status" }, "Counting records…");
     const overwrite = h("input", { type: "checkbox" });
     const look = async () => {
       const dry = await post(`${base}/resend`, { ...request, include_superseded: overwrite.checked, dry_run: true, topic: topic.value || undefined });
       const to = Object.entries(dry.topics).map(([name, records]) => `${count(records)} to ${name}`).join(", ");
-      fill(told, dry.sent ? `${counted(dry.sent, "record")} would be sent: ${to}.` : "Nothing would be sent.",
-        dry.already_sent > 0 && ` ${count(dry.already_sent)} ${dry.already_sent === 1 ? "was sent before and is" : "were sent before and are"} left out.`,
+      fill(told, dry.sent ? `${counted(dry.sent, "record")} would be resent: ${to}.` : "Nothing would be resent.",
+        dry.already_sent > 0 && ` ${count(dry.already_sent)} ${dry.already_sent === 1 ? "was already resent and is" : "were already resent and are"} skipped.`,
         dry.superseded > 0 && ` ${counted(dry.superseded, "record")} would be skipped, because a later record has the same key or may have expired.`,
-        dry.without_origin > 0 && ` ${count(dry.without_origin)} don't say where they came from; name a topic for them.`);
+        dry.without_origin > 0 && ` ${count(dry.without_origin)} have no original topic; enter a topic for them.`);
     };
     for (const control of [topic, overwrite]) control.addEventListener("change", () => look().catch(failed => fill(told, failed.message)));
     look().catch(failed => fill(told, failed.message));
-    const done = await ask(error ? "Send the letters with this error again" : "Send all letters again",
-      [told, h("p.soft", {}, "Mend the cause first, or they come back. Everybody who reads the topic gets the records again."), h("div.row", {}, field("Records per second", rate), field("Topic", topic)),
+    const done = await ask(error ? "Resend the records with this error" : "Resend all records",
+      [told, h("p.soft", {}, "Fix the cause first, or they fail again. Every consumer of the topic receives the records again."), h("div.row", {}, field("Records per second", rate), field("Topic", topic)),
         h("label", {}, overwrite, OVERWRITE)],
-      "Send again", async () => {
+      "Resend", async () => {
         const sent = await post(`${base}/resend`, { ...request, include_superseded: overwrite.checked, rate: Number(rate.value) || undefined, topic: topic.value || undefined });
         if (sent.state === "failed") throw new Error(sent.error);
         showProgress(sent);
@@ -127,14 +127,14 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const what = `${rows === null ? "all rows" : counted(rows, "row")} of ${name}`;
     const start = () => ask("Start an incremental snapshot", h("p", {}, `${connector} reads ${what} again and sends their current state.`), "Start",
       () => post(`/v1${path`/connectors/${connector}/snapshot`}`, request));
-    return h("button", { type: "button", onclick: start }, `Read ${what} again…`);
+    return h("button.admin", { type: "button", onclick: start }, `Read ${what} again…`);
   }
 
   function showProgress(sent) {
     const running = sent.state === "running";
-    const stop = h("button", { type: "button", onclick: async () => showProgress(await remove(`${base}/resend`)) }, "Stop");
-    fill(progress, h("section.trouble.note", { role: "status", "aria-label": "Sending again" }, h("strong", {}, running ? "Sending again: " : `Sent again (${sent.state}): `),
-      counted(sent.sent, "record", short), sent.already_sent > 0 && `, ${short(sent.already_sent)} ${sent.already_sent === 1 ? "was" : "were"} sent before`,
+    const stop = h("button.admin", { type: "button", onclick: async () => showProgress(await remove(`${base}/resend`)) }, "Stop");
+    fill(progress, h("section.trouble.note", { role: "status", "aria-label": "Resend" }, h("strong", {}, running ? "Resending: " : `Resent (${sent.state}): `),
+      counted(sent.sent, "record", short), sent.already_sent > 0 && `, ${short(sent.already_sent)} ${sent.already_sent === 1 ? "was" : "were"} already resent`,
       sent.superseded > 0 && `, ${short(sent.superseded)} skipped as superseded`, sent.error && `; ${sent.error}`, running && h("div.row", {}, stop),
       sent.snapshots.length > 0 && h("div.row", {}, sent.snapshots.map(snapshotButton))));
     return running;

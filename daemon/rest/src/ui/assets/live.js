@@ -33,7 +33,7 @@ export class Life {
       } catch (error) {
         if (this.isOver) return;
         if (error.status) throw error;
-        trouble.textContent = "No answer from the server";
+        trouble.textContent = "No response from the server";
       } finally {
         busy = false;
         const spent = performance.now() - began;

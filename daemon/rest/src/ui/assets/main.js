@@ -1,11 +1,13 @@
 // Addresses to views. An address is "#/view/name?parameters"; each opens its view again.
 import { fill, h } from "./dom.js";
+import { get } from "./api.js";
 import { Life } from "./live.js";
 
 const views = {
   connectors: () => import("./connectors.js"),
   connector: () => import("./connector.js"),
-  new: () => import("./config.js"),
+  new: () => import("./new-connector.js"),
+  pipeline: () => import("./pipeline.js"),
   topics: () => import("./topics.js"),
   topic: () => import("./topic.js"),
   "dead-letters": () => import("./letters.js"),
@@ -18,6 +20,8 @@ const views = {
 const sections = { connector: "connectors", new: "connectors", topic: "topics", group: "groups" };
 const main = document.getElementById("main");
 let life = new Life();
+// If the role is unknown, every action is offered and the server decides.
+const role = get("/v1/role").then(({ role }) => role, () => "admin").then(role => { document.documentElement.dataset.role = role; });
 
 /** A part of an address; one that was typed with a bare % is taken as it is. */
 function decoded(part) {
@@ -37,7 +41,7 @@ async function open() {
   const own = life = new Life();
   const fail = error => {
     if (own.isOver) return;
-    const text = error.status === 404 ? "There is nothing here (any more)" : "This can't be shown";
+    const text = error.status === 404 ? "Not found" : error.status === 403 ? "Permission denied" : "This view failed to load";
     fill(main, h("div.trouble", { role: "alert" }, h("h1", {}, text), h("p", {}, error.message)), h("a", { href: "#/connectors" }, "All connectors"));
   };
   own.failed = fail;
@@ -48,6 +52,7 @@ async function open() {
   }
   try {
     const { show } = await (views[view] || views.connectors)();
+    await role;
     if (own.isOver) return;
     const title = await show({ main, life: own, parts, parameters });
     if (!own.isOver) document.title = `${title} · Levada`;
@@ -70,8 +75,8 @@ const themes = ["system", "light", "dark"];
 function paint(name) {
   if (name === "system") delete document.documentElement.dataset.theme;
   else document.documentElement.dataset.theme = name;
-  theme.setAttribute("aria-label", `Colours: ${name}. Change`);
-  theme.title = `Colours: ${name}`;
+  theme.setAttribute("aria-label", `Theme: ${name}. Change`);
+  theme.title = `Theme: ${name}`;
 }
 theme.addEventListener("click", () => {
   const next = themes[(themes.indexOf(localStorage.getItem("theme") || "system") + 1) % themes.length];

@@ -1,12 +1,14 @@
 // Keys, values and headers of records, shown alike everywhere.
 import { bytes, h, pretty } from "./dom.js";
+import { changeEvent, changeSummary, changeTable } from "./diff.js";
 
 /** Characters of a key or value that lists ask for: a change event in JSON begins with some thousands for its schema. */
 export const MAX_CHARS = 20000;
 
-/** The payload of what a JsonConverter wrote with its schema; any other text as it is. */
-function payload({ text, cut }) {
-  const head = /^\{"schema":(?:null|\{.*?\}),"payload":/.exec(text);
+/** The content without its schema. The server decodes it unless it is too long; then JsonConverter's envelope is only removed. */
+function payload({ text, cut, decoded, format }) {
+  if (decoded !== undefined) return decoded;
+  const head = format === "json" && /^\{"schema":(?:null|\{.*?\}),"payload":/.exec(text);
   return head ? text.slice(head[0].length, cut ? undefined : -1) : text;
 }
 
@@ -14,7 +16,9 @@ function payload({ text, cut }) {
 export function line(part) {
   if (!part) return h("span.soft", {}, "null");
   if (part.format === "bytes") return h("span.mono.soft", {}, `${bytes(part.bytes)} of binary data`);
-  return h("span.mono", {}, payload(part).slice(0, 600) || h("span.soft", {}, "empty"));
+  const text = payload(part), event = changeEvent(text);
+  if (event) return h("span.mono", {}, h(`span.tag.${event.operation}`, {}, event.operation), " ", changeSummary(event).slice(0, 600));
+  return h("span.mono", {}, text.slice(0, 600) || h("span.soft", {}, "empty"));
 }
 
 function hex(text) {
@@ -43,28 +47,33 @@ function pieces(text) {
   return all;
 }
 
-/** A whole key or value. */
+/** A whole key or value: the row of a change event first, then the payload, then the form in which it is stored. */
 export function whole(name, part) {
-  const about = part ? [part.format, bytes(part.bytes), part.cut && "only the beginning is shown"].filter(Boolean).join(", ") : "null";
-  return h("div", {}, h("div.row.small.soft", {}, h("strong", {}, name), about),
-    part?.error && h("p.finding.error", {}, `It can't be read as asked: ${part.error}`),
-    part && h("pre.sunk", { tabindex: "0", "aria-label": name, dir: "auto" }, part.format === "bytes" ? hex(part.text) : pieces(pretty(part.text) || " ")));
+  const text = part && (part.format === "bytes" ? hex(part.text) : payload(part));
+  const about = part ? [part.format, bytes(part.bytes), part.cut && part.decoded === undefined && "truncated"].filter(Boolean).join(", ") : "null";
+  const block = (label, content) => h("pre.sunk", { tabindex: "0", role: "group", "aria-label": label, dir: "auto" }, pieces(pretty(content) || " "));
+  const folded = (label, content) => h("details", {}, h("summary.small", {}, label), block(`${name}: ${label}`, content));
+  const event = part && changeEvent(text);
+  return h("div.part", {}, h("div.row.small.soft", {}, h("strong", {}, name), about),
+    part?.error && h("p.finding.error", {}, `Decoding failed: ${part.error}`),
+    event ? [changeTable(event), folded("Whole event", text)] : part && block(name, text),
+    part && part.format !== "bytes" && text !== part.text && folded(`${part.format === "json" ? "As stored, with its schema" : "Before decoding"}${part.cut ? " (truncated)" : ""}`, part.text));
 }
 
 export const headers = list => list.length > 0 && h("div", {}, h("div.small.soft", {}, h("strong", {}, "Headers")),
   h("dl.pairs.mono", {}, list.map(({ name, value }) => [h("dt", {}, name), h("dd", {}, value ? value.text : "null")])));
 
-/** A part as the REST interface takes it back. */
+/** A part as the REST API takes it back. */
 export const back = part => part === null ? null : part.format === "bytes" ? { base64: part.text } : part.text;
 
 /** A table row that opens a second one below it. */
 export function opening(cells, label, detail) {
   const button = cells.button;
-  const element = h("tr", {}, cells.list);
+  const element = h("tr.opens", {}, cells.list);
   let below = null;
   const toggle = () => {
     if (below) { below.remove(); below = null; } else {
-      below = h("tr.open", {}, h("td", { colspan: String(cells.list.length) }, detail()));
+      below = h("tr.open", {}, h("td.wide", { colspan: String(cells.list.length) }, detail()));
       element.after(below);
     }
     element.classList.toggle("open", Boolean(below));
@@ -72,6 +81,7 @@ export function opening(cells, label, detail) {
   };
   button.setAttribute("aria-expanded", "false");
   button.setAttribute("aria-label", label);
-  button.addEventListener("click", toggle);
+  // The button is for the keyboard. Selecting text does not open the row.
+  element.addEventListener("click", event => { if (button.contains(event.target) || getSelection().isCollapsed) toggle(); });
   return element;
 }

@@ -1,15 +1,21 @@
 // The schema registry: subjects, and the versions of one.
 import { choice, counted, field, fill, h, pretty, rows, say, table } from "./dom.js";
 import { get, path } from "./api.js";
+import { deleteSubject, deleteVersion, register, setCompatibility } from "./schema-edit.js";
 
 export async function show({ main, life, parts: [subject], parameters }) {
   return subject ? one(main, life, subject, parameters) : all(main, life);
 }
 
 function all(main, life) {
-  const body = h("tbody"), lead = h("p.lead", {}, "…"), empty = h("p.empty", { hidden: true }, "No schemas are registered. Connectors with an AvroConverter register theirs by themselves.");
+  const body = h("tbody"), lead = h("p.lead", {}, "…"), empty = h("p.empty", { hidden: true }, "No schemas are registered. Connectors with an AvroConverter register theirs automatically.");
   const find = h("input", { type: "search", placeholder: "Find a subject", "aria-label": "Find a subject" });
-  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Schemas"), lead)), h("section.card", {}, h("header", {}, find), table("Subjects", [["Subject"]], body), empty));
+  const add = async () => {
+    const subject = await register();
+    if (subject) location.hash = path`#/schemas/${subject}`;
+  };
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Schemas"), lead), h("button.operate", { type: "button", onclick: add }, "Register a schema…")),
+    h("section.card", {}, h("header", {}, find), table("Subjects", [["Subject"]], body), empty));
   let subjects = [];
   const draw = () => {
     const wanted = find.value.trim().toLowerCase();
@@ -29,12 +35,23 @@ async function one(main, life, subject, parameters) {
   const level = await get(`${path`/registry/config/${subject}`}?defaultToGlobal=true`, life.signal);
   const wanted = parameters.get("version") || String(versions.at(-1));
   const version = choice(versions.map(number => [String(number), String(number)]).reverse(), wanted);
-  const about = h("p.soft"), text = h("pre.sunk", { tabindex: "0", "aria-label": "Schema" });
+  const about = h("p.soft"), text = h("pre.sunk", { tabindex: "0", role: "group", "aria-label": "Schema" });
+  let found = null;
+  const reload = () => {
+    history.replaceState(null, "", path`#/schemas/${subject}`);
+    one(main, life, subject, new URLSearchParams()).catch(life.failed);
+  };
+  const button = (kind, label, dialog, after = reload) => h(`button.${kind}`, { type: "button", onclick: async () => { if (await dialog()) after(); } }, label);
+  const actions = h("div.row", { hidden: true }, button("operate", "New version…", () => register(found)),
+    button("admin", "Compatibility…", () => setCompatibility(subject, level.compatibilityLevel)),
+    button("danger.admin", "Delete subject", () => deleteSubject(subject), () => { location.hash = "#/schemas"; }));
   fill(main, h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/schemas" }, "Schemas")), h("h1", {}, subject),
-    h("p.lead", {}, `New versions must be compatible: ${level.compatibilityLevel.toLowerCase().replaceAll("_", " ")}`))),
-  h("section.card", {}, h("header", {}, field("Version", version), about), h("div.pad", {}, text)));
+    h("p.lead", {}, `Compatibility: ${level.compatibilityLevel}`)), actions),
+  h("section.card", {}, h("header", {}, field("Version", version), about, h("span.grow"),
+    versions.length > 1 && button("danger.admin", "Delete version", () => deleteVersion(subject, version.value))), h("div.pad", {}, text)));
   const load = async () => {
-    const found = await get(`${at}/${version.value}`, life.signal);
+    found = await get(`${at}/${version.value}`, life.signal);
+    actions.hidden = false;
     fill(about, `id ${found.id}, ${(found.schemaType || "AVRO").toLowerCase()}`);
     fill(text, pretty(found.schema));
   };

@@ -7,14 +7,14 @@ export function show({ main, life, parameters }) {
   const body = h("tbody"), lead = h("p.lead", {}, "…"), more = h("p.empty", { hidden: true });
   const find = h("input", { type: "search", placeholder: "Find a topic", "aria-label": "Find a topic", value: text });
   const internal = h("input", { type: "checkbox" });
-  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Topics"), lead), h("button", { type: "button", onclick: create }, "New topic…")),
-    h("section.card", {}, h("header", {}, find, h("span.grow"), h("label", {}, internal, " With Kafka's own")),
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Topics"), lead), h("button.admin", { type: "button", onclick: create }, "New topic…")),
+    h("section.card", {}, h("header", {}, find, h("span.grow"), h("label", {}, internal, " Show internal topics")),
       table("Topics", [["Name"], ["Records", "num"], ["Size", "num"], ["Partitions", "num"], ["Replicas", "num"], ["State"]], body), more));
 
   async function create() {
     const name = h("input", { type: "text", required: true }), partitions = h("input", { type: "number", min: "1", placeholder: "default" });
-    const replicas = h("input", { type: "number", min: "1", placeholder: "default" }), policy = choice([["", "deleted after their time"], ["compact", "kept, the last of each key"]], "");
-    const done = await ask("New topic", [field("Name", name), h("div.row", {}, field("Partitions", partitions), field("Replicas", replicas)), field("Records are", policy)], "Create",
+    const replicas = h("input", { type: "number", min: "1", placeholder: "default" }), policy = choice([["", "delete: remove records after the retention time"], ["compact", "compact: keep the latest record of each key"]], "");
+    const done = await ask("New topic", [field("Name", name), h("div.row", {}, field("Partitions", partitions), field("Replication factor", replicas)), field("Cleanup policy", policy)], "Create",
       () => post("/v1/topics", { name: name.value.trim(), partitions: Number(partitions.value) || undefined, replication_factor: Number(replicas.value) || undefined,
         configs: policy.value ? { "cleanup.policy": policy.value } : undefined }));
     if (done) { toast(`Created: ${name.value}`); refresh(); }
@@ -26,7 +26,7 @@ export function show({ main, life, parameters }) {
     let before = null;
     return { element, update(now) {
       [short(now.records), bytes(now.bytes), count(now.partitions), count(now.replicas)].forEach((value, at) => say(cells[at], value));
-      const told = now.offline ? `${count(now.offline)} offline` : now.under_replicated ? `${count(now.under_replicated)} behind` : "";
+      const told = now.offline ? `${count(now.offline)} offline` : now.under_replicated ? `${count(now.under_replicated)} under-replicated` : "";
       if (told !== before) fill(health, told ? state(told, now.offline ? "bad" : "warn") : state("In sync", "good"));
       before = told;
     } };
@@ -38,7 +38,7 @@ export function show({ main, life, parameters }) {
     say(lead, `${counted(all.length, "topic")}, ${bytes(size)}`);
     rows(body, shown.slice(0, most), item => item.name, make);
     more.hidden = shown.length > 0 && shown.length <= most;
-    fill(more, shown.length ? h("button", { type: "button", onclick: () => { most = Infinity; draw(); } }, `Show all ${count(shown.length)}`) : "No such topic.");
+    fill(more, shown.length ? h("button", { type: "button", onclick: () => { most = Infinity; draw(); } }, `Show all ${count(shown.length)}`) : "No topics found.");
   }
 
   find.addEventListener("input", () => {

@@ -1,21 +1,23 @@
-// Who can log in, and with which rights. The server answers the role admin only.
+// Users and ACLs. Only the role admin may see them.
 import { fill, h, state, table } from "./dom.js";
 import { get } from "./api.js";
+import { createAcl, deleteAcl, describe, words } from "./acls.js";
 
 export async function show({ main, life }) {
   const { kafka_users, acls, rest_users } = await get("/v1/users", life.signal);
-  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Users and rights"), h("p.lead", {}, "Change users with levada users, and ACLs with kafka-acls.sh."))),
+  const change = dialog => async () => { if (await dialog()) show({ main, life }).catch(life.failed); };
+  const aclRow = acl => [...aclCells(acl), h("button.danger", { type: "button", "aria-label": `Delete: ${describe(acl)}`, onclick: change(() => deleteAcl(acl)) }, "Delete")];
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Users and ACLs"), h("p.lead", {}, "Manage users with ", h("code", {}, "levada users"), ".")),
+    acls && h("button", { type: "button", onclick: change(createAcl) }, "New ACL…")),
     h("div.cards", {},
       card("Kafka users", ["Name", "Mechanisms"], kafka_users.map(user => [user.name, user.mechanisms.join(", ")]), "No user has a SCRAM password."),
       card("REST users of this node", ["Name", "Role"], rest_users?.map(user => [user.name, user.role]),
-        "rest.users.file is not set: everybody who reaches this page may do everything.")),
-    card("ACLs", ["Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"], acls?.map(aclCells),
-      acls ? "There are no ACLs." : "authorizer.class.name is not set: every Kafka client may do everything."),
-    acls && h("p.soft.small", {}, "A deny wins over any allow. The users in super.users need no ACL."));
-  return "Users and rights";
+        "Authentication is off, because rest.users.file is not set: everyone who reaches this address is an admin.")),
+    card("ACLs", ["Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host", "Actions"], acls?.map(aclRow),
+      acls ? "There are no ACLs." : "Authorization is off, because authorizer.class.name is not set: every Kafka client may do everything."),
+    acls && h("p.soft.gap", {}, "A deny overrides any allow. The users in super.users need no ACL."));
+  return "Users and ACLs";
 }
-
-const words = name => name.toLowerCase().replaceAll("_", " ");
 
 const aclCells = acl => [acl.principal, acl.permission === "ALLOW" ? state("Allow", "good") : state("Deny", "bad"),
   words(acl.operation), words(acl.resource_type), acl.resource_name, words(acl.pattern_type), acl.host];

@@ -1,0 +1,24 @@
+// A connector's earlier configurations, and rolling back to one.
+import { ask, fill, h, time, toast } from "./dom.js";
+import { get, post } from "./api.js";
+import { configChanges, diffLines } from "./diff.js";
+
+const changes = (before, after) => {
+  const lines = diffLines(configChanges(before, after));
+  return h("div.changes", {}, lines.length ? lines : h("span.soft", {}, "No visible difference; secrets are not compared."));
+};
+
+export async function configHistory(place, { at, name, own, life }) {
+  const { versions } = await get(`/v1${at}/history`, life.signal);
+  const current = versions.at(-1);
+  async function rollBack({ version, config }) {
+    const done = await ask(`Roll ${name} back to version ${version}?`, [h("p", {}, "Its tasks restart with these changes. Offsets are not rolled back."), changes(current.config, config)],
+      "Roll back", () => post(`/v1${at}/rollback`, { version }));
+    if (done) { toast(`Rolled back: ${name}`); location.hash = own; }
+  }
+  const card = (entry, index) => h("section.card.gap", {},
+    h("header", {}, h("h2", {}, `Version ${entry.version}`), h("span.soft.grow", {}, time(entry.timestamp)),
+      entry === current ? h("span.tag", {}, "current") : h("button.admin", { type: "button", onclick: () => rollBack(entry) }, "Roll back…")),
+    h("div.pad", {}, changes(versions[index - 1]?.config ?? {}, entry.config)));
+  fill(place, versions.map(card).reverse(), h("p.soft.gap", {}, "Earlier versions are kept until the config topic is compacted."));
+}
