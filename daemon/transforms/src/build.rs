@@ -1,6 +1,6 @@
 //! A connector's chain, from `transforms`, `transforms.A.*`, `predicates` and `predicates.P.*`.
 
-use super::{Class, ConnectRecord, Transform, find};
+use super::{Class, ConnectRecord, Outcome, Transform, find};
 use crate::predicate::{self, Predicate};
 use levada_connector_api::{Config, ConnectorError, Result, SinkRecord, SourceRecord};
 
@@ -56,7 +56,7 @@ fn stages(config: &Config) -> Vec<Stage> {
     aliases(config, "transforms").into_iter().map(stage).collect()
 }
 
-/// Makes the chain of a validated configuration.
+/// Creates the chain of a validated configuration: one transform for each of `aliases(config, "transforms")`, in that order.
 pub fn chain<R: Chained>(config: &Config) -> Result<Vec<Box<dyn Transform<R>>>> {
     stages(config).into_iter().map(|stage| link(config, &stage)).collect()
 }
@@ -83,9 +83,19 @@ struct Guarded<R> {
     inner: Box<dyn Transform<R>>,
 }
 
+impl<R: ConnectRecord> Guarded<R> {
+    fn selects(&self, record: &R) -> Result<bool> {
+        Ok(!self.predicate.exempts(record) && self.predicate.test(record)? != self.negate)
+    }
+}
+
 impl<R: ConnectRecord> Transform<R> for Guarded<R> {
     fn apply(&mut self, record: R) -> Result<Option<R>> {
-        if self.predicate.test(&record)? == self.negate { Ok(Some(record)) } else { self.inner.apply(record) }
+        if self.selects(&record)? { self.inner.apply(record) } else { Ok(Some(record)) }
+    }
+
+    fn step(&mut self, record: R) -> Result<Outcome<R>> {
+        if self.selects(&record)? { self.inner.step(record) } else { Ok(Outcome::Skipped(record)) }
     }
 
     fn class(&self) -> &str {

@@ -1,6 +1,6 @@
 //! All transform classes by name, and how an instance is made of a configuration.
 
-use super::{ConnectRecord, Part, Plugin, Transform, apache, debezium};
+use super::{ConnectRecord, Part, Plugin, Transform, apache, cel, debezium};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
 };
@@ -74,6 +74,7 @@ impl std::fmt::Debug for Class {
 /// Every class, in the order of their names.
 pub fn classes() -> Vec<Class> {
     let mut all = apache::classes();
+    all.extend(cel::classes());
     all.extend(debezium::classes());
     all.sort_by_key(|class| class.name);
     all

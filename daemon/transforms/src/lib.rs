@@ -9,17 +9,23 @@
 mod apache;
 mod build;
 mod catalog;
+mod cel;
 mod debezium;
+mod expression;
 mod field_path;
 #[cfg(test)]
 mod golden_tests;
 pub mod predicate;
 mod record;
 mod schemas;
+#[cfg(test)]
+mod testing;
+mod topics;
 mod values;
 
 pub use build::{Chained, aliases, below, chain};
 pub use catalog::{Class, classes, find};
+pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
 
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
@@ -30,8 +36,24 @@ pub trait Transform<R>: Send {
     /// The changed record, or `None` to drop it. A dropped record counts as acknowledged.
     fn apply(&mut self, record: R) -> Result<Option<R>>;
 
+    /// As [`Transform::apply`], but also reports whether a predicate skipped the record.
+    fn step(&mut self, record: R) -> Result<Outcome<R>> {
+        Ok(self.apply(record)?.map_or(Outcome::Dropped, Outcome::Applied))
+    }
+
     /// Class name, for error reports.
     fn class(&self) -> &str;
+}
+
+/// What one transform of a chain did with a record.
+#[derive(Debug)]
+pub enum Outcome<R> {
+    /// The transform ran, and may have changed the record.
+    Applied(R),
+    /// Its predicate did not select the record.
+    Skipped(R),
+    /// The transform dropped the record.
+    Dropped,
 }
 
 /// A transform class: its keys and what it does to a record of either kind.

@@ -2,19 +2,46 @@
 //!
 //! Made by [`crate::chain`] for the links that name one, and by validation for the keys of a class.
 
-use crate::{ConnectRecord, Part};
-use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result};
+use crate::{
+    ConnectRecord, cel,
+    expression::{Dialect, Expression, Kind},
+};
+use levada_connector_api::{Config, ConfigDef, ConfigEnum, ConnectorConfig, ConnectorError, Result};
 use levada_java::regex::JavaRegex;
 
 /// One predicate.
 #[derive(Clone, Debug)]
-pub enum Predicate {
+pub(crate) enum Predicate {
+    /// A CEL expression is true.
+    Cel(Box<Expression>, Tombstones),
     /// A header of that name exists.
     HasHeaderKey(String),
     /// The value is null.
     RecordIsTombstone,
     /// The whole topic name matches.
     TopicNameMatches(Box<JavaRegex>),
+}
+
+/// What `CelPredicate` does with a tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum Tombstones {
+    Keep,
+    Evaluate,
+}
+
+/// Keys of `CelPredicate`.
+#[derive(Debug, ConnectorConfig)]
+struct CelConfig {
+    /// A CEL expression, such as `value.amount > 100`.
+    #[config(importance = "high", width = "long", check = check_condition)]
+    condition: String,
+    /// Whether tombstones bypass the transform, even with `negate`, or are evaluated with a null `value`.
+    #[config(key = "null.handling.mode", default = "keep")]
+    tombstones: Tombstones,
+}
+
+fn check_condition(source: &str) -> Result<(), String> {
+    crate::Condition::compile(source).map(drop).map_err(|error| error.to_string())
 }
 
 /// Keys of `HasHeaderKey`.
@@ -56,12 +83,14 @@ impl Class {
     }
 }
 
+const CEL: &str = "CelPredicate";
 const HAS_HEADER_KEY: &str = "org.apache.kafka.connect.transforms.predicates.HasHeaderKey";
 const RECORD_IS_TOMBSTONE: &str = "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone";
 const TOPIC_NAME_MATCHES: &str = "org.apache.kafka.connect.transforms.predicates.TopicNameMatches";
 
 /// Every class, in the order of their names.
-pub const CLASSES: [Class; 3] = [
+pub const CLASSES: [Class; 4] = [
+    Class { name: CEL, def: CelConfig::config_def },
     Class { name: HAS_HEADER_KEY, def: HasHeaderKeyConfig::config_def },
     Class { name: RECORD_IS_TOMBSTONE, def: NoKeys::config_def },
     Class { name: TOPIC_NAME_MATCHES, def: TopicNameMatchesConfig::config_def },
@@ -73,11 +102,17 @@ pub fn find(name: &str) -> Option<Class> {
 }
 
 /// A predicate from its own keys, `type` among them.
-pub fn create(config: &Config) -> Result<Predicate> {
+pub(crate) fn create(config: &Config) -> Result<Predicate> {
     let name = config.get("type").map(|name| name.trim()).unwrap_or_default();
     let class =
         find(name).ok_or_else(|| ConnectorError::config(format!("predicate class {name} could not be found")))?;
     match class.name {
+        CEL => {
+            let CelConfig { condition, tombstones } = CelConfig::parse(config)?;
+            let condition = cel::compile("condition", &condition, Dialect::Cel, Some(Kind::Bool))
+                .map_err(|error| ConnectorError::config(error.message))?;
+            Ok(Predicate::Cel(Box::new(condition), tombstones))
+        }
         HAS_HEADER_KEY => Ok(Predicate::HasHeaderKey(HasHeaderKeyConfig::parse(config)?.name)),
         TOPIC_NAME_MATCHES => {
             let pattern = TopicNameMatchesConfig::parse(config)?.pattern;
@@ -89,11 +124,19 @@ pub fn create(config: &Config) -> Result<Predicate> {
 }
 
 impl Predicate {
+    /// Whether a record bypasses the transform untested.
+    pub(crate) fn exempts<R: ConnectRecord>(&self, record: &R) -> bool {
+        matches!(self, Self::Cel(_, Tombstones::Keep)) && record.is_tombstone()
+    }
+
     /// Whether it is true of a record.
-    pub fn test<R: ConnectRecord>(&self, record: &R) -> Result<bool> {
+    pub(crate) fn test<R: ConnectRecord>(&self, record: &R) -> Result<bool> {
         match self {
+            Self::Cel(condition, _) => {
+                condition.test(record).map_err(|error| cel::record_error("the predicate's condition", &error))
+            }
             Self::HasHeaderKey(name) => Ok(record.headers().iter().any(|header| header.key == *name.as_str())),
-            Self::RecordIsTombstone => Ok(record.part(Part::Value).1.is_null()),
+            Self::RecordIsTombstone => Ok(record.is_tombstone()),
             Self::TopicNameMatches(regex) => {
                 regex.matches(record.topic()).map_err(|error| ConnectorError::data(error.to_string()))
             }
@@ -127,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_keys_are_refused() {
+    fn wrong_keys_are_rejected() {
         assert!(made(&[("type", "HasHeaderKey"), ("name", "")]).is_err());
         assert!(made(&[("type", "TopicNameMatches"), ("pattern", "(")]).is_err());
         assert!(made(&[("type", "NoSuch")]).unwrap_err().message.contains("NoSuch"));

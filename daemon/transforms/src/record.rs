@@ -41,6 +41,11 @@ pub trait ConnectRecord: Clone + Send + 'static {
     /// Schema and value of one half, to change.
     fn part_mut(&mut self, part: Part) -> (&mut Option<Arc<Schema>>, &mut Value);
 
+    /// Whether the value is null.
+    fn is_tombstone(&self) -> bool {
+        self.part(Part::Value).1.is_null()
+    }
+
     /// Replaces one half.
     fn set_part(&mut self, part: Part, schema: Option<Arc<Schema>>, value: Value) {
         let (old_schema, old_value) = self.part_mut(part);

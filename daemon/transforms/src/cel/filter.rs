@@ -1,0 +1,41 @@
+//! `CelFilter`: keeps the records for which a condition is true.
+
+use super::{NullHandling, compile, record_error};
+use crate::{
+    ConnectRecord, Part, Plugin,
+    expression::{Dialect, Expression, Kind},
+};
+use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+
+#[derive(Debug, ConnectorConfig)]
+pub(super) struct Config {
+    /// A CEL expression, such as `value.amount > 100`. Records for which it is false are dropped.
+    #[config(importance = "high", width = "long")]
+    condition: String,
+    /// Whether tombstones are kept, dropped, or evaluated with a null `value`.
+    #[config(key = "null.handling.mode", default = "keep")]
+    tombstones: NullHandling,
+}
+
+pub(super) struct CelFilter {
+    condition: Expression,
+    tombstones: NullHandling,
+}
+
+impl Plugin for CelFilter {
+    type Config = Config;
+
+    fn new(_: Part, config: Config) -> Result<Self, KeyError> {
+        let condition = compile("condition", &config.condition, Dialect::Cel, Some(Kind::Bool))?;
+        Ok(Self { condition, tombstones: config.tombstones })
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {
+        let keep = if record.is_tombstone() && self.tombstones != NullHandling::Evaluate {
+            self.tombstones == NullHandling::Keep
+        } else {
+            self.condition.test(&record).map_err(|error| record_error("condition", &error))?
+        };
+        Ok(keep.then_some(record))
+    }
+}

@@ -1,0 +1,21 @@
+//! Levada's own transforms, which filter, route and compute with CEL expressions.
+
+mod filter;
+mod route;
+mod set;
+mod shared;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use shared::{NullHandling, compile, record_error};
+
+use super::Class;
+
+/// All of them.
+pub(super) fn classes() -> Vec<Class> {
+    vec![
+        Class::whole::<filter::CelFilter>("CelFilter"),
+        Class::whole::<route::CelRoute>("CelRoute"),
+        Class::whole::<set::CelSet>("CelSet"),
+    ]
+}

@@ -1,0 +1,45 @@
+//! `CelRoute`: sets the topic to the result of an expression.
+
+use super::{NullHandling, compile, record_error};
+use crate::{
+    ConnectRecord, Part, Plugin,
+    expression::{Dialect, Expression, Kind},
+    topics::TopicNames,
+};
+use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+
+#[derive(Debug, ConnectorConfig)]
+pub(super) struct Config {
+    /// A CEL expression that returns the topic, such as `'orders.' + value.country`. Null leaves the topic unchanged.
+    #[config(importance = "high", width = "long")]
+    topic: String,
+    /// Whether tombstones keep their topic, are dropped, or are evaluated with a null `value`.
+    #[config(key = "null.handling.mode", default = "keep")]
+    tombstones: NullHandling,
+}
+
+pub(super) struct CelRoute {
+    topic: Expression,
+    tombstones: NullHandling,
+    names: TopicNames,
+}
+
+impl Plugin for CelRoute {
+    type Config = Config;
+
+    fn new(_: Part, config: Config) -> Result<Self, KeyError> {
+        let topic = compile("topic", &config.topic, Dialect::Cel, Some(Kind::String))?;
+        Ok(Self { topic, tombstones: config.tombstones, names: TopicNames::default() })
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        if record.is_tombstone() && self.tombstones != NullHandling::Evaluate {
+            return Ok((self.tombstones == NullHandling::Keep).then_some(record));
+        }
+        if let Some(name) = self.topic.string(&record).map_err(|error| record_error("topic", &error))? {
+            let topic = self.names.get(&name, &record, "topic")?;
+            record.set_topic(topic);
+        }
+        Ok(Some(record))
+    }
+}

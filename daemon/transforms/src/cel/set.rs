@@ -1,0 +1,165 @@
+//! `CelSet`: sets fields of the value to the results of expressions.
+//!
+//! Every expression sees the record as it arrived, and new fields are appended in the order of their names, so the order of the
+//! configuration's keys does not matter.
+
+use super::{compile, record_error};
+use crate::{
+    ConnectRecord, Part, Plugin, below,
+    expression::{Dialect, Expression, declared_schema},
+    schemas::SchemaCache,
+    values::{Taken, put, put_struct, take},
+};
+use levada_connector_api::{
+    ConfigDef, ConnectorConfig, ConnectorError, Field, Result, Schema, Value,
+    config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},
+};
+use std::sync::Arc;
+
+const TYPES: &str =
+    "boolean, int8, int16, int32, int64, float32, float64, string, bytes, decimal(SCALE), timestamp or date";
+
+/// The keys below `fields.` and `types.`, by field name.
+#[derive(Debug, Default)]
+pub(super) struct Config {
+    fields: levada_connector_api::Config,
+    types: levada_connector_api::Config,
+}
+
+impl ConnectorConfig for Config {
+    fn config_def() -> ConfigDef {
+        let fields = "A CEL expression for the field that the key names, as in `fields.net=value.amount - value.tax`.";
+        let types = format!("The type of the field that the key names, where none can be derived: {TYPES}.");
+        let keys = vec![
+            Key::new("fields.(.+)", Type::String, Importance::High, fields),
+            Key::new("types.(.+)", Type::String, Importance::Medium, types),
+        ];
+        ConfigDef { keys, ..ConfigDef::default() }
+    }
+
+    /// A reader knows only keys with fixed names, so [`Self::parse`] does the work.
+    fn read(_: &mut Reader<'_>) -> Option<Self> {
+        Some(Self::default())
+    }
+
+    fn parse(config: &levada_connector_api::Config) -> Result<Self, ConfigErrors> {
+        Ok(Self { fields: below(config, "fields."), types: below(config, "types.") })
+    }
+}
+
+struct Assignment {
+    name: String,
+    /// `fields.NAME`.
+    key: String,
+    expression: Expression,
+    declared: Option<Arc<Schema>>,
+}
+
+pub(super) struct CelSet {
+    assignments: Vec<Assignment>,
+    /// By the schemas of value and key.
+    schemas: SchemaCache<Option<Arc<Schema>>>,
+    /// The results for the current record, each with the index of its field.
+    results: Vec<(usize, Value)>,
+}
+
+impl Assignment {
+    fn new(name: &str, source: &str, declared: Option<&String>) -> Result<Self, KeyError> {
+        let key = format!("fields.{name}");
+        if name.is_empty() || name.contains('.') {
+            let reason = "only top-level fields can be set; apply ExtractNewRecordState or Flatten first";
+            return Err(KeyError::invalid(&key, source, reason));
+        }
+        let declared = declared.map(|declared| {
+            let unknown = || KeyError::invalid(&format!("types.{name}"), declared, &format!("use {TYPES}"));
+            declared_schema(declared.trim()).map(Arc::new).ok_or_else(unknown)
+        });
+        let expression = compile(&key, source.trim(), Dialect::Cel, None)?;
+        Ok(Self { name: name.to_owned(), key, expression, declared: declared.transpose()? })
+    }
+
+    fn field_schema(&self, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Result<Arc<Schema>> {
+        if let Some(declared) = &self.declared {
+            return Ok(Arc::clone(declared));
+        }
+        let current = value.field(&self.name).map(|(_, field)| &field.schema);
+        let derived = self.expression.schema(key, value, current).map_err(|error| record_error(&self.key, &error))?;
+        derived.ok_or_else(|| {
+            let name = &self.name;
+            ConnectorError::data(format!("cannot derive the type of fields.{name}; set types.{name} to {TYPES}"))
+        })
+    }
+}
+
+fn extended(assignments: &[Assignment], key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Result<Schema> {
+    // A default value would lack the new fields.
+    let mut extended = Schema { default: None, ..Schema::clone(value) };
+    for assignment in assignments {
+        let schema = assignment.field_schema(key, value)?;
+        match extended.fields.iter_mut().find(|field| field.name == assignment.name) {
+            Some(field) => field.schema = schema,
+            None => extended.fields.push(Field { name: assignment.name.clone(), schema }),
+        }
+    }
+    Ok(extended)
+}
+
+impl Plugin for CelSet {
+    type Config = Config;
+
+    fn new(_: Part, mut config: Config) -> Result<Self, KeyError> {
+        if let Some((name, declared)) = config.types.iter().find(|(name, _)| !config.fields.contains_key(*name)) {
+            let reason = format!("there is no fields.{name}; add it, or remove this key");
+            return Err(KeyError::invalid(&format!("types.{name}"), declared, &reason));
+        }
+        if config.fields.is_empty() {
+            return Err(KeyError::missing("fields.NAME"));
+        }
+        config.fields.sort_keys();
+        let assignment = |(name, source): (&String, &String)| Assignment::new(name, source, config.types.get(name));
+        let assignments = config.fields.iter().map(assignment).collect::<Result<_, _>>()?;
+        Ok(Self { assignments, schemas: SchemaCache::default(), results: Vec::new() })
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        let schema = match record.part(Part::Value) {
+            (_, Value::Null) => return Ok(Some(record)),
+            (Some(_), Value::Struct(value)) => {
+                let key = record.part(Part::Key).0;
+                let extend = |_: &Schema| extended(&self.assignments, key.as_ref(), &value.schema);
+                Some(self.schemas.get(&value.schema, key.clone(), extend)?)
+            }
+            _ => None,
+        };
+        self.results.clear();
+        for Assignment { name, key, expression, declared } in &self.assignments {
+            let field = schema.as_ref().and_then(|schema| schema.field(name));
+            let result = match (field, declared) {
+                (Some((_, field)), _) => expression.value(&record, Some(&field.schema)),
+                (None, Some(declared)) => expression.schemaless_value(&record, declared),
+                (None, None) => expression.value(&record, None),
+            };
+            let index = field.map_or(0, |(index, _)| index);
+            self.results.push((index, result.map_err(|error| record_error(key, &error))?));
+        }
+        match (take(&mut record, Part::Value, "setting fields")?, schema) {
+            (Taken::Struct(value), Some(schema)) => {
+                let mut values = value.values;
+                values.resize(schema.fields.len(), Value::Null);
+                for (index, result) in self.results.drain(..) {
+                    values[index] = result;
+                }
+                put_struct(&mut record, Part::Value, schema, values);
+            }
+            (Taken::Map(mut map), _) => {
+                for (assignment, (_, result)) in self.assignments.iter().zip(self.results.drain(..)) {
+                    put(&mut map, &assignment.name, result);
+                }
+                record.set_part(Part::Value, None, Value::Map(map));
+            }
+            // A struct has a schema, and a tombstone has been returned.
+            (Taken::Struct(_) | Taken::Null, _) => {}
+        }
+        Ok(Some(record))
+    }
+}

@@ -1,0 +1,40 @@
+//! What all transforms with an expression share: its errors under their key, and the handling of tombstones.
+
+use crate::expression::{Dialect, Expression, ExpressionError, Kind};
+use levada_connector_api::{ConfigEnum, ConnectorError, config::KeyError};
+
+/// `null.handling.mode`: what happens to a tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum NullHandling {
+    Keep,
+    Drop,
+    Evaluate,
+}
+
+/// Compiles the expression of a key.
+pub(crate) fn compile(
+    key: &str,
+    source: &str,
+    dialect: Dialect,
+    expected: Option<Kind>,
+) -> Result<Expression, KeyError> {
+    /// Bytes of the expression that an error repeats.
+    const SHOWN_BYTES: usize = 200;
+    Expression::compile(source, dialect, expected).map_err(|error| {
+        let shown = &source[..source.floor_char_boundary(SHOWN_BYTES)];
+        let ellipsis = if shown.len() < source.len() { "..." } else { "" };
+        let hint = match dialect {
+            Dialect::Cel => "",
+            Dialect::Groovy | Dialect::JavaScript => {
+                ". Levada runs only scripts that mean the same in CEL, such as value.op == 'u' && value.before.id == 2; \
+                 rewrite this one in CEL and set language=cel"
+            }
+        };
+        KeyError::invalid(key, &format!("{shown}{ellipsis}"), &format!("{error}{hint}"))
+    })
+}
+
+/// The error of one record, which `errors.tolerance` can skip.
+pub(crate) fn record_error(key: &str, error: &ExpressionError) -> ConnectorError {
+    ConnectorError::data(format!("the expression in {key} failed at {error}"))
+}

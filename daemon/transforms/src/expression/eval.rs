@@ -1,0 +1,310 @@
+//! A compiled [`Expression`], and its evaluation over one record within a budget of steps.
+
+use super::{
+    compile,
+    condition::RecordView,
+    error::{ExpressionError, Fault},
+    infer::{self, Type},
+    kind::{Kind, Unit},
+    operators, output, time,
+    tree::{Loop, LoopKind, Node, Op, Variable},
+    val::{List, Map, Val},
+};
+use crate::{ConnectRecord, Part};
+use levada_connector_api::{Header, Schema, Value};
+use std::{borrow::Cow, sync::Arc};
+
+/// The budget of one evaluation. An operation, an element of a list and 64 bytes of a string each take one step.
+pub(super) const MAX_STEPS: usize = 1_000_000;
+/// Levels of a value that a comparison or a copy descends.
+pub(super) const MAX_VALUE_DEPTH: usize = 100;
+
+type Evaluated<T> = Result<T, ExpressionError>;
+
+/// The language that an expression is written in. A script is accepted if it parses as CEL and uses only constructs that have
+/// the same meaning, and its treatment of null and of string concatenation is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Cel,
+    Groovy,
+    JavaScript,
+}
+
+/// The state of one evaluation that operators and functions need.
+pub(super) struct Context {
+    pub(super) dialect: Dialect,
+    steps: usize,
+}
+
+impl Context {
+    pub(super) fn charge(&mut self, steps: usize) -> Result<(), Fault> {
+        self.steps = self.steps.saturating_add(steps);
+        if self.is_exhausted() { Err(Fault::TooManySteps) } else { Ok(()) }
+    }
+
+    pub(super) fn charged<'a>(&mut self, value: Val<'a>) -> Result<Val<'a>, Fault> {
+        self.charge(value.steps()).map(|()| value)
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.steps > MAX_STEPS
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Parts<'a> {
+    Connect {
+        key: (&'a Value, Option<&'a Schema>),
+        value: (&'a Value, Option<&'a Schema>),
+        headers: &'a [Header],
+    },
+    Json(&'a RecordView<'a>),
+    /// While constants are folded.
+    None,
+}
+
+struct Evaluator<'a> {
+    topic: &'a str,
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    parts: Parts<'a>,
+    locals: Vec<Val<'a>>,
+    context: Context,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Expression {
+    root: Node,
+    dialect: Dialect,
+}
+
+impl Expression {
+    /// Compiles an expression. If its type is known without a record, it must be `expected`.
+    pub(crate) fn compile(source: &str, dialect: Dialect, expected: Option<Kind>) -> Evaluated<Self> {
+        let root = compile::compile(source, dialect)?;
+        if let (Some(expected), Some(found)) = (expected, infer::infer(&root, None, None).kind())
+            && expected != found
+        {
+            return Err(Fault::Result { expected: expected.name(), found: found.name() }.at(root.position));
+        }
+        Ok(Self { root, dialect })
+    }
+
+    pub(crate) fn test<R: ConnectRecord>(&self, record: &R) -> Evaluated<bool> {
+        Evaluator::of(record, self.dialect).boolean(&self.root)
+    }
+
+    pub(super) fn test_view(&self, view: &RecordView<'_>) -> Evaluated<bool> {
+        let RecordView { topic, partition, timestamp, .. } = *view;
+        Evaluator { topic, partition, timestamp, ..Evaluator::new(Parts::Json(view), self.dialect) }.boolean(&self.root)
+    }
+
+    /// The result, which must be a string or null.
+    pub(crate) fn string<'a, R: ConnectRecord>(&'a self, record: &'a R) -> Evaluated<Option<Cow<'a, str>>> {
+        match Evaluator::of(record, self.dialect).eval(&self.root)? {
+            Val::Null => Ok(None),
+            Val::String(text) => Ok(Some(text)),
+            other => Err(Fault::Result { expected: "string", found: other.type_name() }.at(self.root.position)),
+        }
+    }
+
+    /// The result as a value of `schema`, or as a value without a schema.
+    pub(crate) fn value<R: ConnectRecord>(&self, record: &R, schema: Option<&Arc<Schema>>) -> Evaluated<Value> {
+        let mut evaluator = Evaluator::of(record, self.dialect);
+        let result = evaluator.eval(&self.root)?;
+        output::to_connect(&result, schema, &mut evaluator.context, 0).map_err(|fault| fault.at(self.root.position))
+    }
+
+    /// The result as a value without a schema, after conversion to a declared type.
+    pub(crate) fn schemaless_value<R: ConnectRecord>(&self, record: &R, declared: &Arc<Schema>) -> Evaluated<Value> {
+        let typed = self.value(record, Some(declared))?;
+        let Kind::Decimal(_) = Kind::of(declared) else { return Ok(typed) };
+        let mut context = Context { dialect: self.dialect, steps: 0 };
+        Val::from_connect(&typed, Some(declared), self.dialect)
+            .and_then(|decimal| output::to_connect(&decimal, None, &mut context, 0))
+            .map_err(|fault| fault.at(self.root.position))
+    }
+
+    /// The schema of a field that holds the results for all records of these schemas, if it can be derived. A field that is
+    /// replaced keeps its `current` schema if the results fit it.
+    pub(crate) fn schema(
+        &self,
+        key: Option<&Arc<Schema>>,
+        value: &Arc<Schema>,
+        current: Option<&Arc<Schema>>,
+    ) -> Evaluated<Option<Arc<Schema>>> {
+        match infer::infer(&self.root, key, Some(value)) {
+            Type::Missing(error) => Err(error),
+            found => Ok(found.field_schema(current)),
+        }
+    }
+}
+
+/// The value of a node that reads no variable, unless it is a list or a map.
+pub(super) fn constant(node: &Node, dialect: Dialect) -> Evaluated<Option<Val<'static>>> {
+    Ok(Evaluator::new(Parts::None, dialect).eval(node)?.to_constant())
+}
+
+impl<'a> Evaluator<'a> {
+    fn new(parts: Parts<'a>, dialect: Dialect) -> Self {
+        let context = Context { dialect, steps: 0 };
+        Self { topic: "", partition: None, timestamp: None, parts, locals: Vec::new(), context }
+    }
+
+    fn of<R: ConnectRecord>(record: &'a R, dialect: Dialect) -> Self {
+        let part = |part| {
+            let (schema, value) = record.part(part);
+            (value, schema.as_deref())
+        };
+        let parts = Parts::Connect { key: part(Part::Key), value: part(Part::Value), headers: record.headers() };
+        let (topic, partition, timestamp) = (&**record.topic(), record.partition(), record.timestamp());
+        Self { topic, partition, timestamp, ..Self::new(parts, dialect) }
+    }
+
+    fn eval(&mut self, node: &'a Node) -> Evaluated<Val<'a>> {
+        let result = match &node.op {
+            Op::Constant(value) => Ok(value.borrowed()),
+            Op::Variable(variable) => self.variable(*variable),
+            Op::Local(index) => self.locals.get(*index).cloned().ok_or(Fault::NoEntry),
+            Op::Field(operand, name) => match self.eval(operand)? {
+                Val::Map(map) => match map.field(name, &mut self.context) {
+                    Ok(None) => Err(Fault::NoField(name.clone())),
+                    found => found.map(|found| found.unwrap_or(Val::Null)),
+                },
+                Val::Null => Err(Fault::FieldOfNull(name.clone())),
+                other => Err(Fault::types(&format!(".{name}"), [other.type_name()])),
+            },
+            Op::Has(operand, name) => match self.eval(operand) {
+                Ok(Val::Map(map)) => {
+                    map.field(name, &mut self.context).map(|found| Val::Bool(!matches!(found, None | Some(Val::Null))))
+                }
+                Err(error) if !error.is_missing_field() => return Err(error),
+                _ => Ok(Val::Bool(false)),
+            },
+            Op::Not(operand) => Ok(Val::Bool(!self.boolean(operand)?)),
+            Op::Logical(decisive, operands) => Ok(Val::Bool(self.logical(*decisive, operands)?)),
+            Op::Conditional(operands) => {
+                let [condition, then, otherwise] = &**operands;
+                let branch = if self.boolean(condition)? { then } else { otherwise };
+                Ok(self.eval(branch)?)
+            }
+            Op::Binary(binary, operands) => {
+                let (left, right) = (self.eval(&operands[0])?, self.eval(&operands[1])?);
+                operators::apply(*binary, &left, &right, &mut self.context)
+            }
+            Op::Call(function, arguments) => function.call(&self.all(arguments)?, &mut self.context),
+            Op::Matches(operand, regex, steps) => match self.eval(operand)? {
+                Val::String(text) => self
+                    .context
+                    .charge((text.len() / 4).saturating_mul(*steps))
+                    .map(|()| Val::Bool(regex.is_match(&text))),
+                other => Err(Fault::types("matches", [other.type_name()])),
+            },
+            Op::List(items) => Ok(Val::list(self.all(items)?)),
+            Op::Map(entries) => Ok(self.map(entries)?),
+            Op::Loop(iteration) => Ok(self.iterate(iteration)?),
+        };
+        result.and_then(|value| self.context.charged(value)).map_err(|fault| fault.at(node.position))
+    }
+
+    fn all(&mut self, nodes: &'a [Node]) -> Evaluated<Vec<Val<'a>>> {
+        nodes.iter().map(|node| self.eval(node)).collect()
+    }
+
+    fn boolean(&mut self, node: &'a Node) -> Evaluated<bool> {
+        match self.eval(node)? {
+            Val::Bool(flag) => Ok(flag),
+            Val::Null if self.context.dialect != Dialect::Cel => Ok(false),
+            other => Err(Fault::Result { expected: "bool", found: other.type_name() }.at(node.position)),
+        }
+    }
+
+    /// As CEL specifies, an operand that decides the result hides an error in the other, whichever comes first.
+    fn logical(&mut self, decisive: bool, [left, right]: &'a [Node; 2]) -> Evaluated<bool> {
+        let first = self.boolean(left);
+        if first == Ok(decisive) {
+            return first;
+        }
+        let second = self.boolean(right);
+        if second == Ok(decisive) { second } else { first.and(second) }
+    }
+
+    fn variable(&self, variable: Variable) -> Result<Val<'a>, Fault> {
+        match (variable, self.parts) {
+            (Variable::Topic, _) => Ok(Val::str(self.topic)),
+            (Variable::Partition, _) => Ok(self.partition.map_or(Val::Null, |number| Val::Int(number.into()))),
+            (Variable::Timestamp, _) => Ok(self
+                .timestamp
+                .map_or(Val::Null, |millis| Val::Timestamp(time::timestamp_from(millis, Unit::Millis)))),
+            (Variable::Key, Parts::Connect { key: (value, schema), .. })
+            | (Variable::Value, Parts::Connect { value: (value, schema), .. }) => {
+                Val::from_connect(value, schema, self.context.dialect)
+            }
+            (Variable::Headers, Parts::Connect { headers, .. }) => Ok(Val::Map(Map::Headers(headers))),
+            (Variable::Key, Parts::Json(view)) => Val::from_json(view.key),
+            (Variable::Value, Parts::Json(view)) => Val::from_json(view.value),
+            (Variable::Headers, Parts::Json(view)) => Ok(Val::Map(Map::JsonHeaders(view.headers))),
+            (_, Parts::None) => Ok(Val::Null),
+        }
+    }
+
+    fn map(&mut self, nodes: &'a [(Node, Node)]) -> Evaluated<Val<'a>> {
+        let mut entries: Vec<(Val<'a>, Val<'a>)> = Vec::with_capacity(nodes.len());
+        for (key_node, value) in nodes {
+            let key = self.eval(key_node)?;
+            let at_key = |fault: Fault| fault.at(key_node.position);
+            for (earlier, _) in &entries {
+                if operators::equal(earlier, &key, &mut self.context, 0).map_err(at_key)? {
+                    return Err(at_key(Fault::Invalid("key: the map already has it")));
+                }
+            }
+            entries.push((key, self.eval(value)?));
+        }
+        Ok(Val::Map(Map::Built(entries.into())))
+    }
+
+    fn iterate(&mut self, iteration: &'a Loop) -> Evaluated<Val<'a>> {
+        let at_range = |fault: Fault| fault.at(iteration.range.position);
+        let range = match self.eval(&iteration.range)? {
+            Val::List(list) => list,
+            Val::Map(map) => {
+                List::Built(map.entries(&mut self.context).map_err(at_range)?.into_iter().map(|(key, _)| key).collect())
+            }
+            other => return Err(at_range(Fault::Result { expected: "a list or a map", found: other.type_name() })),
+        };
+        let (mut selected, mut hidden) = (Vec::new(), None);
+        for index in 0..range.len() {
+            let item = range.get(index, &mut self.context).map_err(at_range)?;
+            self.locals.push(item);
+            let outcome = self.element(iteration);
+            self.locals.pop();
+            match (iteration.kind, outcome) {
+                (LoopKind::Exists, Ok(Some(_))) => return Ok(Val::Bool(true)),
+                (LoopKind::All, Ok(None)) => return Ok(Val::Bool(false)),
+                (LoopKind::Exists | LoopKind::All, Ok(_)) => {}
+                // A later element may still decide the result.
+                (LoopKind::Exists | LoopKind::All, Err(error)) => hidden = hidden.or(Some(error)),
+                (LoopKind::ExistsOne | LoopKind::Collect, outcome) => selected.extend(outcome?),
+            }
+        }
+        match (iteration.kind, hidden) {
+            (_, Some(error)) => Err(error),
+            (LoopKind::Collect, None) => Ok(Val::list(selected)),
+            (LoopKind::ExistsOne, None) => Ok(Val::Bool(selected.len() == 1)),
+            (kind, None) => Ok(Val::Bool(kind == LoopKind::All)),
+        }
+    }
+
+    /// What the innermost local variable yields, if it meets the macro's condition.
+    fn element(&mut self, iteration: &'a Loop) -> Evaluated<Option<Val<'a>>> {
+        if let Some(condition) = &iteration.condition
+            && !self.boolean(condition)?
+        {
+            return Ok(None);
+        }
+        match &iteration.result {
+            Some(result) => self.eval(result).map(Some),
+            None => Ok(self.locals.last().cloned()),
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! The functions that expressions can call: CEL's standard ones, part of its string extension, and those for decimals.
+
+use super::{
+    decimal::Decimal,
+    error::Fault,
+    eval::{Context, Dialect},
+    kind::Unit,
+    operators, time,
+    val::{BYTES_PER_STEP, Val},
+};
+use chrono::{Datelike, TimeDelta, Timelike};
+use std::{borrow::Cow, ops::RangeInclusive};
+
+/// The type of a function's result, for deriving schemas.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Returns {
+    Bool,
+    Int,
+    Double,
+    String,
+    Strings,
+    Bytes,
+    Timestamp,
+    Duration,
+    Decimal,
+    /// The type of the first argument; for a decimal, at the scale that the second gives.
+    Rounded,
+    Argument,
+}
+
+/// `Ok(None)` if the function does not apply to the types of the arguments.
+type Outcome<'a> = Result<Option<Val<'a>>, Fault>;
+type Body = for<'a> fn(&str, &[Val<'a>], &mut Context) -> Outcome<'a>;
+
+#[derive(Debug)]
+pub(super) struct Function {
+    pub(super) name: &'static str,
+    /// How many it takes, including a receiver.
+    pub(super) arguments: RangeInclusive<usize>,
+    pub(super) returns: Returns,
+    pub(super) usage: &'static str,
+    body: Body,
+}
+
+impl Function {
+    pub(super) fn call<'a>(&self, arguments: &[Val<'a>], context: &mut Context) -> Result<Val<'a>, Fault> {
+        (self.body)(self.name, arguments, context)?
+            .ok_or_else(|| Fault::types(self.name, arguments.iter().map(Val::type_name)))
+    }
+}
+
+const fn function(
+    name: &'static str,
+    arguments: RangeInclusive<usize>,
+    returns: Returns,
+    usage: &'static str,
+    body: Body,
+) -> Function {
+    Function { name, arguments, returns, usage, body }
+}
+
+pub(super) static NEGATE: Function = function("-", 1..=1, Returns::Argument, "-x", numbers);
+
+pub(super) static FUNCTIONS: [Function; 34] = [
+    function("size", 1..=1, Returns::Int, "size(x)", size),
+    function("contains", 2..=2, Returns::Bool, "s.contains(part)", strings),
+    function("startsWith", 2..=2, Returns::Bool, "s.startsWith(prefix)", strings),
+    function("endsWith", 2..=2, Returns::Bool, "s.endsWith(suffix)", strings),
+    function("lowerAscii", 1..=1, Returns::String, "s.lowerAscii()", strings),
+    function("upperAscii", 1..=1, Returns::String, "s.upperAscii()", strings),
+    function("trim", 1..=1, Returns::String, "s.trim()", strings),
+    function("indexOf", 2..=2, Returns::Int, "s.indexOf(part)", strings),
+    function("substring", 2..=3, Returns::String, "s.substring(start[, end])", strings),
+    function("replace", 3..=3, Returns::String, "s.replace(old, new)", strings),
+    function("split", 2..=2, Returns::Strings, "s.split(separator)", strings),
+    function("join", 1..=2, Returns::String, "list.join([separator])", join),
+    function("round", 1..=2, Returns::Rounded, "round(x[, places])", numbers),
+    function("bool", 1..=1, Returns::Bool, "bool(x)", convert),
+    function("int", 1..=1, Returns::Int, "int(x)", convert),
+    function("double", 1..=1, Returns::Double, "double(x)", convert),
+    function("decimal", 1..=1, Returns::Decimal, "decimal(x)", convert),
+    function("string", 1..=1, Returns::String, "string(x)", convert),
+    function("bytes", 1..=1, Returns::Bytes, "bytes(x)", convert),
+    function("timestamp", 1..=1, Returns::Timestamp, "timestamp(x)", convert),
+    function("duration", 1..=1, Returns::Duration, "duration(x)", convert),
+    function("fromMillis", 1..=1, Returns::Timestamp, "fromMillis(n)", convert),
+    function("toMillis", 1..=1, Returns::Int, "toMillis(t)", convert),
+    function("type", 1..=1, Returns::String, "type(x)", convert),
+    function("getFullYear", 1..=2, Returns::Int, "t.getFullYear([zone])", time_part),
+    function("getMonth", 1..=2, Returns::Int, "t.getMonth([zone])", time_part),
+    function("getDate", 1..=2, Returns::Int, "t.getDate([zone])", time_part),
+    function("getDayOfMonth", 1..=2, Returns::Int, "t.getDayOfMonth([zone])", time_part),
+    function("getDayOfWeek", 1..=2, Returns::Int, "t.getDayOfWeek([zone])", time_part),
+    function("getDayOfYear", 1..=2, Returns::Int, "t.getDayOfYear([zone])", time_part),
+    function("getHours", 1..=2, Returns::Int, "t.getHours([zone])", time_part),
+    function("getMinutes", 1..=2, Returns::Int, "t.getMinutes([zone])", time_part),
+    function("getSeconds", 1..=2, Returns::Int, "t.getSeconds([zone])", time_part),
+    function("getMilliseconds", 1..=2, Returns::Int, "t.getMilliseconds([zone])", time_part),
+];
+
+pub(super) fn find(name: &str) -> Option<&'static Function> {
+    FUNCTIONS.iter().find(|function| function.name == name)
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "the signature of every function's body")]
+fn size<'a>(_: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+    let size = match arguments {
+        [Val::String(text)] => text.chars().count(),
+        [Val::Bytes(bytes)] => bytes.len(),
+        [Val::List(list)] => list.len(),
+        [Val::Map(map)] => map.len(),
+        _ => return Ok(None),
+    };
+    Ok(Some(Val::Int(size as i64)))
+}
+
+fn strings<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+    let (text, rest) = match arguments {
+        [Val::String(text), rest @ ..] => (&**text, rest),
+        [list @ Val::List(_), item] if name == "contains" && context.dialect == Dialect::Groovy => {
+            return Ok(operators::contains(list, item, context)?.map(Val::Bool));
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(match (name, rest) {
+        ("contains", [Val::String(part)]) => Val::Bool(text.contains(&**part)),
+        ("startsWith", [Val::String(part)]) => Val::Bool(text.starts_with(&**part)),
+        ("endsWith", [Val::String(part)]) => Val::Bool(text.ends_with(&**part)),
+        ("lowerAscii", []) => Val::string(text.to_ascii_lowercase()),
+        ("upperAscii", []) => Val::string(text.to_ascii_uppercase()),
+        ("trim", []) => Val::string(text.trim().to_owned()),
+        ("indexOf", [Val::String(part)]) => {
+            Val::Int(text.find(&**part).map_or(-1, |offset| text[..offset].chars().count() as i64))
+        }
+        ("substring", [Val::Int(start)]) => substring(text, *start, None)?,
+        ("substring", [Val::Int(start), Val::Int(end)]) => substring(text, *start, Some(*end))?,
+        ("replace", [Val::String(old), Val::String(new)]) => {
+            // Paid before it is built: the result can be far larger than the arguments.
+            context.charge(text.matches(&**old).count().saturating_mul(1 + new.len() / BYTES_PER_STEP))?;
+            Val::string(text.replace(&**old, new))
+        }
+        ("split", [Val::String(separator)]) => {
+            context.charge(text.matches(&**separator).count())?;
+            let parts = text.split(&**separator).filter(|part| !(separator.is_empty() && part.is_empty()));
+            Val::list(parts.map(|part| Val::string(part.to_owned())).collect())
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// Positions count characters.
+fn substring<'a>(text: &str, start: i64, end: Option<i64>) -> Result<Val<'a>, Fault> {
+    let offset = |position: i64| {
+        text.char_indices().map(|(offset, _)| offset).chain([text.len()]).nth(usize::try_from(position).ok()?)
+    };
+    let range = offset(start).zip(end.map_or(Some(text.len()), offset));
+    let part = range.and_then(|(start, end)| text.get(start..end)).ok_or(Fault::Range("the string"))?;
+    Ok(Val::string(part.to_owned()))
+}
+
+fn join<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+    let (list, separator) = match arguments {
+        [Val::List(list)] => (list, ""),
+        [Val::List(list), Val::String(separator)] => (list, &**separator),
+        _ => return Ok(None),
+    };
+    context.charge(list.len().saturating_mul(separator.len() / BYTES_PER_STEP))?;
+    let part = |item: Val<'a>| match item {
+        Val::String(text) => Ok(text),
+        other => Err(Fault::types("join", [other.type_name()])),
+    };
+    let parts = list.to_vec(context)?.into_iter().map(part).collect::<Result<Vec<_>, _>>()?;
+    Ok(Some(Val::string(parts.join(separator))))
+}
+
+fn numbers<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+    let (number, places) = match (name, arguments) {
+        ("-", [Val::Int(number)]) => return Ok(Some(Val::Int(number.checked_neg().ok_or(Fault::Range("int"))?))),
+        ("-", [Val::Double(number)]) => return Ok(Some(Val::Double(-number))),
+        ("-", [Val::Decimal(number)]) => return Ok(Some(Val::Decimal(number.times(&Decimal::from(-1))?))),
+        ("-", [Val::Duration(duration)]) => return Ok(Some(Val::Duration(-*duration))),
+        ("round", [number]) => (number, 0),
+        ("round", [number, Val::Int(places)]) => (number, i32::try_from(*places).unwrap_or(i32::MAX)),
+        _ => return Ok(None),
+    };
+    let Some(exact) = number.to_decimal() else { return Ok(None) };
+    let rounded = exact?.rounded(places)?;
+    Ok(Some(match number {
+        Val::Int(_) => Val::Int(rounded.to_int().ok_or(Fault::Range("int"))?),
+        Val::Double(_) => Val::Double(rounded.to_double()),
+        _ => Val::Decimal(rounded),
+    }))
+}
+
+/// What `string()` returns; `None` for null, lists and maps.
+pub(super) fn to_string<'a>(value: &Val<'a>) -> Option<Result<Cow<'a, str>, Fault>> {
+    let text = match value {
+        Val::String(text) => return Some(Ok(text.clone())),
+        Val::Bool(flag) => Ok(flag.to_string()),
+        Val::Int(number) => Ok(number.to_string()),
+        Val::Double(number) => Ok(number.to_string()),
+        Val::Decimal(number) => Ok(number.to_string()),
+        Val::Bytes(bytes) => String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Invalid("UTF-8 string")),
+        Val::Timestamp(timestamp) => time::format_timestamp(*timestamp),
+        Val::Duration(duration) => Ok(time::format_duration(*duration)),
+        Val::Null | Val::List(_) | Val::Map(_) => return None,
+    };
+    Some(text.map(Cow::Owned))
+}
+
+fn convert<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+    let [value] = arguments else { return Ok(None) };
+    let int = |number: Option<i64>| number.map(Val::Int).ok_or(Fault::Range("int"));
+    let timestamp = |millis| time::finite(time::timestamp_from(millis, Unit::Millis)).map(Val::Timestamp);
+    Ok(Some(match (name, value) {
+        ("type", _) => Val::str(value.type_name()),
+        _ if name == value.type_name() => value.clone(),
+        ("string", _) => return to_string(value).map(|text| text.map(Val::String)).transpose(),
+        ("bool", Val::String(text)) => match &**text {
+            "true" | "True" | "TRUE" | "t" | "1" => Val::Bool(true),
+            "false" | "False" | "FALSE" | "f" | "0" => Val::Bool(false),
+            _ => return Err(Fault::Invalid("bool")),
+        },
+        ("int", Val::String(text)) => Val::Int(text.parse().map_err(|_| Fault::Invalid("int"))?),
+        ("int", Val::Double(number)) => int((number.abs() < i64::MAX as f64).then_some(*number as i64))?,
+        ("int", Val::Decimal(number)) => int(number.to_int())?,
+        ("int", Val::Timestamp(at)) => Val::Int(time::finite(*at)?.timestamp()),
+        ("double", Val::String(text)) => Val::Double(text.parse().map_err(|_| Fault::Invalid("double"))?),
+        ("double", Val::Int(number)) => Val::Double(*number as f64),
+        ("double", Val::Decimal(number)) => Val::Double(number.to_double()),
+        ("decimal", Val::String(text)) => Val::Decimal(Decimal::parse(text)?),
+        ("decimal", _) => return value.to_decimal().map(|number| number.map(Val::Decimal)).transpose(),
+        ("bytes", Val::String(text)) => Val::Bytes(Cow::Owned(text.as_bytes().to_vec())),
+        ("timestamp", Val::String(text)) => Val::Timestamp(time::parse_timestamp(text)?),
+        ("timestamp", Val::Int(seconds)) => {
+            // Ending at the year 9999, as CEL does, catches milliseconds that are passed for seconds.
+            const SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+            if !SECONDS.contains(seconds) {
+                return Err(Fault::Range("timestamp(), which takes seconds; use fromMillis() for milliseconds"));
+            }
+            timestamp(seconds * 1000)?
+        }
+        ("duration", Val::String(text)) => {
+            Val::Duration(time::parse_duration(text).ok_or(Fault::Invalid("duration, such as 1h30m"))?)
+        }
+        ("fromMillis", Val::Int(millis)) => timestamp(*millis)?,
+        ("toMillis", Val::Timestamp(at)) => Val::Int(time::timestamp_in(*at, Unit::Millis)?),
+        ("toMillis", Val::Duration(duration)) => Val::Int(duration.num_milliseconds()),
+        _ => return Ok(None),
+    }))
+}
+
+fn time_part<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+    /// Steps for looking up a zone.
+    const ZONE_STEPS: usize = 20;
+    let local = match (name, arguments) {
+        (_, [Val::Timestamp(at)]) => time::finite(*at)?,
+        (_, [Val::Timestamp(at), Val::String(zone)]) => {
+            context.charge(ZONE_STEPS)?;
+            let zone = time::time_zone(zone).ok_or(Fault::Invalid("time zone, such as Europe/Berlin or +02:00"))?;
+            let offset = TimeDelta::seconds(time::offset_seconds(&zone, at.timestamp()).into());
+            time::finite(*at)?.checked_add_signed(offset).ok_or(Fault::Range("timestamp"))?
+        }
+        ("getHours", [Val::Duration(duration)]) => return Ok(Some(Val::Int(duration.num_hours()))),
+        ("getMinutes", [Val::Duration(duration)]) => return Ok(Some(Val::Int(duration.num_minutes()))),
+        ("getSeconds", [Val::Duration(duration)]) => return Ok(Some(Val::Int(duration.num_seconds()))),
+        ("getMilliseconds", [Val::Duration(duration)]) => {
+            return Ok(Some(Val::Int(duration.num_milliseconds() % 1000)));
+        }
+        _ => return Ok(None),
+    };
+    let part = match name {
+        "getFullYear" => return Ok(Some(Val::Int(local.year().into()))),
+        "getMonth" => local.month0(),
+        "getDate" => local.day(),
+        "getDayOfMonth" => local.day0(),
+        "getDayOfWeek" => local.weekday().num_days_from_sunday(),
+        "getDayOfYear" => local.ordinal0(),
+        "getHours" => local.hour(),
+        "getMinutes" => local.minute(),
+        "getSeconds" => local.second(),
+        _ => local.timestamp_subsec_millis(),
+    };
+    Ok(Some(Val::Int(part.into())))
+}

@@ -1,0 +1,29 @@
+//! Expressions in CEL, the Common Expression Language, over the parts of a record.
+//!
+//! The `cel` crate parses them. They are evaluated here, because that crate's evaluator has no decimals, no cost limit,
+//! and prints values in its errors (invariant 12). Evaluation borrows from the record and converts only the fields that an
+//! expression reads.
+//!
+//! Everything is bounded (invariant 9): the length and depth of an expression when it is compiled, and the steps of one
+//! evaluation, which also bound the memory that it allocates.
+
+mod compile;
+mod condition;
+mod decimal;
+mod error;
+mod eval;
+mod functions;
+mod infer;
+mod kind;
+mod operators;
+mod output;
+#[cfg(test)]
+mod tests;
+mod time;
+mod tree;
+mod val;
+
+pub use condition::{Condition, RecordView};
+pub use error::ExpressionError;
+pub(crate) use eval::{Dialect, Expression};
+pub(crate) use kind::{Kind, declared_schema};

@@ -1,0 +1,304 @@
+//! Values during evaluation. Lists and maps of the record are borrowed, and an element is converted when it is read.
+
+use super::{
+    decimal::Decimal,
+    error::Fault,
+    eval::{Context, Dialect},
+    kind::{Kind, Unit},
+    operators, time,
+};
+use crate::values::is_name;
+use chrono::TimeDelta;
+use levada_connector_api::{Field, Header, Schema, Struct, Value};
+use serde_json::Value as Json;
+use std::{borrow::Cow, sync::Arc};
+
+/// Bytes of a string that cost one step.
+pub(super) const BYTES_PER_STEP: usize = 64;
+/// Entries that a search by name compares for one step.
+const ENTRIES_PER_STEP: usize = 8;
+/// Steps for a decimal that needs big integers.
+const LARGE_DECIMAL_STEPS: usize = 200;
+
+#[derive(Clone, Debug)]
+pub(super) enum Val<'a> {
+    Null,
+    Bool(bool),
+    Int(i64),
+    Double(f64),
+    Decimal(Decimal),
+    String(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+    Timestamp(time::Timestamp),
+    Duration(TimeDelta),
+    List(List<'a>),
+    Map(Map<'a>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum List<'a> {
+    /// With the schema of the elements.
+    Connect(&'a [Value], Option<&'a Schema>),
+    Json(&'a [Json]),
+    Built(Arc<[Val<'a>]>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Map<'a> {
+    Struct(&'a Struct),
+    /// With the schema of the map.
+    Connect(&'a [(Value, Value)], Option<&'a Schema>),
+    Headers(&'a [Header]),
+    Json(&'a serde_json::Map<String, Json>),
+    JsonHeaders(&'a [(String, Json)]),
+    Built(Arc<[(Val<'a>, Val<'a>)]>),
+}
+
+impl<'a> Val<'a> {
+    pub(super) fn str(text: &'a str) -> Self {
+        Self::String(Cow::Borrowed(text))
+    }
+
+    pub(super) fn string(text: String) -> Self {
+        Self::String(Cow::Owned(text))
+    }
+
+    pub(super) fn list(items: Vec<Self>) -> Self {
+        Self::List(List::Built(items.into()))
+    }
+
+    pub(super) fn from_connect(value: &'a Value, schema: Option<&'a Schema>, dialect: Dialect) -> Result<Self, Fault> {
+        let logical = || schema.and_then(Kind::logical);
+        // Debezium's scripts see times as the numbers and strings that encode them.
+        let time_kind = || logical().filter(|_| dialect == Dialect::Cel);
+        let integer = |number: i64| match time_kind() {
+            Some(Kind::Timestamp(unit)) => Ok(Self::Timestamp(time::timestamp_from(number, unit))),
+            Some(Kind::Duration(unit)) => {
+                time::duration_from(number, unit).map(Self::Duration).ok_or(Fault::Range("duration"))
+            }
+            _ => Ok(Self::Int(number)),
+        };
+        Ok(match value {
+            Value::Null => Self::Null,
+            Value::Boolean(flag) => Self::Bool(*flag),
+            Value::Int8(number) => Self::Int(i64::from(*number)),
+            Value::Int16(number) => Self::Int(i64::from(*number)),
+            Value::Int32(number) => integer(i64::from(*number))?,
+            Value::Int64(number) => integer(*number)?,
+            // Through its shortest digits, so that a float of 0.1 equals the literal 0.1.
+            Value::Float32(number) => Self::Double(number.to_string().parse().unwrap_or(f64::from(*number))),
+            Value::Float64(number) => Self::Double(*number),
+            Value::String(text) => match time_kind() {
+                Some(Kind::Timestamp(Unit::Iso)) => Self::Timestamp(time::parse_timestamp(text)?),
+                _ => Self::str(text),
+            },
+            Value::Bytes(bytes) => match logical() {
+                Some(Kind::Decimal(Some(scale))) => Self::Decimal(Decimal::from_bytes(bytes, scale)?),
+                _ => Self::Bytes(Cow::Borrowed(bytes)),
+            },
+            Value::Array(items) => {
+                Self::List(List::Connect(items, schema.and_then(|schema| schema.value_schema.as_deref())))
+            }
+            Value::Map(entries) => Self::Map(Map::Connect(entries, schema)),
+            Value::Struct(fields) => match &fields.values[..] {
+                [Value::Int32(scale), Value::Bytes(bytes)] if logical() == Some(Kind::Decimal(None)) => {
+                    Self::Decimal(Decimal::from_bytes(bytes, *scale)?)
+                }
+                _ => Self::Map(Map::Struct(fields)),
+            },
+        })
+    }
+
+    /// A null stays null where the schema allows it: an explicit NULL in a column is not the column's default.
+    fn from_field(field: &'a Field, value: &'a Value, dialect: Dialect) -> Result<Self, Fault> {
+        let value = match &field.schema.default {
+            Some(default) if value.is_null() && (!field.schema.optional || dialect != Dialect::Cel) => default,
+            _ => value,
+        };
+        Self::from_connect(value, Some(&field.schema), dialect)
+    }
+
+    /// A number that is not an integer is the decimal that its digits spell.
+    pub(super) fn from_json(json: &'a Json) -> Result<Self, Fault> {
+        Ok(match json {
+            Json::Null => Self::Null,
+            Json::Bool(flag) => Self::Bool(*flag),
+            Json::Number(number) => match number.as_i64() {
+                Some(integer) => Self::Int(integer),
+                None => Self::Decimal(Decimal::parse(&number.to_string())?),
+            },
+            Json::String(text) => Self::str(text),
+            Json::Array(items) => Self::List(List::Json(items)),
+            Json::Object(members) => Self::Map(Map::Json(members)),
+        })
+    }
+
+    /// The same value without copying a string.
+    pub(super) fn borrowed(&self) -> Val<'_> {
+        match self {
+            Self::String(text) => Val::str(text),
+            Self::Bytes(bytes) => Val::Bytes(Cow::Borrowed(bytes)),
+            other => other.clone(),
+        }
+    }
+
+    /// An owned copy of anything but a list or a map.
+    pub(super) fn to_constant(&self) -> Option<Val<'static>> {
+        Some(match self {
+            Self::Null => Val::Null,
+            Self::Bool(flag) => Val::Bool(*flag),
+            Self::Int(number) => Val::Int(*number),
+            Self::Double(number) => Val::Double(*number),
+            Self::Decimal(number) => Val::Decimal(number.clone()),
+            Self::String(text) => Val::string(text.to_string()),
+            Self::Bytes(bytes) => Val::Bytes(Cow::Owned(bytes.to_vec())),
+            Self::Timestamp(timestamp) => Val::Timestamp(*timestamp),
+            Self::Duration(duration) => Val::Duration(*duration),
+            Self::List(_) | Self::Map(_) => return None,
+        })
+    }
+
+    /// The steps that producing the value costs, which also pay for one pass over it.
+    pub(super) fn steps(&self) -> usize {
+        match self {
+            Self::String(text) => 1 + text.len() / BYTES_PER_STEP,
+            Self::Bytes(bytes) => 1 + bytes.len() / BYTES_PER_STEP,
+            Self::Decimal(number) if number.is_large() => LARGE_DECIMAL_STEPS,
+            _ => 1,
+        }
+    }
+
+    /// A number of any type as a decimal.
+    pub(super) fn to_decimal(&self) -> Option<Result<Decimal, Fault>> {
+        match self {
+            Self::Int(number) => Some(Ok(Decimal::from(*number))),
+            Self::Double(number) => Some(Decimal::from_double(*number)),
+            Self::Decimal(number) => Some(Ok(number.clone())),
+            _ => None,
+        }
+    }
+
+    pub(super) fn type_name(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Bool(_) => "bool",
+            Self::Int(_) => "int",
+            Self::Double(_) => "double",
+            Self::Decimal(_) => "decimal",
+            Self::String(_) => "string",
+            Self::Bytes(_) => "bytes",
+            Self::Timestamp(_) => "timestamp",
+            Self::Duration(_) => "duration",
+            Self::List(_) => "list",
+            Self::Map(_) => "map",
+        }
+    }
+}
+
+impl<'a> List<'a> {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Connect(items, _) => items.len(),
+            Self::Json(items) => items.len(),
+            Self::Built(items) => items.len(),
+        }
+    }
+
+    pub(super) fn get(&self, index: usize, context: &mut Context) -> Result<Val<'a>, Fault> {
+        let item = match self {
+            Self::Connect(items, schema) => {
+                items.get(index).map(|item| Val::from_connect(item, *schema, context.dialect))
+            }
+            Self::Json(items) => items.get(index).map(Val::from_json),
+            Self::Built(items) => items.get(index).cloned().map(Ok),
+        };
+        context.charged(item.ok_or(Fault::NoEntry)??)
+    }
+
+    pub(super) fn to_vec(&self, context: &mut Context) -> Result<Vec<Val<'a>>, Fault> {
+        (0..self.len()).map(|index| self.get(index, context)).collect()
+    }
+}
+
+impl<'a> Map<'a> {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Struct(fields) => fields.values.len(),
+            Self::Connect(entries, _) => entries.len(),
+            Self::Headers(headers) => headers.len(),
+            Self::Json(members) => members.len(),
+            Self::JsonHeaders(headers) => headers.len(),
+            Self::Built(entries) => entries.len(),
+        }
+    }
+
+    /// The value of a name. Of several headers with one name, the last counts.
+    pub(super) fn field(&self, name: &str, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
+        context.charge(self.len() / ENTRIES_PER_STEP * (1 + name.len() / BYTES_PER_STEP))?;
+        let dialect = context.dialect;
+        match self {
+            Self::Struct(fields) => {
+                let found =
+                    fields.schema.field(name).and_then(|(index, field)| Some((field, fields.values.get(index)?)));
+                found.map(|(field, value)| Val::from_field(field, value, dialect))
+            }
+            Self::Connect(entries, schema) => {
+                let schema = schema.and_then(|schema| schema.value_schema.as_deref());
+                let found = entries.iter().find(|(key, _)| is_name(key, name));
+                found.map(|(_, value)| Val::from_connect(value, schema, dialect))
+            }
+            Self::Headers(headers) => {
+                let found = headers.iter().rfind(|header| header.key == *name);
+                found.map(|header| Val::from_connect(&header.value, header.schema.as_deref(), dialect))
+            }
+            Self::Json(members) => members.get(name).map(Val::from_json),
+            Self::JsonHeaders(headers) => {
+                headers.iter().rfind(|(key, _)| key == name).map(|(_, value)| Val::from_json(value))
+            }
+            Self::Built(entries) => {
+                let found = entries.iter().find(|(key, _)| matches!(key, Val::String(key) if key == name));
+                found.map(|(_, value)| Ok(value.clone()))
+            }
+        }
+        .transpose()
+    }
+
+    pub(super) fn get(&self, key: &Val<'_>, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
+        if let Val::String(name) = key {
+            return self.field(name, context);
+        }
+        for (candidate, value) in self.entries(context)? {
+            if operators::equal(&candidate, key, context, 0)? {
+                return Ok(Some(value));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn entries(&self, context: &mut Context) -> Result<Vec<(Val<'a>, Val<'a>)>, Fault> {
+        let dialect = context.dialect;
+        let mut entry = |key: Val<'a>, value: Val<'a>| Ok((context.charged(key)?, context.charged(value)?));
+        match self {
+            Self::Struct(fields) => (fields.schema.fields.iter().zip(&fields.values))
+                .map(|(field, value)| entry(Val::str(&field.name), Val::from_field(field, value, dialect)?))
+                .collect(),
+            Self::Connect(entries, schema) => {
+                let keys = schema.and_then(|schema| schema.key_schema.as_deref());
+                let values = schema.and_then(|schema| schema.value_schema.as_deref());
+                let read = |value, schema| Val::from_connect(value, schema, dialect);
+                entries.iter().map(|(key, value)| entry(read(key, keys)?, read(value, values)?)).collect()
+            }
+            Self::Headers(headers) => {
+                let read = |header: &'a Header| Val::from_connect(&header.value, header.schema.as_deref(), dialect);
+                headers.iter().map(|header| entry(Val::str(&header.key), read(header)?)).collect()
+            }
+            Self::Json(members) => {
+                members.iter().map(|(key, value)| entry(Val::str(key), Val::from_json(value)?)).collect()
+            }
+            Self::JsonHeaders(headers) => {
+                headers.iter().map(|(key, value)| entry(Val::str(key), Val::from_json(value)?)).collect()
+            }
+            Self::Built(entries) => entries.iter().map(|(key, value)| entry(key.clone(), value.clone())).collect(),
+        }
+    }
+}
