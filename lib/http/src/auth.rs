@@ -159,7 +159,9 @@ impl Credentials {
                 if is_transient {
                     CallError::NoAnswer(text)
                 } else {
-                    CallError::Credentials(format!("{text}; check the OAuth 2 client id, secret, scope and token URL"))
+                    CallError::Credentials(format!(
+                        "{text}; check the oauth2 keys for the client id, secret, scope and token URL"
+                    ))
                 }
             }
             GrantError::NoToken => {

@@ -449,7 +449,7 @@ fn conditions_are_found_by_patterns_in_any_case_and_in_their_older_form() {
     }
     // One that fits nothing would leave the table without its condition.
     ask(&run, r#""additional-conditions": [{"data-collection": "public.tt", "filter": "id > 8"}]"#);
-    run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("public.tt fits none")));
+    run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("public.tt matches none")));
     run.expect_nothing();
     run.stop();
 }

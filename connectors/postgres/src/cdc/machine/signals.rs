@@ -100,7 +100,7 @@ impl Signals {
                 // It only says where the topic of signals begins.
                 None if text.is_empty() => {}
                 None => {
-                    capture.output.warn(format!("signal {id} is ignored: it is not a JSON object with type and data"))
+                    capture.output.warn(format!("signal {id} is ignored: it is not a JSON object with type and data"));
                 }
             }
             capture.ledger.signals.extend(next);

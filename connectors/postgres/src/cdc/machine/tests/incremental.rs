@@ -146,7 +146,7 @@ fn a_condition_finds_its_table_by_a_pattern_or_refuses_the_signal() {
     world.server.ask("incremental", "nothing");
     assert!(world.settle().is_empty());
     assert_eq!(
-        (world.warned("public.aa fits none"), world.warned("no captured table is called public.nothing")),
+        (world.warned("public.aa matches none"), world.warned("no captured table is called public.nothing")),
         (1, 1)
     );
 }
