@@ -124,9 +124,12 @@ def test_the_first_page_names_the_ill_and_steers_several(view, rest, unique, scr
     view.check()
     page.get_by_label("Find by name or cause").fill(good)
     expect(page.locator("tbody tr")).to_have_count(1)
-    page.get_by_label(f"Choose {good}").check()
+    page.get_by_label(f"Select {good}").check()
+    actions = page.get_by_role("group", name="Actions on the selection").get_by_role("button")
+    expect(actions).to_have_text(["Restart", "Pause", "Stop"])
     page.get_by_role("button", name="Pause", exact=True).click()
     expect(page.locator("tbody tr", has_text=good)).to_contain_text("Paused")
+    expect(actions).to_have_text(["Resume", "Stop"])
     # The address opens the same again.
     address = page.url
     page.goto("about:blank")
@@ -142,7 +145,7 @@ def test_a_failed_connector_is_mended_on_its_page(view, rest, unique, scratch):
     worker.create(name, connect.file_sink(scratch / "none" / "out.txt", topic))
     worker.wait_for_failure(name)
     page = view.open(f"connector/{name}")
-    expect(page.get_by_role("heading", name="What is wrong")).to_be_visible()
+    expect(page.get_by_role("heading", name="Problem")).to_be_visible()
     view.check()
     page.get_by_role("link", name="Configuration", exact=True).click()
     file = page.get_by_label("file", exact=True)
@@ -155,6 +158,10 @@ def test_a_failed_connector_is_mended_on_its_page(view, rest, unique, scratch):
     page.get_by_role("link", name="Log", exact=True).click()
     expect(page.get_by_role("log")).to_contain_text("out.txt")
     view.check()
+    page.get_by_role("link", name="History").click()
+    page.get_by_role("button", name="Roll back").click()
+    page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
+    expect(page.locator("main .head .state")).to_have_text("Failed")
     worker.delete(name)
 
 
@@ -171,8 +178,10 @@ def database():
 def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser, daemons, database):
     database.sql("CREATE TABLE items (id int PRIMARY KEY, note text); INSERT INTO items VALUES (1, 'before')")
     view = View(browser, daemons().rest_url)
-    page = view.open("new?class=io.debezium.connector.postgresql.PostgresConnector")
-    page.get_by_label("Name of the connector").fill("shop")
+    page = view.open("new")
+    page.get_by_role("link", name="PostgreSQL CDC").click()
+    expect(page.get_by_label("snapshot.mode", exact=True).locator("option")).to_contain_text(["default (initial)", "no_data"])
+    page.get_by_label("Connector name").fill("shop")
     page.get_by_label("Configuration as JSON").fill(json.dumps({
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "plugin.name": "pgoutput",
         "database.hostname": "127.0.0.1", "database.port": "none", "database.user": "postgres", "database.dbname": "postgres",
@@ -187,7 +196,7 @@ def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser
 
     database.stop()
     expect(view.open("connectors").locator("tbody tr")).to_contain_text(f"127.0.0.1:{database.port}", timeout=90_000)
-    expect(page.locator("main h1")).to_have_text("1 of 1 connectors needs you")
+    expect(page.locator("main h1")).to_have_text("1 of 1 connectors needs attention")
     view.check()
     database.start()
     database.sql("INSERT INTO items VALUES (2, 'after')")
@@ -195,7 +204,7 @@ def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser
     page.get_by_label("Live").check()
     # The list shows the row, not the schema in front of it.
     newest = page.get_by_role("region", name="Records").locator("tbody tr").first
-    expect(newest).to_contain_text('"after":{"id":2,"note":"after"}', timeout=90_000)
+    expect(newest).to_contain_text('insert {"id":2,"note":"after"}', timeout=90_000)
     expect(newest.locator("td.key")).to_have_text('{"id":2}')
     view.check()
     page.context.close()
@@ -213,22 +222,22 @@ def test_dead_letters_are_mended_and_sent_again_once(view, rest, unique, scratch
     worker.create(name, letters_sink(scratch / "out.txt", topic))
     levada.wait_for(lambda: worker.get(f"/v1/connectors/{name}/dead-letters").body["records"] == 3, 60, "three records are dead letters")
     page = view.open(f"connector/{name}/letters")
-    table = page.get_by_role("region", name="Letters", exact=True)
+    table = page.get_by_role("region", name="Dead letter records", exact=True)
     expect(table.locator("tbody tr")).to_have_count(3)
     expect(table).to_contain_text("<script>")
     view.check()
     table.get_by_role("button").first.click()
-    page.get_by_role("button", name="Mend and send again").click()
+    page.get_by_role("button", name="Edit and resend").click()
     page.get_by_label("Value", exact=True).last.fill("{\"mended\": true}")
-    page.get_by_role("dialog").get_by_role("button", name="Send").click()
+    page.get_by_role("dialog").get_by_role("button", name="Resend").click()
     expect(table.locator("tbody tr")).to_have_count(2)
     levada.wait_for(lambda: "mended" in (scratch / "out.txt").read_text(), 30, "the mended record is written")
-    page.get_by_role("button", name="Send again").click()
+    page.get_by_role("button", name="Resend…", exact=True).click()
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("2 records would be sent")
-    expect(dialog).to_contain_text("1 was sent before")
+    expect(dialog).to_contain_text("2 records would be resent")
+    expect(dialog).to_contain_text("1 was already resent")
     view.check()
-    dialog.get_by_role("button", name="Send again").click()
+    dialog.get_by_role("button", name="Resend").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
     # The sink refuses these two once more; nothing is sent twice.
     letters = f"/v1/connectors/{name}/dead-letters"
@@ -249,20 +258,20 @@ def test_records_are_found_opened_and_written(view, rest, unique):
     expect(rows.first).to_contain_text("key-299")
     view.check()
     page.get_by_label("Search").fill("\"number\":17,")
-    page.get_by_role("button", name="Look").click()
+    page.get_by_role("button", name="Apply").click()
     expect(rows).to_have_count(1)
     expect(page.get_by_role("status").filter(has_text="found in")).to_contain_text("1 found in 300 records")
     rows.first.get_by_role("button").click()
     expect(page.locator("pre")).to_contain_text(["<script>"])
     page.get_by_label("Search").fill("")
-    page.get_by_label("Begin").select_option("offset")
+    page.get_by_label("Start").select_option("offset")
     page.get_by_label("Offset", exact=True).fill("99")
-    page.get_by_role("button", name="Look").click()
+    page.get_by_role("button", name="Apply").click()
     expect(rows).to_have_count(3)
     page.get_by_label("Live").check()
-    page.get_by_role("button", name="Write a record").click()
+    page.get_by_role("button", name="Produce a record").click()
     page.get_by_label("Value", exact=True).fill("=written by hand")
-    page.get_by_role("dialog").get_by_role("button", name="Write").click()
+    page.get_by_role("dialog").get_by_role("button", name="Produce").click()
     expect(rows.first).to_contain_text("written by hand")
     with page.expect_download() as saved:
         page.get_by_role("button", name="CSV").click()
@@ -274,8 +283,8 @@ def write_again(view, worker, topic):
     """Writes the first record of a topic again on the page; returns the original and the copy as they are stored."""
     page = view.open(f"topic/{topic}")
     page.get_by_label("Record 0/0").click()
-    page.get_by_role("button", name="Write again").click()
-    page.get_by_role("dialog").get_by_role("button", name="Write").click()
+    page.get_by_role("button", name="Produce again").click()
+    page.get_by_role("dialog").get_by_role("button", name="Produce").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
     copy, *_, original = worker.get(f"/v1/topics/{topic}/records?value_format=bytearray").body["records"]
     return [(record["key"], record["value"], record["headers"]) for record in (original, copy)]
@@ -294,7 +303,7 @@ def test_a_new_connector_does_not_replace_one_of_its_name(view, rest, unique, sc
     worker, name = connect.Connect(rest), unique("taken")
     for file, status in (("first", 201), ("second", 409)):
         page = view.open("new?class=FileStreamSource")
-        page.get_by_label("Name of the connector").fill(name)
+        page.get_by_label("Connector name").fill(name)
         page.get_by_label("Configuration as JSON").fill(json.dumps(connect.file_source(scratch / file, name)))
         with page.expect_response(f"{rest}/connectors") as response:
             page.get_by_role("button", name="Create").click()
@@ -309,12 +318,12 @@ def test_offsets_of_64_bits_are_shown_and_changed_exactly(view, rest, unique, sc
     assert worker.call("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"}).status == 201
     page = view.open(f"connector/{name}/offsets")
     expect(page.locator("main")).to_contain_text("The connector is stopped")
-    page.get_by_role("button", name="Change", exact=True).click()
+    page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_label("Offsets as JSON").fill(json.dumps({"offsets": [{"partition": {"filename": "a1"}, "offset": {"position": position}}]}))
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
     expect(page.get_by_role("region", name="Offsets")).to_contain_text(f"position: {position}")
-    page.get_by_role("button", name="Change", exact=True).click()
+    page.get_by_role("button", name="Edit", exact=True).click()
     expect(page.get_by_label("Offsets as JSON")).to_have_value(re.compile(str(position)))
     worker.delete(name)
 
@@ -346,15 +355,25 @@ def test_avro_records_are_read_by_their_schema(view, rest, unique):
     page = view.open(f"topic/{topic}")
     rows = page.get_by_role("region", name="Records").locator("tbody tr")
     expect(rows.last).to_contain_text("{\"number\":21,\"customer\":\"Ana\"}")
-    page.get_by_label("Values as").select_option("avro")
-    page.get_by_role("button", name="Look").click()
-    expect(rows.first).to_contain_text("not readable as asked")
+    page.get_by_label("Value format").select_option("avro")
+    page.get_by_role("button", name="Apply").click()
+    expect(rows.first).to_contain_text("decoding failed")
     rows.first.get_by_role("button").click()
-    expect(page.locator("main")).to_contain_text("It can't be read as asked")
+    expect(page.locator("main")).to_contain_text("Decoding failed")
     assert len(worker.get(f"/v1/topics/{topic}/records?search=:21").body["records"]) == 1
     original, copy = write_again(view, worker, topic)
     assert copy == original
     expect(view.open(f"schemas/{topic}-value").get_by_label("Schema")).to_contain_text("\"name\": \"customer\"")
+    page.get_by_role("button", name="New version").click()
+    page.get_by_label("Definition").fill(schema.replace("customer", "buyer"))
+    page.get_by_role("button", name="Check compatibility").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Incompatible")
+    page.get_by_label("Definition").fill(schema.replace('"int"', '"long"'))
+    page.get_by_role("button", name="Register").click()
+    expect(page.get_by_label("Version", exact=True)).to_have_value("2")
+    page.get_by_role("button", name="Delete version").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_label("Version", exact=True)).to_have_value("1")
     view.check()
 
 
@@ -364,7 +383,7 @@ def test_a_value_of_megabytes_breaks_no_view(view, rest, unique):
     write(worker, topic, [{"value": "x" * 900_000}])
     page = view.open(f"topic/{topic}")
     page.get_by_role("region", name="Records").get_by_role("button").click()
-    page.get_by_role("button", name="Show all of it").click()
+    page.get_by_role("button", name="Show all").click()
     expect(page.locator("main pre")).to_have_text(re.compile("^x{900000}$"))
     with page.expect_download() as saved:
         page.get_by_role("button", name="CSV").click()
@@ -396,14 +415,14 @@ def test_a_groups_offsets_are_moved_by_time(view, rest, broker, unique):
     page.get_by_role("link", name=group).click()
     expect(page.get_by_role("heading", name=group)).to_be_visible()
     view.check()
-    page.get_by_role("button", name="Move offsets").click()
+    page.get_by_role("button", name="Reset offsets").click()
     page.get_by_label("To", exact=True).select_option("offset")
     page.get_by_label("Number").fill("4")
     page.get_by_label("Number").blur()
     expect(page.get_by_role("dialog")).to_contain_text("10 → 4")
     view.check()
-    page.get_by_role("dialog").get_by_role("button", name="Move").click()
-    expect(page.locator("main")).to_contain_text("6 records behind")
+    page.get_by_role("dialog").get_by_role("button", name="Reset").click()
+    expect(page.locator("main")).to_contain_text("Lag: 6 records")
     assert worker.get(f"/v1/groups/{group}").body["offsets"][0]["committed"] == 4
 
 
@@ -414,8 +433,19 @@ def test_users_and_rights_are_shown_to_admins_only(browser, daemons):
     expect(page.get_by_role("region", name="Kafka users").locator("td")).to_have_text(["alice", "SCRAM-SHA-256, SCRAM-SHA-512"])
     expect(page.get_by_role("region", name="REST users").locator("td")).to_have_text(["boss", "admin", "operator", "operate", "viewer", "read"])
     expect(page.get_by_role("region", name="ACLs").locator("td")).to_have_text([
-        "User:alice", "Deny", "all", "group", HOSTILE, "literal", "*", "User:alice", "Allow", "read", "topic", "orders", "prefixed", "*"])
+        "User:alice", "Deny", "all", "group", HOSTILE, "literal", "*", "Delete", "User:alice", "Allow", "read", "topic", "orders", "prefixed", "*", "Delete"])
     admin.check()
+    acls = page.get_by_role("region", name="ACLs").locator("tbody tr")
+    page.get_by_role("button", name="New ACL").click()
+    page.get_by_label("Principal").fill("User:bob")
+    page.get_by_label("Resource type").select_option("CLUSTER")
+    page.get_by_role("button", name="Create").click()
+    expect(acls.last.locator("td")).to_contain_text(["User:bob", "Allow", "describe", "cluster", "kafka-cluster"])
+    acls.first.get_by_role("button").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(acls).to_contain_text(["orders", "User:bob"])
+    expect(acls).to_have_count(2)
+    expect(reader.open("topics").get_by_role("button", name="New topic")).to_have_count(0)
     expect(reader.open("users").get_by_role("alert")).to_contain_text("this needs admin")
     admin.page.context.close(), reader.page.context.close()
 
@@ -434,12 +464,12 @@ def test_a_page_of_records_names_the_partitions_that_it_leaves_out(browser, exte
     levada.wait_for(lambda: worker.get("/v1/cluster").body.get("offline"), 90, "partition 1 has no leader")
     view = View(browser, worker.url)
     page = view.open("topic/halves")
-    expect(page.get_by_role("alert")).to_have_text("Partition 1 had no leader: its records are left out.")
+    expect(page.get_by_role("alert")).to_have_text("Partition 1 had no leader: its records are omitted.")
     expect(page.locator("main").get_by_role("status")).to_have_text("1 record")
     view.check()
     page.get_by_label("Partition", exact=True).select_option("0")
-    page.get_by_role("button", name="Look").click()
-    expect(page.locator("main").get_by_role("status")).to_have_text("1 record; that is all")
+    page.get_by_role("button", name="Apply").click()
+    expect(page.locator("main").get_by_role("status")).to_have_text("1 record; no more")
     expect(page.get_by_role("alert")).to_have_count(0)
     page.context.close()
 
@@ -451,7 +481,7 @@ def test_every_view_is_usable_in_both_colours_and_with_hostile_names(browser, re
     assert worker.create(name, connect.file_source(scratch / "in.txt", unique("t"))).status == 201
     worker.wait_for_states(name, "RUNNING", "RUNNING")
     view = View(browser, rest, scheme)
-    for address in ("connectors", "topics", "dead-letters", "groups", "schemas", "cluster", "users", "new", f"connector/{quoted(name)}", f"connector/{quoted(name)}/offsets"):
+    for address in ("connectors", "pipeline", "topics", "dead-letters", "groups", "schemas", "cluster", "users", "new", f"connector/{quoted(name)}", f"connector/{quoted(name)}/offsets"):
         page = view.open(address)
         page.wait_for_load_state("networkidle")
         view.check()
@@ -464,7 +494,7 @@ def test_the_keyboard_is_enough(view, rest):
     page = view.open("connectors")
     page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Skip to the content")).to_be_focused()
-    for _ in range(3):
+    for _ in range(4):
         page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Topics")).to_be_focused()
     page.keyboard.press("Enter")
@@ -509,10 +539,14 @@ def test_a_shop_with_three_troubles(browser, daemons):
     view = View(browser, daemon.rest_url)
     expect(view.open("connectors").locator("tbody tr").first).to_contain_text("invoices-to-archive")
     view.check("connectors")
+    flow = view.open("pipeline").locator(".flow", has_text="clicks-from-web")
+    expect(flow.get_by_role("link").locator("strong")).to_have_text(["clicks-from-web", "clicks", "clicks-archive"])
+    expect(flow.locator("path[d]")).to_have_count(2)
+    view.check("pipeline")
     expect(view.open("connector/orders-to-billing").get_by_role("region", name="Tasks")).to_contain_text("running")
     view.check("connector")
     page = view.open("connector/orders-to-billing/letters")
-    page.get_by_role("region", name="Letters", exact=True).get_by_role("button").first.click()
+    page.get_by_role("region", name="Dead letter records", exact=True).get_by_role("button").first.click()
     view.check("dead-letters")
     page = view.open("topic/orders")
     page.get_by_role("region", name="Records").get_by_role("button").nth(1).click()

@@ -19,5 +19,16 @@ def test_a_configuration_with_wrong_json_can_not_be_saved(view, rest, unique, sc
         expect(save).to_be_enabled()
         text.fill(wrong)
         expect(save).to_be_disabled()
-        expect(page.locator("main")).to_contain_text("No valid JSON")
+        expect(page.locator("main")).to_contain_text("Invalid JSON")
     worker.delete(name)
+
+
+def test_a_new_form_shows_errors_only_of_edited_keys(view):
+    page = view.open("new?job=tail")
+    with page.expect_response(lambda response: response.url.endswith("/validate")):
+        page.get_by_label("tasks.max").fill("many")
+    expect(page.get_by_label("tasks.max")).to_have_attribute("aria-invalid", "true")
+    expect(page.locator("[aria-invalid]")).to_have_count(1)
+    page.get_by_label("Connector name").fill("incomplete")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_label("path (required)")).to_have_attribute("aria-invalid", "true")

@@ -9,8 +9,9 @@ use super::{
     v1::ProducedRecords,
 };
 use crate::admin::{self, NewRecord, Start};
-use axum::{Extension, Json, extract::State};
+use axum::{Extension, Json, extract::State, http::StatusCode};
 use levada_env::time::Duration;
+use levada_transforms::Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -61,6 +62,7 @@ pub(crate) async fn page(
         limit,
         key: text("key"),
         search: text("search"),
+        filter: compile(text("filter")).await?,
         read_committed: read_committed(&query)?,
         decode: query.flag("decode", false),
         key_format: rest.admin.format(query.first("key_format").unwrap_or_default(), true)?,
@@ -69,6 +71,14 @@ pub(crate) async fn page(
         wait: Duration::from_millis(query.number("wait_ms")?.unwrap_or(0).min(LONGEST_WAIT)),
     };
     Ok(Json(rest.admin.records(topic, &page).await?))
+}
+
+async fn compile(filter: Option<String>) -> Result<Option<Condition>> {
+    let Some(filter) = filter.filter(|filter| !filter.trim().is_empty()) else { return Ok(None) };
+    // Parsing takes milliseconds.
+    let compiled = tokio::task::spawn_blocking(move || Condition::compile(&filter)).await;
+    let compiled = compiled.map_err(|_| RestError::http(StatusCode::INTERNAL_SERVER_ERROR))?;
+    compiled.map(Some).map_err(|error| RestError::bad_request(format!("Invalid filter: {error}")))
 }
 
 fn read_committed(query: &Query) -> Result<bool> {

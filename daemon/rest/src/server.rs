@@ -189,7 +189,7 @@ async fn accept(
                             Some(tls) => match tls.accept(stream).await {
                                 Ok(stream) => connection(stream, router, limits, stop).await,
                                 Err(error) => {
-                                    tracing::debug!(%peer, error, "TLS handshake of a REST connection failed")
+                                    tracing::debug!(%peer, error, "TLS handshake of a REST connection failed");
                                 }
                             },
                         }

@@ -49,7 +49,7 @@ pub(crate) async fn action(
         Some(body) => checked(dto::object(body)?, &["data-collections", "type"])?,
     };
     if data.get("type").is_some_and(|kind| is_word(kind, "blocking")) {
-        return Err(wrong("type", "only incremental snapshots can be paused or stopped"));
+        return Err(wrong("type", "a blocking snapshot cannot be paused or stopped, only incremental ones"));
     }
     if action != "stop" && data.contains_key("data-collections") {
         return Err(wrong("data-collections", "only stop accepts it; omit it"));

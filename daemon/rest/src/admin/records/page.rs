@@ -14,7 +14,8 @@ use levada_client::{
     admin::{EARLIEST, LATEST},
 };
 use levada_env::{Instant, time::Duration};
-use levada_wire::records::Record;
+use levada_transforms::{Condition, ExpressionError, RecordView};
+use levada_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
 
@@ -65,6 +66,10 @@ pub struct LookedAt {
     pub left: i64,
     /// Timestamp of the last record read.
     pub timestamp: Option<i64>,
+    /// Records that were omitted because the filter expression failed on them.
+    pub filter_errors: u64,
+    /// The first of these errors.
+    pub filter_error: Option<String>,
 }
 
 /// A page of records.
@@ -150,7 +155,7 @@ impl LogAdmin {
         };
         let filter = Filter::new(topic, query, lanes.len());
         let until = Instant::now() + PATIENCE;
-        let mut looked = LookedAt { records: 0, left: 0, timestamp: None };
+        let mut looked = LookedAt::default();
         while let Some(lane) = next_lane(&mut lanes, back, query.limit, until) {
             if back {
                 self.step_back(&name, lane, query.limit, &filter, &mut looked).await?;
@@ -232,7 +237,7 @@ impl LogAdmin {
         let each = |record: Record| {
             looked.records += 1;
             looked.timestamp = Some(record.timestamp);
-            found.extend(filter.take(lane.partition, &record));
+            found.extend(filter.take(lane.partition, &record, looked));
             found.len() < limit
         };
         lane.at = self
@@ -256,7 +261,7 @@ impl LogAdmin {
         let each = |record: Record| {
             looked.records += 1;
             oldest.get_or_insert(record.timestamp);
-            window.extend(filter.take(lane.partition, &record));
+            window.extend(filter.take(lane.partition, &record, looked));
             if window.len() > room {
                 window.pop_front();
                 lane.more = true;
@@ -338,7 +343,7 @@ impl<'a> Filter<'a> {
         Self { topic, query, search, max_chars }
     }
 
-    fn take(&self, partition: i32, record: &Record) -> Option<FoundRecord> {
+    fn take(&self, partition: i32, record: &Record, looked: &mut LookedAt) -> Option<FoundRecord> {
         let query = self.query;
         if let Some(wanted) = &query.key {
             let key = record.key.as_ref()?;
@@ -354,12 +359,37 @@ impl<'a> Filter<'a> {
         {
             return None;
         }
-        Some(self.shown(partition, record))
+        match query.filter.as_ref().map_or(Ok(true), |condition| self.evaluate(condition, partition, record)) {
+            Ok(matches) => matches.then(|| self.shown(partition, record)),
+            // A tombstone has no fields, which is not worth a warning.
+            Err(_) if record.value.is_none() => None,
+            Err(error) => {
+                looked.filter_errors += 1;
+                looked.filter_error.get_or_insert_with(|| error.to_string());
+                None
+            }
+        }
+    }
+
+    fn evaluate(&self, condition: &Condition, partition: i32, record: &Record) -> Result<bool, ExpressionError> {
+        let Self { topic, query, .. } = *self;
+        let header = |header: &RecordHeader| {
+            let value = header.value.as_deref().map(String::from_utf8_lossy);
+            (String::from_utf8_lossy(&header.key).into_owned(), serde_json::Value::from(value))
+        };
+        condition.matches(&RecordView {
+            topic,
+            partition: Some(partition),
+            timestamp: Some(record.timestamp).filter(|millis| *millis >= 0),
+            key: &query.key_format.operand(topic, record.key.as_ref()),
+            value: &query.value_format.operand(topic, record.value.as_ref()),
+            headers: &record.headers.iter().map(header).collect::<Vec<_>>(),
+        })
     }
 
     fn shown(&self, partition: i32, record: &Record) -> FoundRecord {
         let Self { topic, query, max_chars, .. } = *self;
-        let header = |header: &levada_wire::records::RecordHeader| FoundHeader {
+        let header = |header: &RecordHeader| FoundHeader {
             name: String::from_utf8_lossy(&header.key).into_owned(),
             value: super::Format::default().read(topic, header.value.as_ref(), max_chars),
         };
@@ -407,7 +437,7 @@ mod tests {
     }
 
     fn looked() -> LookedAt {
-        LookedAt { records: 0, left: 0, timestamp: None }
+        LookedAt::default()
     }
 
     #[test]

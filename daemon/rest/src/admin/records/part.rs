@@ -124,6 +124,18 @@ impl Format {
         Some(Part { decoded: decoded.filter(|text| text.chars().nth(max_chars).is_none()), ..part })
     }
 
+    /// The content as an expression sees it: decoded if it has a schema, parsed if it is JSON, and else a string.
+    pub(super) fn operand(&self, topic: &str, bytes: Option<&Bytes>) -> serde_json::Value {
+        let is_raw = matches!(self.name.as_str(), "string" | "bytearray");
+        if let Some(envelope) = bytes.filter(|_| !is_raw).and_then(|bytes| self.envelope(topic, bytes)) {
+            return readable(envelope);
+        }
+        let Some(part) = self.read(topic, bytes, usize::MAX) else { return serde_json::Value::Null };
+        let is_text = is_raw || matches!(part.format.as_str(), "string" | "bytes");
+        let parsed = if is_text { None } else { serde_json::from_str(&part.text).ok() };
+        parsed.map_or(serde_json::Value::String(part.text), readable)
+    }
+
     /// Content that has a schema, in the form that JsonConverter writes.
     fn envelope(&self, topic: &str, bytes: &Bytes) -> Option<serde_json::Value> {
         if bytes.starts_with(b"{\"schema\":") {

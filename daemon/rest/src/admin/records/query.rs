@@ -3,6 +3,7 @@
 use super::part::Format;
 use crate::admin::AdminError;
 use levada_env::time::Duration;
+use levada_transforms::Condition;
 use std::fmt;
 
 /// Where a page begins, and which way it goes.
@@ -31,7 +32,7 @@ pub struct Cursor {
 }
 
 /// A page of records.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Query {
     /// Only this partition.
     pub partition: Option<i32>,
@@ -43,6 +44,8 @@ pub struct Query {
     pub key: Option<String>,
     /// Only records with this text in key, value or a header, whatever the case.
     pub search: Option<String>,
+    /// Only records for which this is true.
+    pub filter: Option<Condition>,
     /// Whether to omit records of aborted transactions, and to end at the first open one.
     pub read_committed: bool,
     /// Whether to fill [`super::Part::decoded`].
