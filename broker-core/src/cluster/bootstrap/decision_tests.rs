@@ -32,6 +32,8 @@ enum Event {
     Timeout {
         arrives: bool,
     },
+    /// A whole attempt of a node that reaches only itself and the nodes whose bits are set.
+    Partitioned(u8),
     Crash,
     Wipe,
     /// The node's name server shows it one more node.
@@ -62,6 +64,17 @@ impl World {
         match event {
             Event::Run(steps) => (0..steps).for_each(|_| self.step(index, true, true)),
             Event::Timeout { arrives } => self.step(index, arrives, false),
+            Event::Partitioned(bits) => {
+                for _ in 0..2 * self.nodes.len() + 4 {
+                    let reaches = match &self.nodes[index].phase {
+                        Phase::Survey(poll) | Phase::Claim(_, poll) => {
+                            poll.reports.len() == index || (bits >> poll.reports.len()) & 1 == 1
+                        }
+                        Phase::Idle | Phase::Write(_) => true,
+                    };
+                    self.step(index, reaches, reaches);
+                }
+            }
             Event::Crash => {
                 self.nodes[index].incarnation = u128::from(self.id()).to_be_bytes();
                 self.nodes[index].phase = Phase::Idle;
@@ -146,6 +159,7 @@ fn history(other: Event) -> impl Strategy<Value = Vec<(usize, Event)>> {
     let event = prop_oneof![
         12 => (1..6_usize).prop_map(Event::Run),
         4 => any::<bool>().prop_map(|arrives| Event::Timeout { arrives }),
+        2 => any::<u8>().prop_map(Event::Partitioned),
         1 => Just(Event::Crash),
         1 => Just(other),
     ];
@@ -188,6 +202,7 @@ fn a_majority_suffices_only_for_first_votes() {
     assert_eq!(decide(6, &[(1, 0), (2, 0), (3, 0)]), too_few(3, 4));
     assert_eq!(decide(5, &[(1, 0), (2, 5), (3, 0)]), too_few(3, 5));
     assert_eq!(decide(3, &[(1, 0), (2, 5), (3, 0)]), too_few(3, 5), "an earlier candidate knew more nodes");
+    assert_eq!(decide(5, &[(1, 5), (2, 0), (3, 0), (4, 0)]), too_few(4, 5), "the candidate has voted before");
     assert_eq!(decide(3, &[(1, 3), (2, 3), (3, 3)]), Decision::Claim);
 }
 
