@@ -4,7 +4,7 @@ import time
 
 import csv_source
 import requests
-from measure import AT_LEAST_ONCE, connect, cpu_seconds, daemon, figure
+from measure import connect, cpu_seconds, daemon, figure
 
 CONVERTERS = {**csv_source.CONVERTERS,
               "JSON Schema": {"value.converter": "io.confluent.connect.json.JsonSchemaConverter"},
@@ -37,7 +37,7 @@ def value_bytes(home):
 
 
 def run(rows, name):
-    home = daemon("converters", AT_LEAST_ONCE, "offset.flush.interval.ms=100", "group.initial.rebalance.delay.ms=0", "num.partitions=1")
+    home = daemon("converters", "group.initial.rebalance.delay.ms=0", "num.partitions=1")
     try:
         for direction, step in (("write", csv_source.into_topic), ("read", from_topic)):
             seconds, cpu = step(home, rows, CONVERTERS[name])

@@ -4,7 +4,7 @@ import re
 import time
 
 import requests
-from measure import AT_LEAST_ONCE, connect, cpu_seconds, daemon, figure, fresh, median, memory_mb
+from measure import connect, cpu_seconds, daemon, figure, fresh, median, memory_mb
 
 FILES = 10
 LIMIT = 300.0
@@ -52,7 +52,7 @@ def into_topic(home, rows, converter):
 
 
 def levada_run(rows, converter):
-    home = daemon("csv", AT_LEAST_ONCE, "offset.flush.interval.ms=500")
+    home = daemon("csv")
     try:
         seconds, cpu = into_topic(home, rows, CONVERTERS[converter])
         figure("csv", who="Levada, into a topic", converter=converter, rows=rows, bytes_per_row=size(home, "rows") / rows, seconds=seconds, rows_per_s=int(rows / seconds),

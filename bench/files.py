@@ -1,7 +1,7 @@
 """file -> topic -> file: 1,000,000 lines of 100 bytes from the first POST to the last byte fsynced in the output.
 
-Levada's classes, Apache's classes on Levada, and Apache Connect with its own broker; one task, default durability. Levada's
-classes run with an exactly-once source too."""
+Levada's classes, Apache's classes on Levada, and Apache Connect with its own broker; one task, default settings. Levada's
+classes also run at least once, as Apache Connect does."""
 import os
 import time
 
@@ -9,7 +9,7 @@ from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, f
 
 LINES = 1_000_000
 LIMIT = 300.0
-SOURCES = {"at-least-once": [AT_LEAST_ONCE], "exactly-once": ["exactly.once.source.support=enabled"]}
+SOURCES = {"exactly-once": [], "at-least-once": [AT_LEAST_ONCE]}
 CONVERTERS = {"StringConverter": {"key.converter": connect.STRING, "value.converter": connect.STRING},
               "JsonConverter": {"key.converter": connect.JSON, "value.converter": connect.JSON,
                                 "value.converter.schemas.enable": "false"}}
@@ -46,7 +46,7 @@ def report(who, classes, converter, lines, seconds, pids, cpu, source="at-least-
            lines_per_s=int(lines / seconds), peak_rss_mb=memory_mb("VmHWM", *pids), cpu_s=cpu)
 
 
-def levada_run(classes, converter, lines, path, source="at-least-once"):
+def levada_run(classes, converter, lines, path, source="exactly-once"):
     home = daemon(f"files-{classes}", *SOURCES[source])
     try:
         out = home.directory / "out"

@@ -24,8 +24,8 @@ CHURN = ("DO $$ BEGIN FOR i IN 1..{} LOOP IF i % 2 = 0 THEN INSERT INTO items (n
          "qty = qty + 1, name = 'upd ' || i WHERE id = i; END IF; IF i % 100 = 0 THEN COMMIT; END IF; END LOOP; END $$")
 LATENCY_RATE = 100
 LIMIT = 400.0
-# Without this variable Levada runs at least once, as Debezium does here.
-MODE = "LEVADA_WORKER_EXACTLY_ONCE_SOURCE_SUPPORT"
+# Debezium runs at least once here.
+VARIANTS = {"Levada": [], "Levada, at least once": [AT_LEAST_ONCE]}
 
 
 def source(server, **more):
@@ -38,7 +38,7 @@ def source(server, **more):
 
 
 class End:
-    """The end offset of the events' topic."""
+    """The end offset of the events' topic. It includes up to ten transaction markers per second."""
 
     def __init__(self, bootstrap):
         self.consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": "end"})
@@ -136,7 +136,7 @@ def measure_source(who, rest_url, bootstrap, pids, server, options):
         catch_up(who, worker, end, pids, server, options.events)
     time.sleep(3)
     latency(who, "default", bootstrap, end, pids, server, 15)
-    if who != "Levada":
+    if who not in VARIANTS:
         expect(worker.put("/connectors/bench/config", source(server, **{"poll.interval.ms": "10"})), 200)
         time.sleep(5)
         latency(who, "poll.interval.ms=10", bootstrap, end, pids, server, 15)
@@ -176,11 +176,12 @@ def main(options):
     server = postgres.Server(home / "pg", shared_buffers="512MB", max_wal_size="8GB", max_replication_slots="10", autovacuum="off",
                              checkpoint_timeout="1h")
     try:
-        node = daemon("postgres-levada", *([] if MODE in os.environ else [AT_LEAST_ONCE]))
-        try:
-            measure_source("Levada", node.rest_url, node.bootstrap, [node.pid], server, options)
-        finally:
-            node.stop()
+        for who, settings in VARIANTS.items():
+            node = daemon("postgres-levada", *settings)
+            try:
+                measure_source(who, node.rest_url, node.bootstrap, [node.pid], server, options)
+            finally:
+                node.stop()
         ideals(server, options)
         if options.peer:
             os.environ["PEER_PLUGINS"] = str(levada.TOOLS / "debezium")

@@ -19,15 +19,20 @@ import external  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
 import many  # noqa: E402
+import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
 import postgres_sink  # noqa: E402
+import record_path  # noqa: E402
 import s3  # noqa: E402
+import scaling  # noqa: E402
 import streams  # noqa: E402
 import three_nodes  # noqa: E402
 import tls  # noqa: E402
 import transactions  # noqa: E402
+from measure import levada  # noqa: E402
 
-SECTIONS = {"files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
+SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
+            "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many}
 
@@ -47,7 +52,8 @@ def main():
     parser.add_argument("--transactions", type=int, default=1000, help="transactions of 100 records in each run of the transactions section")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave Apache Kafka and Connect out")
     options = parser.parse_args()
-    print(f"{os.cpu_count()} cores, {platform.platform()}, release profile (no LTO); MB and GB are 1e6 and 1e9 bytes", flush=True)
+    profile = levada.BINARY.parent.name
+    print(f"{os.cpu_count()} cores, {platform.platform()}, Cargo profile {profile}; MB and GB are 1e6 and 1e9 bytes", flush=True)
     for name in options.sections:
         SECTIONS[name].main(options)
 
