@@ -156,3 +156,31 @@ async fn a_producer_goes_on_when_its_epochs_are_used_up() {
     assert_eq!(committed(&t).await.len(), 20);
     t.broker.shutdown().await;
 }
+
+/// The number of records in the transaction log.
+async fn transaction_log_length(t: &TestBroker) -> i64 {
+    let reader = Reader::open(t.transport.clone(), "__transaction_state", PATIENCE).await.unwrap().unwrap();
+    reader.end_offsets().await.unwrap().iter().sum()
+}
+
+#[tokio::test]
+async fn writes_to_the_transaction_log_do_not_grow_with_the_partitions() {
+    let t = broker(&[]).await;
+    t.create("wide", 16, &[]).await;
+    let mut producer = producer(&t, PATIENCE).await;
+    producer.load_topic("wide", false).await.unwrap();
+    // A transaction is begun and prepared. Its completion is written later, unless the next one has begun.
+    for (submits_early, most) in [(false, 3), (true, 4)] {
+        let before = transaction_log_length(&t).await;
+        for partition in 0..16 {
+            producer.append(ProducerRecord { topic: "wide", partition: Some(partition), ..record("v") }, []).unwrap();
+        }
+        if submits_early {
+            producer.submit_lingered().unwrap();
+        }
+        producer.commit_transaction().await.unwrap();
+        let writes = transaction_log_length(&t).await - before;
+        assert!((2..=most).contains(&writes), "{writes} writes");
+    }
+    t.broker.shutdown().await;
+}

@@ -102,7 +102,7 @@ async fn beat(
                 judge(answer.error_code)
             }
             Err(error) => {
-                tracing::debug!(group = member.group, %error, "heartbeat got no answer");
+                tracing::debug!(group = member.group, %error, "heartbeat got no response");
                 (last_answer.elapsed() > member.session_timeout).then_some(Verdict::Lost("SessionTimeout"))
             }
         };
@@ -151,7 +151,7 @@ pub(super) async fn leave(
         check(|| format!("group {group}"), response.error_code, None)
     };
     if let Err(error) = retrying(LEAVE_RETRIES, attempt).await {
-        tracing::warn!(group, %error, "could not leave the group; it goes on when the session ends");
+        tracing::warn!(group, %error, "could not leave the group; the group rebalances when the session expires");
     }
 }
 

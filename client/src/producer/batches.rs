@@ -32,6 +32,9 @@ use std::{
 /// Bytes that a batch may leave unused of its buffer, besides as many as it uses.
 const MOST_UNUSED: usize = 4096;
 
+/// A request with several batches takes no further one once it has this size.
+const SHARED_REQUEST_BYTES: usize = 1 << 20;
+
 const NOT_TRANSACTIONAL: ClientError =
     ClientError::Transaction("the producer has no transactions: set transactional.id");
 
@@ -73,9 +76,9 @@ pub(super) struct Partition {
 }
 
 struct InFlight {
-    slot: usize,
-    batch: u64,
-    answer: BoxFuture<'static, Outcome>,
+    /// The slot and the number of each batch in the request.
+    batches: Vec<(usize, u64)>,
+    response: BoxFuture<'static, Vec<Outcome>>,
 }
 
 /// The producer. See the module's documentation.
@@ -100,6 +103,8 @@ pub struct BatchProducer {
     next_batch: u64,
     scratch: Vec<u8>,
     revoked: bool,
+    /// Whether sent batches wait for [`BatchProducer::release`].
+    is_holding: bool,
 }
 
 impl BatchProducer {
@@ -136,6 +141,7 @@ impl BatchProducer {
             next_batch: 0,
             scratch: Vec::new(),
             revoked: false,
+            is_holding: false,
         })
     }
 
@@ -206,8 +212,40 @@ impl BatchProducer {
             stale: false,
             first_sent: None,
         });
-        self.submit_all();
+        if !self.is_holding {
+            self.submit_all();
+        }
         Ok(spare)
+    }
+
+    /// Holds back the next batches of a transaction. The coordinator adds all partitions of one request with a single write.
+    pub(super) fn hold(&mut self) {
+        self.is_holding = self.transaction.as_ref().is_some_and(|transaction| transaction.failure().is_none());
+    }
+
+    /// Submits the batches that were held back, in shared requests.
+    pub(super) fn release(&mut self) {
+        if !std::mem::take(&mut self.is_holding) {
+            return;
+        }
+        let (mut batches, mut entries, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for index in 0..self.partitions.len() {
+            if bytes >= SHARED_REQUEST_BYTES {
+                self.hand_over(std::mem::take(&mut batches), std::mem::take(&mut entries), None);
+                bytes = 0;
+            }
+            if !self.revoked
+                && let Some((batch, entry)) = self.next_batch_of(index)
+            {
+                bytes += entry.batch.len();
+                batches.push((index, batch));
+                entries.push(entry);
+            }
+        }
+        if !batches.is_empty() {
+            self.hand_over(batches, entries, None);
+        }
+        self.submit_all();
     }
 
     /// Adds a group's offsets to the transaction.
@@ -308,17 +346,17 @@ impl BatchProducer {
         let mut answers = Vec::new();
         let gate = self.gate.clone();
         let passed = gate.pass(&mut || {
-            self.in_flight.retain_mut(|flight| match flight.answer.as_mut().poll(context) {
+            self.in_flight.retain_mut(|flight| match flight.response.as_mut().poll(context) {
                 Poll::Pending => true,
-                Poll::Ready(outcome) => {
-                    answers.push((flight.slot, flight.batch, outcome));
+                Poll::Ready(outcomes) => {
+                    answers.extend(flight.batches.drain(..).zip(outcomes));
                     false
                 }
             });
         });
         self.revoked |= !passed;
         let moved = !answers.is_empty();
-        for (slot, batch, outcome) in answers {
+        for ((slot, batch), outcome) in answers {
             self.answered(slot, batch, outcome);
         }
         moved
@@ -361,9 +399,9 @@ impl BatchProducer {
         if let Outcome::Retry { error, .. } = &outcome {
             let (topic, number, attempts) = (&partition.topic, partition.index, partition.queue.attempts(batch));
             if attempts % 10 == 5 {
-                tracing::warn!(%topic, partition = number, attempts, %error, "produce still fails and is tried again");
+                tracing::warn!(%topic, partition = number, attempts, %error, "produce still fails; retrying");
             } else {
-                tracing::debug!(%topic, partition = number, attempts, %error, "produce is tried again");
+                tracing::debug!(%topic, partition = number, attempts, %error, "produce failed; retrying");
             }
             if matches!(
                 error.code(),
@@ -419,54 +457,62 @@ impl BatchProducer {
     }
 
     fn submit_one(&mut self, index: usize) -> bool {
-        let Some(partition) = self.partitions.get_mut(index) else { return false };
+        let Some((batch, entry)) = self.next_batch_of(index) else { return false };
+        let owner = self.owners.get(&batch).cloned();
+        self.hand_over(vec![(index, batch)], vec![entry], owner);
+        true
+    }
+
+    /// Moves the next batch of a partition into flight, if it may be submitted now.
+    fn next_batch_of(&mut self, index: usize) -> Option<(u64, submit::Entry)> {
+        let partition = self.partitions.get_mut(index)?;
         let now = Instant::now();
         if partition.retry_at.is_some_and(|at| at > now)
             || self.refreshes.iter().any(|(topic, _)| *topic == partition.topic)
         {
-            return false;
+            return None;
         }
         partition.retry_at = None;
-        let (topic, id, number) = (partition.topic.clone(), partition.topic_id, partition.index);
         let stamp = |bytes: &Bytes, sequence| stamp::restamped(bytes, self.id.id, self.id.epoch, sequence);
-        let Some(batch) = partition.queue.next(now, stamp) else { return false };
-        let mut request = submit::request(&topic, id, number, batch.bytes.clone(), self.options.request_timeout);
-        let (batch, timeout) = (batch.id, self.options.request_timeout);
-        if let Some(transaction) = &self.transaction {
-            if let Some(error) = transaction.failure().cloned() {
-                self.answered(index, batch, Outcome::Refused { error, ambiguous: false });
-                return true;
-            }
-            request.transactional_id = Some(transaction.id.clone());
+        let batch = partition.queue.next(now, stamp)?;
+        let (topic, topic_id) = (partition.topic.clone(), partition.topic_id);
+        Some((batch.id, submit::Entry { topic, topic_id, partition: partition.index, batch: batch.bytes.clone() }))
+    }
+
+    /// Sends one request inside the gates.
+    fn hand_over(&mut self, batches: Vec<(usize, u64)>, entries: Vec<submit::Entry>, owner: Option<Arc<dyn Gate>>) {
+        if let Some(error) = self.transaction.as_ref().and_then(Transaction::failure).cloned() {
+            return self.reject(batches, &error);
         }
         let runtime = self.runtime.clone();
         let _entered = runtime.enter();
-        let mut answer = submit::submit(self.transport.clone(), request, topic, number, timeout);
-        let mut ready = None;
+        let transactional_id = self.transaction.as_ref().map(|transaction| transaction.id.clone());
+        let mut response =
+            submit::submit(self.transport.clone(), transactional_id, entries, self.options.request_timeout);
+        let mut polled = Poll::Pending;
         // This poll hands the request over; a later one by the owner registers the real waker.
-        let mut hand_over = || {
-            let mut context = Context::from_waker(Waker::noop());
-            if let Poll::Ready(outcome) = answer.as_mut().poll(&mut context) {
-                ready = Some(outcome);
-            }
-        };
-        let owner = self.owners.get(&batch).cloned();
+        let mut first_poll = || polled = response.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut owned = true;
         let passed = self.gate.pass(&mut || match &owner {
-            Some(owner) => owned = owner.pass(&mut hand_over),
-            None => hand_over(),
+            Some(owner) => owned = owner.pass(&mut first_poll),
+            None => first_poll(),
         });
-        if !passed {
-            self.revoked = true;
-            return false;
+        match polled {
+            _ if !passed => self.revoked = true,
+            _ if !owned => self.reject(batches, &ClientError::Revoked),
+            Poll::Ready(outcomes) => {
+                for ((slot, batch), outcome) in batches.into_iter().zip(outcomes) {
+                    self.answered(slot, batch, outcome);
+                }
+            }
+            Poll::Pending => self.in_flight.push(InFlight { batches, response }),
         }
-        if !owned {
-            ready = Some(Outcome::Refused { error: ClientError::Revoked, ambiguous: false });
+    }
+
+    /// Fails batches that were not sent.
+    fn reject(&mut self, batches: Vec<(usize, u64)>, error: &ClientError) {
+        for (slot, batch) in batches {
+            self.answered(slot, batch, Outcome::Refused { error: error.clone(), ambiguous: false });
         }
-        match ready {
-            Some(outcome) => self.answered(index, batch, outcome),
-            None => self.in_flight.push(InFlight { slot: index, batch, answer }),
-        }
-        true
     }
 }

@@ -277,6 +277,14 @@ impl Producer {
     }
 
     fn submit_where(&mut self, wanted: impl Fn(&BatchProducer, &Place, &OpenBatch) -> bool) -> Result<(), ClientError> {
+        self.batches.hold();
+        let submitted = self.submit_each(wanted);
+        let was_revoked = self.batches.is_revoked();
+        self.batches.release();
+        if self.batches.is_revoked() && !was_revoked { Err(ClientError::Revoked) } else { submitted }
+    }
+
+    fn submit_each(&mut self, wanted: impl Fn(&BatchProducer, &Place, &OpenBatch) -> bool) -> Result<(), ClientError> {
         for topic in 0..self.topics.len() {
             let count = self.topics.get(topic).map_or(0, |topic| topic.places.len());
             for partition in 0..count {
@@ -453,7 +461,7 @@ impl Producer {
             if self.options.deliveries {
                 self.deliveries.push(Delivery { first, records, topic, partition, result });
             } else if let (Err(error), None) = (result, &self.batches.transaction) {
-                tracing::error!(%topic, partition, records, %error, "records were refused and are not written");
+                tracing::error!(%topic, partition, records, %error, "the broker rejected records; they are not written");
             }
         }
     }

@@ -10,46 +10,65 @@ use bytes::Bytes;
 use levada_backoff::Backoff;
 use levada_wire::{
     ApiKey, ErrorCode,
-    messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData},
+    messages::produce::{PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData},
 };
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
-/// A request for one batch of one partition, with `acks=all`.
-pub(super) fn request(topic: &str, id: Uuid, partition: i32, batch: Bytes, timeout: Duration) -> ProduceRequest {
-    ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
-        topic_data: vec![TopicProduceData {
-            name: topic.to_owned(),
-            topic_id: id,
-            partition_data: vec![PartitionProduceData { index: partition, records: Some(batch) }],
-        }],
-    }
+/// A batch in a request.
+pub(super) struct Entry {
+    pub(super) topic: Arc<str>,
+    pub(super) topic_id: Uuid,
+    pub(super) partition: i32,
+    pub(super) batch: Bytes,
 }
 
-/// Sends a request; its first poll hands it over.
+/// Sends batches of different partitions in one request with `acks=all`; its first poll hands it over. Returns the outcome of each.
 pub(super) fn submit(
     transport: Arc<dyn Transport>,
-    request: ProduceRequest,
-    topic: Arc<str>,
-    partition: i32,
+    transactional_id: Option<String>,
+    entries: Vec<Entry>,
     timeout: Duration,
-) -> BoxFuture<'static, Outcome> {
+) -> BoxFuture<'static, Vec<Outcome>> {
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    let mut request = ProduceRequest { transactional_id, acks: -1, timeout_ms, topic_data: Vec::new() };
+    let mut places = Vec::with_capacity(entries.len());
+    for Entry { topic, topic_id, partition, batch } in entries {
+        let data = PartitionProduceData { index: partition, records: Some(batch) };
+        match request.topic_data.iter_mut().find(|known| *known.name == *topic) {
+            Some(known) => known.partition_data.push(data),
+            None => request.topic_data.push(TopicProduceData {
+                name: topic.to_string(),
+                topic_id,
+                partition_data: vec![data],
+            }),
+        }
+        places.push((topic, topic_id, partition));
+    }
     // The broker's own wait ends first, so that its answer, which says more than silence, arrives.
     let deadline = timeout + Duration::from_secs(5);
     Box::pin(async move {
-        match call(&*transport, request, deadline).await {
-            Ok(answer) => outcome(answer, &topic, partition),
-            Err(error) if error.is_retriable() => Outcome::Retry { error, ambiguous: true },
-            Err(error) => Outcome::Refused { error, ambiguous: true },
-        }
+        let mut response = call(&*transport, request, deadline).await;
+        let is_alone = places.len() == 1;
+        let outcome_of = |(topic, id, partition): (Arc<str>, Uuid, i32)| match &mut response {
+            Ok(response) => {
+                // Newer versions of the response name topics by id only.
+                let mut topics = (response.responses.iter_mut())
+                    .filter(|found| is_alone || *found.name == *topic || (!id.is_nil() && found.topic_id == id));
+                let found = topics.find_map(|found| {
+                    let at = found.partition_responses.iter().position(|found| is_alone || found.index == partition)?;
+                    Some(found.partition_responses.swap_remove(at))
+                });
+                outcome(found, &topic, partition)
+            }
+            Err(error) if error.is_retriable() => Outcome::Retry { error: error.clone(), ambiguous: true },
+            Err(error) => Outcome::Refused { error: error.clone(), ambiguous: true },
+        };
+        places.into_iter().map(outcome_of).collect()
     })
 }
 
-fn outcome(answer: ProduceResponse, topic: &str, partition: i32) -> Outcome {
-    let found = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+fn outcome(found: Option<PartitionProduceResponse>, topic: &str, partition: i32) -> Outcome {
     let Some(found) = found else {
         let error = ClientError::WrongAnswer { api: ApiKey::Produce };
         return Outcome::Refused { error, ambiguous: true };

@@ -116,7 +116,7 @@ impl TransactionCoordinator {
 
     async fn fresh_id(&self) -> Result<i64, TransactionError> {
         self.inner.producer_ids.next_id().await.map_err(|error| {
-            tracing::warn!(%error, "no producer id can be had");
+            tracing::warn!(%error, "no producer id is available");
             TransactionError::Unavailable
         })
     }
@@ -184,7 +184,7 @@ impl TransactionCoordinator {
     pub async fn describe(&self, id: &str) -> Result<Transaction, TransactionError> {
         check_id(id)?;
         self.inner.ready(id).await?;
-        let found = self.inner.look(id, |entry| entry.transaction.clone());
+        let found = self.inner.look(id, |entry| entry.current().clone());
         self.inner.exists(id)?;
         found.ok_or(TransactionError::NotFound)
     }
@@ -200,7 +200,7 @@ impl TransactionCoordinator {
             }
             for entry in shard.state.entries() {
                 let entry = entry.lock();
-                listed.transactions.push((entry.id.clone(), entry.transaction.clone()));
+                listed.transactions.push((entry.id.clone(), entry.current().clone()));
             }
         }
         listed

@@ -26,7 +26,7 @@ pub(super) fn check_all(inner: &Arc<Inner>) {
             let mut entry = entry.lock();
             let is_idle = !entry.is_removed && !entry.is_writing;
             if is_idle && entry.transaction.is_expired(inner.wall_ms(), expiration_ms) {
-                tracing::info!(transactional_id = entry.id, "transactional id forgotten: nobody has used it");
+                tracing::info!(transactional_id = entry.id, "unused transactional id expired");
                 // A tombstone has a record form wherever a state had one.
                 let _ = inner.write(&mut entry, None, None);
             }

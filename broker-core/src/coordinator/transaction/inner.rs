@@ -44,6 +44,9 @@ pub(super) struct Entry {
     pub id: String,
     /// What is durable.
     pub transaction: Transaction,
+    /// The successor of an ending `transaction` whose markers are all written. It follows from the log and the markers, so the next
+    /// change may start from it before it is durable.
+    pub completed: Option<Transaction>,
     /// A change is on its way to the log: nothing else is decided before it ends.
     pub is_writing: bool,
     /// When the coordinator aborts the open transaction.
@@ -61,12 +64,18 @@ impl Entry {
         Self {
             id: id.to_owned(),
             transaction,
+            completed: None,
             is_writing: false,
             deadline: None,
             armed: None,
             is_removed: false,
             changes: watch::Sender::new(()),
         }
+    }
+
+    /// The state that requests see.
+    pub(super) fn current(&self) -> &Transaction {
+        self.completed.as_ref().unwrap_or(&self.transaction)
     }
 }
 
@@ -175,7 +184,7 @@ impl Inner {
         decide: &impl Fn(&Transaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<Outcome<T>, TransactionError> {
         let busy = Err(TransactionError::Concurrent);
-        let decided = if entry.is_writing { busy } else { decide(&entry.transaction, self.wall_ms()) };
+        let decided = if entry.is_writing { busy } else { decide(entry.current(), self.wall_ms()) };
         match decided {
             Ok(Step::Answer(answer)) => Ok(Outcome::Done(answer)),
             Ok(Step::Write(next, answer)) => {

@@ -76,10 +76,10 @@ impl Service for Inner {
                 tracing::info!(
                     transactional_id = id,
                     timeout_ms = next.timeout_ms,
-                    "transaction aborted: its time is over"
+                    "transaction aborted: it timed out"
                 );
                 if let Err(error) = self.write(entry, Some(next), None) {
-                    tracing::error!(transactional_id = id, %error, "a transaction whose time is over stays open");
+                    tracing::error!(transactional_id = id, %error, "a timed-out transaction remains open");
                 }
             }
         });

@@ -15,6 +15,10 @@ use super::machine::{EPOCH_PER_TRANSACTION, Partitions, Producer, Transaction, T
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), LONGEST_PAUSE);
 
+/// How long the completed state stays unwritten. A producer that begins its next transaction meanwhile saves that write; after a crash
+/// meanwhile, the markers are written again.
+const COMPLETION_DELAY: Duration = Duration::from_millis(100);
+
 /// What is said at the end of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
@@ -61,11 +65,18 @@ pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, 
             retries = retries.saturating_add(1);
         }
     }
+    inner.look(&id, |entry| {
+        if entry.transaction == decided {
+            entry.completed = decided.completed(inner.wall_ms());
+            entry.changes.send_replace(());
+        }
+    });
+    sleep(COMPLETION_DELAY).await;
     let mut retries = 0;
     while is_current() {
         let (reply, done) = oneshot::channel();
         let written = inner.look(&id, |entry| {
-            let next = entry.transaction.completed(inner.wall_ms()).filter(|_| !entry.is_writing);
+            let next = entry.completed.clone().filter(|_| !entry.is_writing);
             next.map_or(Err(TransactionError::Concurrent), |next| inner.write(entry, Some(next), Some(reply)))
         });
         if written == Some(Ok(())) && matches!(done.await, Ok(Ok(()))) {

@@ -41,7 +41,7 @@ impl Write<Inner> for TransitionWrite {
             entry.is_writing = false;
             match (result, next) {
                 (Ok(()), Some(next)) => {
-                    entry.transaction = next;
+                    (entry.transaction, entry.completed) = (next, None);
                     inner.follow_up(entry);
                 }
                 (Ok(()), None) => inner.remove(entry),

@@ -85,7 +85,7 @@ impl Pace {
     /// A single sync of the file system took so long.
     pub(super) fn synced_together(&mut self, took: Duration, now: Instant) {
         if took > SLOW {
-            tracing::debug!(?took, "a syncfs took long, each file is synced by itself for a while");
+            tracing::debug!(?took, "a syncfs was slow, each file is synced individually for a while");
             self.together = Some(took);
             self.keep(Way::Apart, now);
         }

@@ -219,7 +219,7 @@ impl Shared {
         match env.disk.file_system(dir) {
             Ok(file_system) => Some(Self { file_system, min_files, gather: Gather::default(), pace: Mutex::default() }),
             Err(error) => {
-                tracing::debug!(log_dir = %dir.display(), %error, "syncfs is not used, each file is synced by itself");
+                tracing::debug!(log_dir = %dir.display(), %error, "syncfs is not used, each file is synced individually");
                 None
             }
         }
