@@ -132,7 +132,7 @@ pub trait SinkTaskContext: Send + Sync {
     }
 }
 
-/// Writes the records of the partitions it is given. Lives on a thread of its own.
+/// Writes the records of the partitions it is given. All calls come from one thread, unless the task [is movable](SinkTask::is_movable).
 pub trait SinkTask: Send {
     /// Called once, first.
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()>;
@@ -164,6 +164,21 @@ pub trait SinkTask: Send {
     fn close(&mut self, _partitions: &[TopicPartition], _lost: bool) -> Result<()> {
         Ok(())
     }
+
+    /// A shorter interval between commits than `offset.flush.interval.ms`, for a task whose `pre_commit` is cheap. Lag counts from the
+    /// committed offset, so it then falls as the task writes. Asked once, after `start`.
+    fn commit_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Whether calls may come from different threads, one at a time. The runtime can then convert the next batch during a `put`, and
+    /// release the thread of an idle task. Return `false` if the task keeps state in thread-local storage.
+    fn is_movable(&self) -> bool {
+        false
+    }
+
+    /// Called on a movable task that is idle and fully committed, so that it can release threads and buffers. Any call may follow.
+    fn suspend(&mut self) {}
 
     /// Called once, last; also after a failed call.
     fn stop(&mut self) {}

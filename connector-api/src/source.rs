@@ -143,7 +143,7 @@ pub trait SourceTaskContext: Send + Sync {
     /// Says that the task takes signals from now on, asking for them by [`SourceTaskContext::take_signals`]: those of the
     /// worker's REST interface, and those of a topic where it is given. An error where the runtime has none.
     fn accept_signals(&self, _topic: Option<&SignalTopic>) -> Result<()> {
-        Err(ConnectorError::fatal("this runtime hands over no signals"))
+        Err(ConnectorError::fatal("this runtime does not deliver signals"))
     }
 
     /// Gives the runtime a way to say at once that a signal can't be followed, to who asks for it by the REST interface. It
@@ -205,7 +205,7 @@ pub struct TaskSignal {
     pub next: Option<(i32, i64)>,
 }
 
-/// Moves records of one task configuration. Lives on a thread of its own.
+/// Reads the records of one task configuration. All calls come from one thread, unless the task [is movable](SourceTask::is_movable).
 pub trait SourceTask: Send {
     /// Called once, first.
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()>;
@@ -222,6 +222,18 @@ pub trait SourceTask: Send {
     /// Tells which offsets are now committed in the offsets topic.
     fn committed(&mut self, _offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
         Ok(())
+    }
+
+    /// Whether calls may come from different threads, one at a time. The runtime can then poll while it converts the previous batch,
+    /// and suspend the task. Return `false` if the task keeps state in thread-local storage.
+    fn is_movable(&self) -> bool {
+        false
+    }
+
+    /// Called on a movable task that has been idle for a while. `Some` means that it needs no poll for this long, unless it calls its
+    /// [waker](SourceTaskContext::waker); the runtime releases its thread meanwhile.
+    fn suspend(&mut self) -> Option<Duration> {
+        None
     }
 
     /// Called once, last; also after a failed call.

@@ -173,6 +173,11 @@ pub trait BusConsumer: Send {
     /// Makes a running [`BusConsumer::poll`] return [`ConsumerEvent::Idle`] early.
     fn waker(&self) -> Arc<Notify>;
 
+    /// Whether [`BusConsumer::poll`] never blocks its thread, so that it may run on the async runtime.
+    fn is_nonblocking(&self) -> bool {
+        false
+    }
+
     /// Commits all entries by one request, each with its metadata.
     fn commit(&mut self, offsets: Vec<(TopicPartition, i64, String)>) -> BoxFuture<'_, Result<()>>;
 

@@ -72,9 +72,9 @@ fn header(key: &'static str, value: &'static str) -> RawHeader {
     RawHeader { key: key.into(), value: Some(value.into()) }
 }
 
-struct World {
-    broker: Broker,
-    bus: Arc<NativeBus>,
+pub(crate) struct World {
+    pub(crate) broker: Broker,
+    pub(crate) bus: Arc<NativeBus>,
     statuses: Arc<Statuses>,
     taken: Arc<Mutex<Vec<String>>>,
     _dir: tempfile::TempDir,
@@ -82,7 +82,7 @@ struct World {
 
 impl World {
     /// A broker with three records in the topic `rows`, the second of them bad.
-    async fn new() -> Self {
+    pub(crate) async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pairs = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("group.initial.rebalance.delay.ms", "0")];
         let map: BTreeMap<String, String> = pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
@@ -115,6 +115,11 @@ impl World {
     }
 
     fn sink(&self, extra: &[(&str, &str)]) -> TaskHandle {
+        let keeps_offsets = extra.contains(&KEEPS_OFFSETS);
+        self.spawn_sink(extra, Box::new(Picky { context: None, taken: self.taken.clone(), keeps_offsets }))
+    }
+
+    pub(crate) fn spawn_sink(&self, extra: &[(&str, &str)], task: Box<dyn SinkTask>) -> TaskHandle {
         let mut config: Config = [("topics".to_owned(), "rows".to_owned())].into();
         config.extend(extra.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         let times = TaskTimes::default();
@@ -135,12 +140,10 @@ impl World {
             abandoned: Arc::new(AbandonedThreads::new(1)),
             listener: self.statuses.clone(),
         };
-        let keeps_offsets = extra.contains(&KEEPS_OFFSETS);
-        let task = Picky { context: None, taken: self.taken.clone(), keeps_offsets };
-        spec.spawn(runtime, Box::new(task), TargetState::Started).unwrap()
+        spec.spawn(runtime, task, TargetState::Started).unwrap()
     }
 
-    async fn committed(&self) -> Option<i64> {
+    pub(crate) async fn committed(&self) -> Option<i64> {
         let committed = self.bus.group_offsets("connect-s").await.unwrap();
         committed.first().and_then(|committed| committed.offset)
     }
@@ -165,7 +168,7 @@ impl World {
         }
     }
 
-    fn trace(&self) -> Option<String> {
+    pub(crate) fn trace(&self) -> Option<String> {
         let statuses = self.statuses.0.lock().unwrap();
         statuses.iter().find_map(|status| match status {
             TaskStatus::Failed { trace } => Some(trace.clone()),

@@ -7,6 +7,7 @@ mod guards;
 mod health;
 mod http;
 mod log_admin;
+mod movable_tasks;
 mod node;
 mod plugins;
 #[cfg(feature = "postgres")]

@@ -95,6 +95,11 @@ impl TaskStatusListener for Nothing {
 }
 
 fn spawn(bus: &Arc<NativeBus>, topic: Option<SignalTopic>) -> (TaskHandle, Taken) {
+    let taken = Taken::default();
+    (spawn_task(bus, Box::new(Listening { topic, context: None, taken: taken.clone() })), taken)
+}
+
+pub(crate) fn spawn_task(bus: &Arc<NativeBus>, task: Box<dyn SourceTask>) -> TaskHandle {
     let config = Config::new();
     let string = "org.apache.kafka.connect.storage.StringConverter";
     let spec = SourceTaskSpec {
@@ -114,9 +119,7 @@ fn spawn(bus: &Arc<NativeBus>, topic: Option<SignalTopic>) -> (TaskHandle, Taken
         abandoned: Arc::new(AbandonedThreads::new(1)),
         listener: Arc::new(Nothing),
     };
-    let taken = Taken::default();
-    let task = Listening { topic, context: None, taken: taken.clone() };
-    (spec.spawn(runtime, Box::new(task), TargetState::Started).unwrap(), taken)
+    spec.spawn(runtime, task, TargetState::Started).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

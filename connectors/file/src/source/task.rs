@@ -5,7 +5,7 @@ use super::{
     stdin::StandardInput,
 };
 use crate::{
-    tail::{Limits, MakeRecord, Notifications, Tracker},
+    tail::{IdleScan, Limits, MakeRecord, Notifications, Tracker},
     text::Mark,
 };
 use levada_connector_api::{
@@ -22,6 +22,9 @@ const NAP: Duration = Duration::from_millis(100);
 /// Shortest time between two looks that hints asked for.
 const LEAST_GAP: Duration = Duration::from_millis(5);
 
+/// How often a suspended task scans by itself, in case the shared scan has missed a change.
+const SUSPENSION: Duration = Duration::from_secs(300);
+
 type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 
 /// Follows the files of one task configuration.
@@ -37,6 +40,8 @@ struct Running {
     started: Instant,
     limits: Limits,
     input: Input,
+    /// Set while the task is suspended.
+    idle_scan: Option<Arc<IdleScan>>,
 }
 
 enum Input {
@@ -74,12 +79,13 @@ impl SourceTask for FileSourceTask {
             },
             None => Input::Standard(StandardInput::new(settings.rules, make)),
         };
-        self.running = Some(Running { context, wakes, started: Instant::now(), limits, input });
+        self.running = Some(Running { context, wakes, started: Instant::now(), limits, input, idle_scan: None });
         Ok(())
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
         let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
+        running.idle_scan = None;
         let deadline = running.started.elapsed() + max_wait;
         loop {
             let batch = running.read()?;
@@ -91,6 +97,17 @@ impl SourceTask for FileSourceTask {
                 return Ok(batch);
             }
         }
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
+    fn suspend(&mut self) -> Option<Duration> {
+        let running = self.running.as_mut().filter(|running| running.wakes)?;
+        let Input::Files { tracker, hints, pace } = &mut running.input else { return None };
+        running.idle_scan = tracker.suspend(pace.interval, hints);
+        running.idle_scan.as_ref().map(|_| SUSPENSION)
     }
 
     fn stop(&mut self) {

@@ -47,6 +47,7 @@ pub(crate) struct Found {
 }
 
 /// Where to look.
+#[derive(Clone)]
 pub(crate) enum Discovery {
     /// One path, whatever is or will be there.
     Single(PathBuf),
@@ -55,6 +56,7 @@ pub(crate) enum Discovery {
 }
 
 /// A pattern and the share of its files.
+#[derive(Clone)]
 pub(crate) struct Pattern {
     base: PathBuf,
     /// Directory levels below the base that can match; `None` for any number.

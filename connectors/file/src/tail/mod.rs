@@ -6,6 +6,7 @@
 mod copies;
 mod discovery;
 mod identity;
+mod idle_scan;
 mod input;
 mod matching;
 mod names;
@@ -18,6 +19,7 @@ mod tracker;
 
 pub(crate) use discovery::{Discovery, check_glob, is_pattern};
 pub(crate) use identity::FileId;
+pub(crate) use idle_scan::IdleScan;
 pub(crate) use input::id_of;
 pub(crate) use notifications::Notifications;
 pub(crate) use rotation::Waits;

@@ -143,6 +143,12 @@ impl Notifications {
         drop(self.flag.changed.wait_timeout_while(raised, most, |raised| !*raised));
     }
 
+    /// Returns a function that raises a hint.
+    pub(super) fn raiser(&self) -> Wake {
+        let flag = Arc::clone(&self.flag);
+        Arc::new(move || flag.raise())
+    }
+
     /// Whether there was a hint that was not taken yet.
     pub(crate) fn is_raised(&self) -> bool {
         *lock(&self.flag.raised)

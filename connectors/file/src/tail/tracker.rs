@@ -8,10 +8,11 @@ mod report;
 mod scan;
 
 use super::{
+    IdleScan, Notifications,
     copies::Original,
-    discovery::Discovery,
+    discovery::{Discovery, Found},
     identity::FileId,
-    rotation::Waits,
+    rotation::{Phase, Waits},
     slot::{Notice, Outcome, Slot, reason},
     tracked_file::ReadError,
 };
@@ -108,6 +109,8 @@ pub(crate) struct Tracker {
     problems: Vec<Problem>,
     /// Records of the last batch: about as many are expected of the next.
     last_count: usize,
+    /// The result of the last complete scan.
+    found: Option<Found>,
 }
 
 impl Tracker {
@@ -130,6 +133,7 @@ impl Tracker {
             missing_since: None,
             problems: Vec::new(),
             last_count: 0,
+            found: None,
         }
     }
 
@@ -141,6 +145,24 @@ impl Tracker {
     /// Lets go of what only busy times need.
     pub(crate) fn rest(&mut self) {
         self.buffers.release();
+    }
+
+    /// Hands the periodic scan over to the shared thread, if only a change of the files can give the task work.
+    pub(crate) fn suspend(&mut self, interval: Duration, hints: &Notifications) -> Option<Arc<IdleScan>> {
+        let awaits_flush = self.settings.idle_flush.is_some();
+        let is_idle = |slot: &Slot| {
+            slot.lives.len() <= 1
+                && slot.unreadable.is_none()
+                && slot.lives.iter().all(|life| life.phase == Phase::Following && !(awaits_flush && life.has_rest()))
+        };
+        let has_work =
+            self.look_soon || self.failure.is_some() || !self.queue.is_empty() || !self.checkpoints.is_empty();
+        let has_timers = !self.waiting.is_empty() || self.missing_since.is_some() || !self.problems.is_empty();
+        if has_work || has_timers || hints.is_raised() || !self.slots.values().all(is_idle) {
+            return None;
+        }
+        let found = self.found.take().filter(|found| found.errors.is_empty())?;
+        IdleScan::start(&self.settings.discovery, found, interval, hints.raiser())
     }
 
     /// Fills a batch: files take turns of one buffer each.

@@ -61,7 +61,9 @@ impl FilesTask {
     }
 
     fn running(&mut self) -> Result<&mut Running> {
-        self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task has not been started"))
+        let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task has not been started"))?;
+        running.writers.resume()?;
+        Ok(running)
     }
 }
 
@@ -149,6 +151,20 @@ impl SinkTask for FilesTask {
             }
         }
         Ok(())
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
+    fn suspend(&mut self) {
+        let Some(running) = &mut self.running else { return };
+        let has_files = |partition: &mut Partition| {
+            partition.open_files().next().is_some() || partition.closed_files().next().is_some()
+        };
+        if !running.shared.is_busy() && !running.partitions.values_mut().any(has_files) {
+            running.writers.join();
+        }
     }
 
     fn stop(&mut self) {

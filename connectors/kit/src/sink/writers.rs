@@ -123,22 +123,38 @@ impl Shared {
 impl Writers {
     /// Starts the threads.
     pub(super) fn start(shared: Arc<Shared>) -> Result<Self> {
-        let mut threads = Vec::new();
-        for number in 0..shared.settings.threads {
+        let mut writers = Self { shared, threads: Vec::new() };
+        writers.resume()?;
+        Ok(writers)
+    }
+
+    /// Starts the threads that do not run.
+    pub(super) fn resume(&mut self) -> Result<()> {
+        for number in self.threads.len()..self.shared.settings.threads {
             let (sender, jobs) = mpsc::channel();
             let worker = Worker {
-                shared: Arc::clone(&shared),
+                shared: Arc::clone(&self.shared),
                 number,
                 files: HashMap::new(),
                 broken: HashSet::new(),
                 rows: Rows::default(),
             };
             let thread = thread::Builder::new().name(format!("sink-file-{number}")).spawn(move || worker.run(&jobs));
-            let thread =
-                thread.map_err(|cause| ConnectorError::retriable(format!("no thread can be started: {cause}")))?;
-            threads.push((sender, thread));
+            let thread = thread
+                .map_err(|cause| ConnectorError::retriable(format!("could not start a writer thread: {cause}")))?;
+            self.threads.push((sender, thread));
         }
-        Ok(Self { shared, threads })
+        Ok(())
+    }
+
+    /// Ends the threads: at once if `stop` is set, else after their last job. Files that are not complete are abandoned.
+    pub(super) fn join(&mut self) {
+        for (sender, thread) in self.threads.drain(..) {
+            drop(sender);
+            if thread.join().is_err() {
+                tracing::error!("a file writer thread panicked");
+            }
+        }
     }
 
     /// Writes what a file has so far; more will come.
@@ -195,14 +211,8 @@ impl Writers {
 }
 
 impl Drop for Writers {
-    /// Threads end at once where `stop` is set, else after their last job.
     fn drop(&mut self) {
-        for (sender, thread) in self.threads.drain(..) {
-            drop(sender);
-            if thread.join().is_err() {
-                tracing::error!("a thread that writes files has panicked");
-            }
-        }
+        self.join();
     }
 }
 

@@ -143,6 +143,10 @@ impl BusConsumer for NativeConsumer {
         self.consumer.waker()
     }
 
+    fn is_nonblocking(&self) -> bool {
+        true
+    }
+
     fn commit(&mut self, offsets: Vec<(TopicPartition, i64, String)>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let entries = offsets.into_iter().map(|(tp, offset, metadata)| (tp.topic, tp.partition, offset, metadata));

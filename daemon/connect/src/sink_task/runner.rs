@@ -9,14 +9,14 @@ use super::{
     record::{SharedDeadLetters, convert},
 };
 use crate::task::{
-    BUS_RETRY, CommitTimer, MIN_RETRY_DELAY, Shared, StartError, TargetState, TaskFailure, TaskHandle, TaskMetrics,
-    TaskRuntime, TaskStatus, ThreadKind, start_thread,
+    BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, Shared, StartError, TargetState,
+    TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
 };
 use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
 use levada_connector_api::{Committed, ConnectorError, ErrorKind, SinkRecord, SinkTask, TopicPartition};
 use levada_env::{Instant, memory};
 use parking_lot::Mutex;
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// How long a poll waits for records while nothing else is to be done; whatever is to be done ends it early.
 const IDLE_POLL: Duration = Duration::from_secs(10);
@@ -25,6 +25,9 @@ const FIRST_IDLE_POLL: Duration = Duration::from_secs(1);
 /// Polls without records after which memory is given back: at rest, and again later for what other threads have let go
 /// of since.
 const RESTS: [u32; 5] = [2, 5, 6, 7, 11];
+
+/// Polls without records after which a movable task is suspended.
+const POLLS_BEFORE_SUSPENSION: u32 = 2;
 
 /// Starts the thread.
 pub(super) fn spawn(
@@ -37,17 +40,17 @@ pub(super) fn spawn(
     start_thread(id, runtime, target, timeout, ThreadKind::Sink, move |shared| run(shared, spec, task))
 }
 
-fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>) -> Result<(), TaskFailure> {
+fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>) -> Result<Next, TaskFailure> {
     if !shared.wait_to_begin() {
-        return Ok(());
+        return Ok(Next::Ended);
     }
     let open = || shared.runtime.bus.consumer(spec.options.consumer.clone(), shared.owner.clone());
-    let Some(consumer) = shared.open_bus("consumer", open)? else { return Ok(()) };
+    let Some(consumer) = shared.open_bus("consumer", open)? else { return Ok(Next::Ended) };
     shared.set_bus_waker(consumer.waker());
     let dead_letters = match &spec.options.dead_letters {
         None => None,
         Some(options) => match DeadLetters::open(shared, options)? {
-            None => return Ok(()),
+            None => return Ok(Next::Ended),
             opened => opened,
         },
     };
@@ -67,63 +70,89 @@ fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>
         let _call = shared.calling("start");
         task.start(context.clone(), std::mem::take(&mut spec.config))
     };
-    let timer = CommitTimer::new(spec.options.times, Instant::now());
-    let mut runner = Runner {
-        shared,
+    let mut times = spec.options.times;
+    times.offset_flush_interval = times.offset_flush_interval.min(task.commit_interval().unwrap_or(Duration::MAX));
+    let timer = CommitTimer::new(times, Instant::now());
+    let runner = Box::new(Runner {
+        shared: Arc::clone(shared),
         spec,
-        task,
+        is_movable: task.is_movable(),
+        task: Overlapped::new(Arc::clone(shared), task),
         consumer,
+        polled: None,
         context,
         dead_letters,
         offsets: Offsets::default(),
         timer,
-        records: Vec::new(),
-        read: 0,
-        pending: None,
+        waiting: VecDeque::new(),
+        retry_at: None,
+        spare: Vec::new(),
+        last_conversion: Duration::ZERO,
+        last_put: Duration::ZERO,
         paused: false,
         committing: false,
         idle_polls: 0,
-    };
-    let result = match started {
+    });
+    match started {
         Ok(()) => {
             shared.report(TaskStatus::Running);
-            let worked = runner.work();
-            if worked.is_err() {
-                runner.save();
-            }
-            worked.and_then(|()| runner.finish())
+            runner.run()
         }
-        Err(error) => Err(TaskFailure::call("start", &error)),
-    };
-    if let Err(error) = shared.block_on(runner.consumer.close()) {
-        tracing::debug!(connector = %shared.id.connector, task = shared.id.task, %error, "could not leave the group");
+        Err(error) => runner.end(Err(TaskFailure::call("start", &error))),
     }
-    let _call = shared.calling("stop");
-    runner.task.stop();
-    result
 }
 
-/// A batch that the task could not take yet.
-struct Pending {
+/// The converted records of one fetch.
+struct Batch {
+    records: Vec<SinkRecord>,
+    /// The next offset of each partition.
     ends: Vec<(TopicPartition, i64)>,
+    /// How many records were read, including those that were dropped.
+    read: u64,
     attempts: u32,
-    retry_at: Instant,
 }
 
-struct Runner<'a> {
-    shared: &'a Arc<Shared>,
+/// A finished call of `put`.
+struct Put {
+    batch: Batch,
+    result: Result<(), ConnectorError>,
+    took: Duration,
+}
+
+impl Batch {
+    fn put(self, task: &mut dyn SinkTask) -> Put {
+        let started = Instant::now();
+        let result = if self.records.is_empty() { Ok(()) } else { task.put(&self.records) };
+        Put { batch: self, result, took: started.elapsed() }
+    }
+}
+
+/// Why [`Runner::work`] has returned.
+enum Reason {
+    Stopping,
+    Idle,
+}
+
+struct Runner {
+    shared: Arc<Shared>,
     spec: SinkTaskSpec,
-    task: Box<dyn SinkTask>,
+    task: Overlapped<dyn SinkTask, Put>,
+    is_movable: bool,
     consumer: Box<dyn BusConsumer>,
+    /// The result of the poll that ended a suspension.
+    polled: Option<levada_bus::Result<ConsumerEvent>>,
     context: Arc<Context>,
     dead_letters: SharedDeadLetters,
     offsets: Offsets,
     timer: CommitTimer,
-    /// The batch being put; its memory is used again for the next.
-    records: Vec<SinkRecord>,
-    /// How many records were read for it.
-    read: u64,
-    pending: Option<Pending>,
+    /// Batches that the task has not taken yet, oldest first: one that is retried, and one that was converted meanwhile.
+    waiting: VecDeque<Batch>,
+    /// When the first of them is put again.
+    retry_at: Option<Instant>,
+    /// Memory for the next batch.
+    spare: Vec<SinkRecord>,
+    last_conversion: Duration,
+    last_put: Duration,
     paused: bool,
     /// Set while offsets are committed, and for good where that ended the task.
     committing: bool,
@@ -131,25 +160,78 @@ struct Runner<'a> {
     idle_polls: u32,
 }
 
-impl Runner<'_> {
-    fn work(&mut self) -> Result<(), TaskFailure> {
-        while !self.shared.stopping() {
+impl Runner {
+    fn run(mut self: Box<Self>) -> Result<Next, TaskFailure> {
+        let result = match self.work() {
+            Ok(Reason::Idle) => return Ok(Next::Suspended(Box::pin(self.suspended()))),
+            Ok(Reason::Stopping) => self.finish(),
+            Err(failure) => {
+                self.save();
+                Err(failure)
+            }
+        };
+        self.end(result)
+    }
+
+    /// Polls without a thread until there is something for the connector to do.
+    async fn suspended(mut self: Box<Self>) -> Body {
+        while !self.shared.stopping() && self.paused == (self.shared.target() == TargetState::Paused) {
+            match self.consumer.poll(IDLE_POLL).await {
+                Ok(ConsumerEvent::Idle) => self.note_lag(),
+                polled => {
+                    self.polled = Some(polled);
+                    break;
+                }
+            }
+        }
+        self.idle_polls = 0;
+        Box::new(move |_| self.run())
+    }
+
+    fn end(mut self: Box<Self>, result: Result<(), TaskFailure>) -> Result<Next, TaskFailure> {
+        if let Err(error) = self.shared.block_on(self.consumer.close()) {
+            let id = &self.shared.id;
+            tracing::debug!(connector = %id.connector, task = id.task, %error, "could not leave the group");
+        }
+        self.task.call("stop", |task| task.stop());
+        result.map(|()| Next::Ended)
+    }
+
+    fn work(&mut self) -> Result<Reason, TaskFailure> {
+        // A rebalance that ended a suspension must reach the connector before the task stops.
+        while !self.shared.stopping() || self.polled.is_some() {
             self.follow_target()?;
             let event = self.poll()?;
-            let settled = matches!(event, ConsumerEvent::Idle) && self.pending.is_none();
+            let settled = matches!(event, ConsumerEvent::Idle) && self.waiting.is_empty() && !self.task.is_pending();
+            if !matches!(event, ConsumerEvent::Records(_)) {
+                self.await_put()?;
+            }
             match event {
                 ConsumerEvent::Idle => {}
                 ConsumerEvent::Revoked { partitions, lost } => self.revoked(&partitions, lost)?,
                 ConsumerEvent::Assigned { added, owned } => self.assigned(&added, &owned)?,
                 ConsumerEvent::Records(fetched) => self.fetched(fetched)?,
             }
-            self.retry()?;
-            self.note_lag();
-            let requested = self.context.take_commit_request();
-            if self.offsets.is_dirty() && (requested || self.timer.is_due(Instant::now(), settled)) {
-                self.commit()?;
+            self.await_put()?;
+            // Between two puts, so that the commit does not wait for the one that starts next.
+            self.commit_if_due(settled)?;
+            if self.put_waiting()? && !self.task.is_pending() {
+                self.commit_if_due(settled)?;
             }
+            self.note_lag();
             self.rest(settled);
+            if self.is_movable && self.idle_polls >= POLLS_BEFORE_SUSPENSION && self.consumer.is_nonblocking() {
+                self.task.call("suspend", |task| task.suspend());
+                return Ok(Reason::Idle);
+            }
+        }
+        self.await_put().map(|()| Reason::Stopping)
+    }
+
+    fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
+        let requested = self.context.take_commit_request();
+        if self.offsets.is_dirty() && (requested || self.timer.is_due(Instant::now(), settled)) {
+            self.commit()?;
         }
         Ok(())
     }
@@ -162,7 +244,8 @@ impl Runner<'_> {
         }
         self.idle_polls = self.idle_polls.saturating_add(1);
         if RESTS.contains(&self.idle_polls) {
-            self.records = Vec::new();
+            self.spare = Vec::new();
+            self.task.release_thread();
             memory::give_back();
         }
     }
@@ -175,6 +258,7 @@ impl Runner<'_> {
         }
         self.paused = paused;
         if paused {
+            self.await_put()?;
             if self.offsets.is_dirty() {
                 self.commit()?;
             }
@@ -188,24 +272,26 @@ impl Runner<'_> {
     /// The next event. While a batch waits for its retry, or the task is paused, nothing is fetched,
     /// but rebalances are still taken part in.
     fn poll(&mut self) -> Result<ConsumerEvent, TaskFailure> {
-        self.consumer.set_paused(self.paused || self.pending.is_some());
+        self.consumer.set_paused(self.paused || !self.waiting.is_empty());
         let mut wait = match self.idle_polls {
+            // Only records at hand are worth converting during a put.
+            _ if self.task.is_pending() => Duration::ZERO,
             _ if self.offsets.is_dirty() => self.spec.options.times.idle_commit_delay,
             0..=4 => FIRST_IDLE_POLL,
             _ => IDLE_POLL,
         };
-        if let Some(pending) = &self.pending
+        if let Some(retry_at) = self.retry_at
             && !self.paused
         {
-            wait = wait.min(pending.retry_at.saturating_duration_since(Instant::now()));
+            wait = wait.min(retry_at.saturating_duration_since(Instant::now()));
         }
-        match self.shared.block_on(self.consumer.poll(wait)) {
+        match self.polled.take().unwrap_or_else(|| self.shared.block_on(self.consumer.poll(wait))) {
             Ok(event) => {
                 self.shared.call_succeeded("poll");
                 Ok(event)
             }
             Err(error) if error.is_retriable() => {
-                tracing::warn!(connector = %self.shared.id.connector, task = self.shared.id.task, %error, "poll is tried again");
+                tracing::warn!(connector = %self.shared.id.connector, task = self.shared.id.task, %error, "poll failed; retrying");
                 self.shared.call_failed("poll", &error.to_string());
                 self.shared.wait_stop(BUS_RETRY);
                 Ok(ConsumerEvent::Idle)
@@ -219,73 +305,80 @@ impl Runner<'_> {
         self.note_partitions();
         let topics = added.iter().map(|added| &added.partition.topic);
         self.context.learn_topic_ids(topics.filter_map(|topic| Some((topic.clone(), self.consumer.topic_id(topic)?))));
-        {
-            let _call = self.shared.calling("open");
-            self.task.open(added, owned).map_err(|error| TaskFailure::call("open", &error))?;
-        }
+        self.task.call("open", |task| task.open(added, owned)).map_err(|error| TaskFailure::call("open", &error))?;
         for (partition, offset) in self.context.take_seeks() {
             tracing::info!(
                 connector = %self.shared.id.connector, task = self.shared.id.task, topic = %partition.topic,
-                partition = partition.partition, offset, "the task reads on where it says"
+                partition = partition.partition, offset, "seeking to the offset that the task requested"
             );
             let sought = self.consumer.seek(&partition, offset);
-            sought.map_err(|error| TaskFailure::bus("could not read from where the task says", &error))?;
+            sought.map_err(|error| TaskFailure::bus("could not seek to the offset that the task requested", &error))?;
         }
         Ok(())
     }
 
     fn revoked(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<(), TaskFailure> {
         // A batch that was never taken is fetched again by whoever owns its partitions next.
-        self.pending = None;
-        self.records.clear();
+        self.waiting.clear();
+        self.retry_at = None;
         if !lost && self.offsets.is_dirty() {
             self.commit()?;
         }
         self.offsets.remove(partitions);
         self.note_partitions();
-        let _call = self.shared.calling("close");
-        self.task.close(partitions, lost).map_err(|error| TaskFailure::call("close", &error))
+        self.task.call("close", |task| task.close(partitions, lost)).map_err(|error| TaskFailure::call("close", &error))
     }
 
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
-        self.records.clear();
-        let mut ends = Vec::with_capacity(fetched.len());
-        let mut read = 0;
+        let started = Instant::now();
+        let (records, ends) = (std::mem::take(&mut self.spare), Vec::with_capacity(fetched.len()));
+        let mut batch = Batch { records, ends, read: 0, attempts: 0 };
         for partition in fetched {
-            ends.push((partition.partition.clone(), partition.next_offset));
+            batch.ends.push((partition.partition.clone(), partition.next_offset));
             let count = partition.records.len() as u64;
-            read += count;
+            batch.read += count;
             if count > 0 && self.shared.metrics.count_topic(&partition.partition.topic, count) {
                 self.shared.topic_active(&partition.partition.topic);
             }
-            if !convert(self.shared, &mut self.spec, &self.dead_letters, partition, &mut self.records)? {
-                self.records.clear();
+            if !convert(&self.shared, &mut self.spec, &self.dead_letters, partition, &mut batch.records)? {
                 return Ok(());
             }
         }
-        self.read = read;
-        TaskMetrics::add(&self.shared.metrics.sink_record_read, read);
+        TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read);
+        self.last_conversion = started.elapsed();
         self.timer.touch(Instant::now());
-        self.put(ends, 0)
+        self.waiting.push_back(batch);
+        Ok(())
     }
 
-    /// Puts the batch again when its time has come.
-    fn retry(&mut self) -> Result<(), TaskFailure> {
-        let now = Instant::now();
-        if self.paused || self.pending.as_ref().is_none_or(|pending| pending.retry_at > now) {
-            return Ok(());
+    /// Puts the waiting batches whose time has come; true if it tried one. The last one may still be in progress on return.
+    fn put_waiting(&mut self) -> Result<bool, TaskFailure> {
+        let mut has_tried = false;
+        while !self.paused
+            && self.retry_at.is_none_or(|retry_at| !has_tried && retry_at <= Instant::now())
+            && let Some(batch) = self.waiting.pop_front()
+        {
+            (self.retry_at, has_tried) = (None, true);
+            let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
+            if !self.commit_start(&batch)? {
+                self.retry_after(batch, Duration::from_millis(300));
+            } else if self.is_movable && is_expensive && batch.attempts == 0 && self.waiting.is_empty() {
+                self.task.start("put", move |task| batch.put(task));
+            } else {
+                let put = self.task.call("put", |task| batch.put(task));
+                self.put_done(put)?;
+            }
         }
-        let Some(Pending { ends, attempts, .. }) = self.pending.take() else { return Ok(()) };
-        self.put(ends, attempts)
+        Ok(has_tried)
     }
 
     /// Commits where the task begins in partitions that have no committed offset, before anything of them is put: a
     /// sink that keeps state beside its offsets must find that state after a crash before its first regular commit.
     /// False when that can't be done now.
-    fn commit_start(&mut self, ends: &[(TopicPartition, i64)]) -> Result<bool, TaskFailure> {
+    fn commit_start(&mut self, batch: &Batch) -> Result<bool, TaskFailure> {
         let mut begun = false;
-        for (partition, next) in ends {
-            let first = self
+        for (partition, next) in &batch.ends {
+            let first = batch
                 .records
                 .iter()
                 .find(|record| record.partition == partition.partition && *record.original_topic() == partition.topic);
@@ -302,36 +395,31 @@ impl Runner<'_> {
         Ok(done)
     }
 
-    fn put(&mut self, ends: Vec<(TopicPartition, i64)>, attempts: u32) -> Result<(), TaskFailure> {
-        if !self.commit_start(&ends)? {
-            self.pending = Some(Pending { ends, attempts, retry_at: Instant::now() + Duration::from_millis(300) });
-            return Ok(());
-        }
-        let started = Instant::now();
-        let result = if self.records.is_empty() {
-            Ok(())
-        } else {
-            let _call = self.shared.calling("put");
-            self.task.put(&self.records)
-        };
+    /// Waits for a put on the second thread. Every other call into the connector comes after this.
+    fn await_put(&mut self) -> Result<(), TaskFailure> {
+        self.task.finish().map_or(Ok(()), |put| self.put_done(put))
+    }
+
+    fn put_done(&mut self, Put { mut batch, result, took }: Put) -> Result<(), TaskFailure> {
         let metrics = &self.shared.metrics;
         match result {
             Ok(()) => {
-                TaskMetrics::add(&metrics.sink_put_time_micros, started.elapsed().as_micros() as u64);
+                TaskMetrics::add(&metrics.sink_put_time_micros, took.as_micros() as u64);
                 TaskMetrics::add(&metrics.batch_count, 1);
-                TaskMetrics::add(&metrics.sink_record_send, self.records.len() as u64);
-                TaskMetrics::add(&metrics.sink_record_active_count, self.records.len() as u64);
+                TaskMetrics::add(&metrics.sink_record_send, batch.records.len() as u64);
+                TaskMetrics::add(&metrics.sink_record_active_count, batch.records.len() as u64);
                 self.shared.progressed();
                 self.shared.call_succeeded("put");
-                self.shared.metrics.handled(std::mem::take(&mut self.read));
-                self.records.clear();
-                for (partition, next) in &ends {
+                self.shared.metrics.handled(batch.read);
+                for (partition, next) in &batch.ends {
                     self.offsets.put(partition, *next);
                 }
+                batch.records.clear();
+                (self.spare, self.last_put) = (batch.records, took);
                 Ok(())
             }
             Err(error) if error.kind == ErrorKind::Retriable => {
-                self.retry_later(ends, attempts + 1, &error);
+                self.retry_later(batch, &error);
                 Ok(())
             }
             Err(error) => Err(TaskFailure::put(&error)),
@@ -339,29 +427,35 @@ impl Runner<'_> {
     }
 
     /// As Connect, the same batch is put again for as long as its errors are retriable.
-    fn retry_later(&mut self, ends: Vec<(TopicPartition, i64)>, attempts: u32, error: &ConnectorError) {
+    fn retry_later(&mut self, mut batch: Batch, error: &ConnectorError) {
         let metrics = &self.shared.metrics;
         TaskMetrics::add(&metrics.record_errors, 1);
         TaskMetrics::add(&metrics.retries, 1);
-        let growing = self.spec.options.errors.endless_delay(attempts);
+        batch.attempts += 1;
+        let growing = self.spec.options.errors.endless_delay(batch.attempts);
         let delay = self.context.take_retry_backoff().map_or(growing, |asked| asked.max(MIN_RETRY_DELAY));
         self.shared.call_failed("put", &error.to_string());
         tracing::warn!(
             connector = %self.shared.id.connector, task = self.shared.id.task, %error,
-            delay_ms = delay.as_millis() as u64, "put failed and is tried again"
+            delay_ms = delay.as_millis() as u64, "put failed; retrying"
         );
-        self.pending = Some(Pending { ends, attempts, retry_at: Instant::now() + delay });
+        self.retry_after(batch, delay);
+    }
+
+    fn retry_after(&mut self, batch: Batch, delay: Duration) {
+        self.waiting.push_front(batch);
+        self.retry_at = Some(Instant::now() + delay);
     }
 
     fn commit(&mut self) -> Result<Round, TaskFailure> {
         let (letters, timeout) = (&self.dead_letters, self.spec.options.times.call_timeout);
         let settle = || match &mut *letters.lock() {
-            Some(letters) => letters.settle(self.shared, timeout),
+            Some(letters) => letters.settle(&self.shared, timeout),
             None => Ok(()),
         };
         self.committing = true;
         let began = Instant::now();
-        let result = commit(self.shared, &mut self.offsets, &mut *self.consumer, &mut *self.task, settle);
+        let result = commit(&self.shared, &mut self.offsets, &mut *self.consumer, &mut **self.task.lock(), settle);
         self.committing = result.is_err();
         self.timer.committed(began, Instant::now());
         if let Some(letters) = &mut *self.dead_letters.lock() {
@@ -377,13 +471,15 @@ impl Runner<'_> {
     /// After a failure: commits what was put before the batch that failed, as Connect does when it closes partitions, so
     /// that the next incarnation doesn't write it again. The failure stays the task's own, whatever comes of this.
     fn save(&mut self) {
+        // The conversion of the next batch may have failed during a put. If that put fails too, it is not committed.
+        let _ = self.await_put();
         if self.committing || !self.offsets.is_dirty() || self.shared.owner.is_revoked() {
             return;
         }
         if let Err(failure) = self.commit() {
             tracing::warn!(
                 connector = %self.shared.id.connector, task = self.shared.id.task, trace = failure.trace,
-                "what was put before the failure could not be committed and will be put again"
+                "could not commit the records written before the failure; they will be delivered again"
             );
         }
     }
@@ -413,7 +509,8 @@ impl Runner<'_> {
         if partitions.is_empty() {
             return Ok(());
         }
-        let _call = self.shared.calling("close");
-        self.task.close(&partitions, false).map_err(|error| TaskFailure::call("close", &error))
+        self.task
+            .call("close", |task| task.close(&partitions, false))
+            .map_err(|error| TaskFailure::call("close", &error))
     }
 }

@@ -13,8 +13,8 @@ use super::{
 use crate::{
     submitted_records::SubmittedRecords,
     task::{
-        CommitTimer, FailedRecord, Guarantee, Shared, Stage, StartError, TargetState, TaskFailure, TaskHandle,
-        TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
+        Body, CommitTimer, FailedRecord, Guarantee, MIN_OVERLAP, Next, Overlapped, Shared, Stage, StartError,
+        TargetState, TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
     },
 };
 use levada_bus::{AckReport, BusProducer, ProduceFailure};
@@ -36,6 +36,14 @@ const LONG_IDLE_POLL: Duration = Duration::from_secs(5);
 /// of since.
 const RESTS: [u32; 5] = [2, 5, 6, 7, 11];
 
+/// Polls without records after which a movable task is offered a suspension.
+const POLLS_BEFORE_SUSPENSION: u32 = 2;
+/// A smaller batch says that the source has little more at hand, so that polling ahead gains nothing.
+const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
+
+/// The result of a poll, and its duration.
+type Polled = (Result<SourceBatch, ConnectorError>, Duration);
+
 /// Starts the thread.
 pub(super) fn spawn(
     spec: SourceTaskSpec,
@@ -47,11 +55,11 @@ pub(super) fn spawn(
     start_thread(id, runtime, target, timeout, ThreadKind::Source, move |shared| run(shared, spec, task))
 }
 
-fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceTask>) -> Result<(), TaskFailure> {
+fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceTask>) -> Result<Next, TaskFailure> {
     if !shared.wait_to_begin() {
-        return Ok(());
+        return Ok(Next::Ended);
     }
-    let Some(producer) = producer::first(shared, &mut spec)? else { return Ok(()) };
+    let Some(producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
     let offsets = spec.offsets.clone();
     let exactly_once = spec.options.producer.transactional_id.is_some();
     shared.set_guarantee(if exactly_once { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
@@ -71,12 +79,15 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     shared.inbox.started();
     let now = Instant::now();
     let timeout = spec.options.may_leave_transactions.then_some(spec.options.producer.transaction_timeout);
-    let mut runner = Runner {
-        shared,
+    let runner = Box::new(Runner {
+        shared: Arc::clone(shared),
         timer: CommitTimer::new(spec.options.times, now),
         transaction: exactly_once.then(|| Transaction::new(spec.options.boundary, timeout, now)),
         spec,
-        task,
+        is_movable: task.is_movable(),
+        task: Overlapped::new(Arc::clone(shared), task),
+        last_poll: Duration::ZERO,
+        is_due_after_suspension: false,
         producer,
         sender: RecordSender::default(),
         submitted: SubmittedRecords::default(),
@@ -86,24 +97,25 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
         context,
         idle_polls: 0,
         has_warned: false,
-    };
-    let result = match started {
+    });
+    match started {
         Ok(()) => {
             shared.report(TaskStatus::Running);
-            runner.work()
+            runner.run()
         }
-        Err(error) => Err(TaskFailure::call("start", &error)),
-    };
-    let finished = runner.finish();
-    let _call = shared.calling("stop");
-    runner.task.stop();
-    result.and(finished)
+        Err(error) => runner.end(Err(TaskFailure::call("start", &error))),
+    }
 }
 
-struct Runner<'a> {
-    shared: &'a Arc<Shared>,
+struct Runner {
+    shared: Arc<Shared>,
     spec: SourceTaskSpec,
-    task: Box<dyn SourceTask>,
+    task: Overlapped<dyn SourceTask, Polled>,
+    is_movable: bool,
+    /// The duration of the last poll.
+    last_poll: Duration,
+    /// Whether a suspension has ended only because its time was over. The next poll then does not wait.
+    is_due_after_suspension: bool,
     producer: Box<dyn BusProducer>,
     sender: RecordSender,
     submitted: SubmittedRecords,
@@ -122,11 +134,34 @@ struct Runner<'a> {
     has_warned: bool,
 }
 
-impl Runner<'_> {
-    fn work(&mut self) -> Result<(), TaskFailure> {
+impl Runner {
+    fn run(mut self: Box<Self>) -> Result<Next, TaskFailure> {
+        match self.work() {
+            Ok(Some(duration)) => Ok(Next::Suspended(Box::pin(self.suspended(duration)))),
+            result => self.end(result.map(drop)),
+        }
+    }
+
+    async fn suspended(mut self: Box<Self>, duration: Duration) -> Body {
+        self.is_due_after_suspension = time::timeout(duration, self.shared.nudged()).await.is_err();
+        if !self.is_due_after_suspension {
+            // Frequent wake-ups without records must not start a thread each.
+            self.idle_polls = 0;
+        }
+        Box::new(move |_| self.run())
+    }
+
+    fn end(mut self: Box<Self>, result: Result<(), TaskFailure>) -> Result<Next, TaskFailure> {
+        let finished = self.finish();
+        self.task.call("stop", |task| task.stop());
+        result.and(finished).map(|()| Next::Ended)
+    }
+
+    /// Moves records until the task shall stop, or until it may be suspended for the returned time.
+    fn work(&mut self) -> Result<Option<Duration>, TaskFailure> {
         while !self.shared.stopping() {
             // A transaction must not stay open over a pause, so the task goes on to its next checkpoint first.
-            if self.shared.target() == TargetState::Paused && self.is_covered() {
+            if self.shared.target() == TargetState::Paused && self.is_covered() && !self.task.is_pending() {
                 self.pause()?;
                 continue;
             }
@@ -143,15 +178,15 @@ impl Runner<'_> {
             };
             let (records, checkpoints) = (batch.records.len(), batch.checkpoints.len());
             if records > 0 || checkpoints > 0 {
+                self.idle_polls = 0;
                 self.timer.touch(Instant::now());
                 if !self.renew_transactional_id()? {
                     break;
                 }
             }
+            self.poll_ahead(records);
             self.send(batch)?;
-            // A source without more records for now: what is open waits for nothing.
-            let submitted = if records == 0 { self.producer.submit_lingered() } else { self.producer.submit_idle() };
-            submitted.map_err(|error| TaskFailure::bus("could not produce", &error))?;
+            self.submit(records)?;
             self.take_acks()?;
             self.tell_acknowledged();
             if self.transaction.is_some() {
@@ -160,18 +195,44 @@ impl Runner<'_> {
                 self.commit()?;
             }
             self.rest();
+            if self.is_movable
+                && self.idle_polls >= POLLS_BEFORE_SUSPENSION
+                && let Some(duration) = self.task.call("suspend", |task| task.suspend())
+            {
+                return Ok(Some(duration));
+            }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Starts the next poll on a second thread, if the source is busy and its polls are expensive.
+    fn poll_ahead(&mut self, records: usize) {
+        let is_busy = records >= MIN_RECORDS_TO_POLL_AHEAD && self.last_poll >= MIN_OVERLAP;
+        if self.is_movable && is_busy && self.shared.target() != TargetState::Paused {
+            self.task.start("poll", |task| timed_poll(task, Duration::ZERO));
+        }
+    }
+
+    /// Submits open batches after a poll that returned so many `records`.
+    fn submit(&mut self, records: usize) -> Result<(), TaskFailure> {
+        // The commit sends them in one request with the offsets, which saves a sync of the transaction log.
+        if self.is_boundary(Place::Idle) {
+            return Ok(());
+        }
+        // A source without more records for now: what is open waits for nothing.
+        let submitted = if records == 0 { self.producer.submit_lingered() } else { self.producer.submit_idle() };
+        submitted.map_err(|error| TaskFailure::bus("could not produce", &error))
     }
 
     /// Lets go of what only busy times need.
     fn rest(&mut self) {
-        if !self.is_settled() {
+        if !self.is_settled() || self.task.is_pending() {
             self.idle_polls = 0;
             return;
         }
         self.idle_polls = self.idle_polls.saturating_add(1);
         if RESTS.contains(&self.idle_polls) {
+            self.task.release_thread();
             self.producer.release_idle_memory();
             self.sender.rest();
             memory::give_back();
@@ -190,7 +251,9 @@ impl Runner<'_> {
     /// The next batch; `None` when a retriable failure was waited out.
     fn poll(&mut self) -> Result<Option<SourceBatch>, TaskFailure> {
         // The first polls of a rest are short, so that memory is given back soon.
+        let is_due = std::mem::take(&mut self.is_due_after_suspension);
         let wait = match self.idle_polls {
+            _ if is_due => Duration::ZERO,
             // The commit waits only for records that the source has at hand.
             _ if self.is_boundary(Place::Idle) => Duration::ZERO,
             _ if !self.is_settled() => self.busy_wait(),
@@ -198,11 +261,9 @@ impl Runner<'_> {
             _ if self.context.wakes.load(Ordering::Acquire) => LONG_IDLE_POLL,
             _ => IDLE_POLL,
         };
-        let started = Instant::now();
-        let polled = {
-            let _call = self.shared.calling("poll");
-            self.task.poll(wait)
-        };
+        let ahead = self.task.finish();
+        let (polled, took) = ahead.unwrap_or_else(|| self.task.call("poll", |task| timed_poll(task, wait)));
+        self.last_poll = took;
         let metrics = &self.shared.metrics;
         match polled {
             Ok(batch) => {
@@ -213,7 +274,7 @@ impl Runner<'_> {
                 } else {
                     self.poll_failures = 0;
                     self.shared.call_succeeded("poll");
-                    TaskMetrics::add(&metrics.source_poll_time_micros, started.elapsed().as_micros() as u64);
+                    TaskMetrics::add(&metrics.source_poll_time_micros, took.as_micros() as u64);
                     TaskMetrics::add(&metrics.source_record_poll, batch.records.len() as u64);
                     TaskMetrics::add(&metrics.batch_count, 1);
                     self.shared.progressed();
@@ -265,7 +326,7 @@ impl Runner<'_> {
                     None => self.commit_at(Place::EndOfPoll)?,
                 }
             }
-            match self.sender.send(self.shared, &mut self.spec, &mut *self.producer, record, now)? {
+            match self.sender.send(&self.shared, &mut self.spec, &mut *self.producer, record, now)? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
                     match &mut self.transaction {
@@ -283,7 +344,7 @@ impl Runner<'_> {
             self.checkpoint(checkpoint);
         }
         self.shared.metrics.handled(records);
-        self.sender.count_topics(self.shared);
+        self.sender.count_topics(&self.shared);
         Ok(())
     }
 
@@ -321,7 +382,7 @@ impl Runner<'_> {
         let place = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
         let error = ConnectorError::data(format!("{} records were refused by the log", failure.records));
         let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", place };
-        let (shared, now) = (self.shared, self.shared.runtime.clock.wall_ms());
+        let (shared, now) = (&self.shared, self.shared.runtime.clock.wall_ms());
         let error = error.caused_by(failure.error);
         self.spec.options.errors.give_up(&shared.id, &shared.metrics, failed, &error, now)?;
         self.producer.accept_failure(failure.first);
@@ -332,14 +393,13 @@ impl Runner<'_> {
     fn tell_acknowledged(&mut self) {
         if self.context.tells.load(Ordering::Acquire) && self.submitted.has_committable() {
             let offsets = self.submitted.committable();
-            let _call = self.shared.calling("acknowledged");
-            self.task.acknowledged(&offsets);
+            self.task.call("acknowledged", |task| task.acknowledged(&offsets));
         }
     }
 
     fn commit(&mut self) -> Result<(), TaskFailure> {
         let began = Instant::now();
-        let result = commit(self.shared, &self.spec, &mut self.submitted, &mut *self.task);
+        let result = commit(&self.shared, &self.spec, &mut self.submitted, &mut **self.task.lock());
         self.timer.committed(began, Instant::now());
         result
     }
@@ -392,4 +452,9 @@ impl Runner<'_> {
         let drained = self.drain();
         drained.and(self.commit())
     }
+}
+
+fn timed_poll(task: &mut dyn SourceTask, wait: Duration) -> Polled {
+    let started = Instant::now();
+    (task.poll(wait), started.elapsed())
 }

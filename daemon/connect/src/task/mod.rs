@@ -1,8 +1,8 @@
 //! What source and sink task runners share: identity, status, the thread's handle, the watch over
 //! calls into connector code, counters, and the rules of `errors.*`.
 //!
-//! A task runs on a thread of its own. A supervisor outside of that thread watches each call into
-//! the connector (invariant 10): past its deadline the task is FAILED, its [`OwnerToken`] revoked,
+//! A task runs on a thread of its own, which a movable task gives up while it is idle. A supervisor outside of that thread
+//! watches each call into the connector (invariant 10): past its deadline the task is FAILED, its [`OwnerToken`] revoked,
 //! and the thread abandoned and counted.
 //!
 //! [`OwnerToken`]: levada_bus::OwnerToken
@@ -16,6 +16,7 @@ mod failure;
 mod handle;
 mod huge_pages;
 mod metrics;
+mod overlap;
 mod problems;
 mod recent_records;
 mod retry;
@@ -23,6 +24,7 @@ mod signals;
 mod startup;
 mod status;
 mod supervisor;
+mod thread;
 
 pub use abandoned::AbandonedThreads;
 pub(crate) use commit_timer::CommitTimer;
@@ -33,12 +35,14 @@ pub(crate) use failure::{TaskFailure, exception_class, push_causes};
 pub(crate) use handle::{Guarantee, StopOutcome, TaskHealth};
 pub use handle::{StartError, TargetState, TaskHandle};
 pub(crate) use metrics::TaskMetrics;
+pub(crate) use overlap::{MIN_OVERLAP, Overlapped};
 pub(crate) use recent_records::FailedRecords;
 pub(crate) use retry::{Tried, converted, with_retries};
 pub use signals::SignalError;
 pub(crate) use startup::BUS_RETRY;
 pub use status::{TaskId, TaskStatus, TaskStatusListener};
 pub(crate) use supervisor::{Shared, ThreadKind, start_thread};
+pub(crate) use thread::{Body, Next};
 
 use levada_bus::Bus;
 use std::{sync::Arc, time::Duration};

@@ -8,16 +8,15 @@ use super::{
     TaskRuntime, TaskStatus,
     call_watch::{CallGuard, CallWatch},
     failing_calls::FailingCalls,
-    huge_pages::CountedThread,
     problems::Problems,
     signals::{SignalError, Signals as TaskSignals},
+    thread::{self, Next},
 };
 use levada_bus::{LostRecords, OwnerToken};
 use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
-use levada_env::{Instant, blocking::block_on, crash::ThreadLabel};
+use levada_env::{Instant, blocking::block_on};
 use parking_lot::{Condvar, Mutex};
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -44,6 +43,7 @@ struct Signals {
 /// Shared between a task's thread, its supervisor and its handles.
 pub(crate) struct Shared {
     pub(crate) id: TaskId,
+    pub(super) thread_name: String,
     pub(crate) metrics: Arc<TaskMetrics>,
     pub(crate) owner: OwnerToken,
     pub(crate) runtime: TaskRuntime,
@@ -74,15 +74,19 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, has_lag: bool) -> Self {
+    fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, kind: ThreadKind) -> Self {
         Self {
+            thread_name: match kind {
+                ThreadKind::Source => format!("source-{id}"),
+                ThreadKind::Sink => format!("sink-{id}"),
+            },
             id,
             metrics: Arc::default(),
             owner: OwnerToken::new(),
             runtime,
             in_flight_bytes: AtomicU64::new(0),
             guarantee: Mutex::new(None),
-            has_lag,
+            has_lag: kind == ThreadKind::Sink,
             started: Instant::now(),
             progress_micros: AtomicU64::new(0),
             unread: AtomicU64::new(0),
@@ -173,6 +177,21 @@ impl Shared {
     pub(crate) fn nudge(&self) {
         self.signals.lock().nudged = true;
         self.signalled.notify_all();
+        self.signal.notify_waiters();
+    }
+
+    /// Waits, without a thread, until a running task nudges itself or is asked to pause or stop.
+    pub(crate) async fn nudged(&self) {
+        loop {
+            let signal = self.signal.notified();
+            {
+                let mut signals = self.signals.lock();
+                if std::mem::take(&mut signals.nudged) || signals.stop || signals.target == TargetState::Paused {
+                    return;
+                }
+            }
+            signal.await;
+        }
     }
 
     /// Blocks while the task is paused and not stopped.
@@ -208,6 +227,11 @@ impl Shared {
     /// Marks a call into the connector for the watch.
     pub(crate) fn calling(&self, call: &'static str) -> CallGuard<'_> {
         self.call.begin(call)
+    }
+
+    /// The call to name in the message of a panic.
+    pub(super) fn last_call(&self) -> Option<&'static str> {
+        self.call.last()
     }
 
     /// Notes how much is open or in flight.
@@ -336,7 +360,7 @@ impl Shared {
     }
 
     /// The last thing that the thread does.
-    fn thread_returned(&self, result: Result<(), TaskFailure>) {
+    pub(super) fn thread_returned(&self, result: Result<(), TaskFailure>) {
         let status = match result {
             Err(failure) if !failure.cancelled => {
                 tracing::error!(connector = %self.id.connector, task = self.id.task, trace = failure.trace, "task failed");
@@ -435,32 +459,14 @@ pub(crate) fn start_thread(
     target: TargetState,
     call_timeout: Duration,
     kind: ThreadKind,
-    body: impl FnOnce(&Arc<Shared>) -> Result<(), TaskFailure> + Send + 'static,
+    body: impl FnOnce(&Arc<Shared>) -> Result<Next, TaskFailure> + Send + 'static,
 ) -> Result<TaskHandle, StartError> {
     let abandoned = &runtime.abandoned;
     if abandoned.exhausted() {
         return Err(StartError::TooManyAbandoned { count: abandoned.count(), limit: abandoned.limit() });
     }
-    let shared = Arc::new(Shared::new(id.clone(), runtime, target, kind == ThreadKind::Sink));
-    let thread_shared = shared.clone();
-    let name = match kind {
-        ThreadKind::Source => format!("source-{id}"),
-        ThreadKind::Sink => format!("sink-{id}"),
-    };
-    let thread = levada_env::thread::spawn(&name, move || {
-        let (shared, _counted) = (thread_shared, CountedThread::new());
-        let _label = ThreadLabel::new(&shared.id.connector);
-        // Invariant 10: a panic, also one while the task is dropped, ends this task alone.
-        let result = catch_unwind(AssertUnwindSafe(|| body(&shared)));
-        let result = result.unwrap_or_else(|payload| {
-            let failure = TaskFailure::panicked(shared.call.last(), &*payload);
-            // Dropping the payload may panic too.
-            let _ = catch_unwind(AssertUnwindSafe(|| drop(payload)));
-            Err(failure)
-        });
-        shared.thread_returned(result);
-    });
-    thread.map_err(|cause| StartError::Thread { task: id, cause })?;
+    let shared = Arc::new(Shared::new(id.clone(), runtime, target, kind));
+    thread::start(&shared, Box::new(body)).map_err(|cause| StartError::Thread { task: id, cause })?;
     shared.runtime.tokio.spawn(shared.clone().supervise(call_timeout));
     Ok(TaskHandle { shared })
 }

@@ -24,7 +24,7 @@ const EMPTY: usize = 10_000;
 impl Tracker {
     /// Looks what there is and what became of what there was.
     pub(crate) fn look(&mut self, now: Duration, hints: &mut Notifications) -> Result<()> {
-        self.look_soon = false;
+        (self.look_soon, self.found) = (false, None);
         let found = self.settings.discovery.look();
         hints.watch(&found.directories);
         self.tell_of(&found)?;
@@ -44,6 +44,7 @@ impl Tracker {
         self.forget_empty(&found.files);
         self.report(&found, now);
         self.close_some();
+        self.found = Some(found);
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use levada_env::{Instant, time};
 /// The name of a commit in the task's health.
 const COMMIT: &str = "offset commit";
 
-impl Runner<'_> {
+impl Runner {
     /// Whether the task may commit now. Always true without transactions.
     pub(super) fn is_covered(&self) -> bool {
         self.transaction.as_ref().is_none_or(|transaction| transaction.is_covered)
@@ -63,7 +63,7 @@ impl Runner<'_> {
         if !is_empty || transaction.since.elapsed() < self.spec.options.times.transactional_id_expiration / 2 {
             return Ok(true);
         }
-        let Some(renewed) = producer::open(self.shared, &self.spec)? else { return Ok(false) };
+        let Some(renewed) = producer::open(&self.shared, &self.spec)? else { return Ok(false) };
         // The new producer numbers its records from 0.
         (self.producer, self.submitted) = (renewed, SubmittedRecords::default());
         transaction.since = Instant::now();
@@ -103,13 +103,12 @@ impl Runner<'_> {
         if offsets.is_empty() {
             self.shared.call_succeeded(COMMIT);
         } else {
-            committed(self.shared, &offsets, &mut *self.task);
+            committed(&self.shared, &offsets, &mut **self.task.lock());
         }
         self.take_acks()
     }
 
     fn write_and_commit(&mut self, offsets: &[Committable]) -> levada_bus::Result<()> {
-        self.producer.flush()?;
         let (store, connector) = (self.spec.offsets.clone(), self.shared.id.connector.clone());
         let (topic, records) = self.persist(|producer| {
             let (store, connector, offsets) = (store.clone(), connector.clone(), offsets.to_vec());
