@@ -151,20 +151,20 @@ def test_dead_letters_by_error_and_back_again(cli, scratch, unique):
     assert sorted(letters) == ["0@0", "0@1"]
     assert "no JSON" in cli.text("dlq", "show", name)
     error = cli.text("dlq", "list", name, "-o", "name").splitlines()[0]
-    assert cli.json("dlq", "send", name, "--error", error, "--dry-run")["sent"] >= 1
-    assert cli.json("dlq", "send", name, "--error", error[:12], "--dry-run")["sent"] >= 1
+    assert cli.json("dlq", "resend", name, "--error", error, "--dry-run")["sent"] >= 1
+    assert cli.json("dlq", "resend", name, "--error", error[:12], "--dry-run")["sent"] >= 1
     assert cli.text("dlq", "show", name, "--error", error[:12], "-o", "name")
     for absent in ("zz", "z" * len(error)):
-        cli.refused("dlq", "send", name, "--error", absent, "--dry-run", code=FAILED, words=[absent, "dlq list"])
+        cli.refused("dlq", "resend", name, "--error", absent, "--dry-run", code=FAILED, words=[absent, "dlq list"])
     other = f"{topic}-mended"
     cli.run("topics", "create", other, "-p", 1)
-    sent = cli.json("dlq", "send", name, "0@0", "--topic", other, "--rate", 10)
+    sent = cli.json("dlq", "resend", name, "0@0", "--topic", other, "--rate", 10)
     assert sent["state"] == "done" and sent["topics"] == {other: 1}
     assert cli.text("consume", other, "--format", "%v") == "no JSON"
-    assert cli.json("dlq", "send", name, "--all", "--topic", other)["already_sent"] == 1
-    assert "yes" in cli.text("dlq", "show", name, "--sent", "true")
-    cli.refused("dlq", "send", name, "0/0", code=VALIDATION, words=["PARTITION@OFFSET"])
-    cli.refused("dlq", "send", name, code=VALIDATION, words=["--all"])
+    assert cli.json("dlq", "resend", name, "--all", "--topic", other)["already_sent"] == 1
+    assert "yes" in cli.text("dlq", "show", name, "--resent", "true")
+    cli.refused("dlq", "resend", name, "0/0", code=VALIDATION, words=["PARTITION@OFFSET"])
+    cli.refused("dlq", "resend", name, code=VALIDATION, words=["--all"])
     assert name in cli.text("logs", name) or cli.text("logs", name, "-n", 5) != ""
     cli.refused("logs", unique("absent"), code=FAILED, words=["absent"])
     cli.run("connectors", "delete", name)
@@ -178,10 +178,10 @@ def test_a_dead_letter_is_mended(cli, scratch, unique):
         "errors.tolerance": "all", "errors.deadletterqueue.topic.name": f"{topic}-dead"})}))
     assert "base64:AQ==" in cli.text("dlq", "show", name)
     (scratch / "value").write_bytes(b"\xff\n")
-    cli.refused("dlq", "send", name, "--all", "--value", "x", code=VALIDATION, words=["one letter"])
-    cli.refused("dlq", "send", name, "0@0", "--value-file", scratch / "absent", code=VALIDATION, words=["absent"])
-    cli.run("dlq", "send", name, "0@0", "--topic", topic, "--key", "new", "--value", "mended")
-    cli.run("dlq", "send", name, "0@1", "--topic", topic, "--value-file", scratch / "value")
+    cli.refused("dlq", "resend", name, "--all", "--value", "x", code=VALIDATION, words=["one record"])
+    cli.refused("dlq", "resend", name, "0@0", "--value-file", scratch / "absent", code=VALIDATION, words=["absent"])
+    cli.run("dlq", "resend", name, "0@0", "--topic", topic, "--key", "new", "--value", "mended")
+    cli.run("dlq", "resend", name, "0@1", "--topic", topic, "--value-file", scratch / "value")
     records = [json.loads(line) for line in cli.text("consume", topic, "-o", "json").splitlines()]
     assert [(record["key"], record["value"]) for record in records] == [("new", "mended"), ("old", {"base64": "/wo="})]
     cli.run("connectors", "delete", name)
@@ -239,21 +239,21 @@ def test_schemas(cli, broker, unique):
 
 
 def test_users_and_rights_are_listed_for_admins_only(cli, daemons, tmp_path):
-    assert "rest.users.file is not set" in cli.text("users", "rights")
+    assert "rest.users.file is not set" in cli.text("users", "permissions")
     guarded = Cli(tmp_path / "home", rights.start_node(daemons, "reports").rest_url)
     guarded.environment["LEVADA_PASSWORD"] = rights.PASSWORD
     alice = {"principal": "User:alice", "host": "*"}
     # The whole answer: it holds no hash.
-    assert guarded.json("users", "rights", "--login", "boss") == {
+    assert guarded.json("users", "permissions", "--user", "boss") == {
         "kafka_users": [{"name": "alice", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}],
         "acls": [{**alice, "permission": "DENY", "operation": "ALL", "resource_type": "GROUP", "resource_name": "reports", "pattern_type": "LITERAL"},
                  {**alice, "permission": "ALLOW", "operation": "READ", "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "PREFIXED"}],
         "rest_users": [{"name": name, "role": role} for name, role in rights.REST_USERS.items()]}
-    assert "User:alice ALLOW READ TOPIC orders PREFIXED *" in " ".join(guarded.text("users", "rights", "--login", "boss").split())
-    assert guarded.text("users", "rights", "--login", "boss", "-o", "name").split() == ["alice", *rights.REST_USERS]
+    assert "User:alice ALLOW READ TOPIC orders PREFIXED *" in " ".join(guarded.text("users", "permissions", "--user", "boss").split())
+    assert guarded.text("users", "permissions", "--user", "boss", "-o", "name").split() == ["alice", *rights.REST_USERS]
     for user in ("viewer", "operator"):
-        guarded.refused("users", "rights", "--login", user, code=FAILED, words=["needs admin"])
-    assert guarded.text("cluster", "--login", "viewer", "-o", "name") == "1\n"
+        guarded.refused("users", "permissions", "--user", user, code=FAILED, words=["needs admin"])
+    assert guarded.text("cluster", "--user", "viewer", "-o", "name") == "1\n"
 
 
 def test_cluster_takes_the_flags_of_the_other_commands(broker, daemons, tmp_path):
@@ -279,7 +279,7 @@ def test_topics(cli, unique):
     cli.refused("topics", "create", "no/name", code=VALIDATION, words=["no/name"])
     cli.refused("topics", "alter", topic, "--set", "retention.ms=soon", code=VALIDATION, words=["retention.ms"])
     cli.run("topics", "alter", topic, "--set", "cleanup.policy=compact", "--remove", "retention.ms")
-    cli.run("topics", "grow", topic, "-p", 3)
+    cli.run("topics", "alter", topic, "-p", 3)
     found = cli.json("topics", "describe", topic)
     assert len(found["partitions"]) == 3
     own = {config["name"]: config["value"] for config in found["configs"] if config["source"] == "topic"}
@@ -371,7 +371,7 @@ def test_nobody_there(tmp_path, external):
         cli = Cli(tmp_path / "home", f"http://{address}", address)
         began = time.monotonic()
         for command in (["connectors"], ["tasks"], ["why"], ["top"], ["plugins"], ["offsets", "show", "x"], ["logs", "x"], ["dlq", "list"],
-                        ["schemas"], ["cluster"], ["users", "rights"]):
+                        ["schemas"], ["cluster"], ["users", "permissions"]):
             cli.refused(*command, code=ENVIRONMENT, words=[address, "--url"])
         for command in (["topics"], ["groups"], ["consume", "t"], ["produce", "t"]):
             cli.refused(*command, code=ENVIRONMENT, words=[address, "--bootstrap"])
@@ -392,7 +392,7 @@ def test_contexts_are_kept_for_their_owner_alone(cli, tmp_path, broker):
     bare = Cli(tmp_path / "home")
     (tmp_path / "password").write_text("secret-1\n")
     bare.run("context", "add", "here", "--url", broker.rest_url, "--bootstrap", broker.bootstrap)
-    bare.run("context", "add", "there", "--url", broker.rest_url, "--login", "alice", "--password-file", tmp_path / "password")
+    bare.run("context", "add", "there", "--url", broker.rest_url, "--user", "alice", "--password-file", tmp_path / "password")
     file = tmp_path / "home/.config/levada/contexts.toml"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600 and "secret-1" in file.read_text()
     assert "secret-1" not in bare.text("context", "list", "-o", "json")

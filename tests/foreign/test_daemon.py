@@ -99,7 +99,7 @@ def test_sighup_reads_the_configuration_anew(daemons, tmp_path):
 
     reloaded("[node]\nlog.level = 'debug'", "node.log.level is now debug")
     reloaded("[node]\nlog.level = 'debug'\n[broker]\nnum.partitions = 3", "need a restart: broker.num.partitions")
-    reloaded("[node]\nlog.level = 'loud'", "the configuration is wrong")
+    reloaded("[node]\nlog.level = 'loud'", "the configuration is invalid")
     assert connect.Connect(daemon.rest_url).get("/").status == 200
 
 

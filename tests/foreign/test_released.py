@@ -73,9 +73,21 @@ def connectors_are_as_they_were(daemon, expected):
                         f"{name} stands where it stood")
 
 
+def parses(arguments):
+    """Whether the binary knows every command and flag in `arguments`. Nothing runs: a flag lacks its value, or help is printed."""
+    done = subprocess.run([str(levada.BINARY), *arguments.split(), "--help"], capture_output=True, text=True, timeout=30, check=False)
+    return done.returncode == 0 or "a value is required" in done.stderr
+
+
 def test_nothing_that_it_offered_is_gone(release, broker):
     old = json.loads((release / "surface.json").read_text())
     new = released.surface(levada.BINARY, levada.ROOT / "openapi.yaml", broker.rest_url)
+    # Former names are hidden aliases: the help does not list them, but they parse.
+    for command, flags in old["flags"].items():
+        if parses(command):
+            listed = new["flags"].setdefault(command, [])
+            below = [other for other in old["flags"] if other == command or other.startswith(f"{command} ")]
+            listed += [flag for flag in flags if flag not in listed and any(parses(f"{other} {flag}") for other in below)]
     assert released.missing(old, new) == []
 
 

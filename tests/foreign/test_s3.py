@@ -308,7 +308,7 @@ def test_doctor_names_the_key_and_the_mend(store, bucket, scratch):
     threading.Thread(target=refusing.serve_forever, daemon=True).start()
     at = f"http://127.0.0.1:{refusing.server_port}"
     nowhere = f"http://127.0.0.1:{levada.free_port()}"
-    cases = [({}, 0, ["nothing to mend"]),
+    cases = [({}, 0, ["no findings"]),
              ({"s3.bucket.name": "missing"}, 2, ["s3.bucket.name", "NoSuchBucket", "make bucket missing"]),
              ({"store.url": at, "aws.access.key.id": "301-PermanentRedirect-eu-west-1"}, 2, ["s3.region", "the bucket is in region eu-west-1"]),
              ({"store.url": at, "aws.access.key.id": "403-InvalidAccessKeyId-"}, 2, ["aws.access.key.id", "set aws.access.key.id to a key that exists"]),

@@ -1,15 +1,18 @@
 //! Flags and commands.
 
 use super::{
+    acls::AclsArgs,
     connectors::ConnectorsArgs,
     dlq::DlqArgs,
     groups::GroupsArgs,
+    health::HealthArgs,
     logs::LogsArgs,
     offsets::OffsetsArgs,
     plugins::PluginsArgs,
     records::{ConsumeArgs, ProduceArgs},
     remote::{Access, ContextArgs},
     schemas::SchemasArgs,
+    support_bundle::SupportBundleArgs,
     tasks::TasksArgs,
     top::TopArgs,
     topics::TopicsArgs,
@@ -19,7 +22,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use std::path::PathBuf;
 
-/// One process: a durable log that Kafka clients talk to, and a Connect worker on it.
+/// A Kafka-compatible broker, a Kafka Connect worker with connectors, and a schema registry in one process
 #[derive(Debug, Parser)]
 #[command(name = "levada", version, arg_required_else_help = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:
@@ -31,9 +34,8 @@ use std::path::PathBuf;
   levada connectors apply orders.json --wait
   levada why orders
 
-Exit codes: 0 fine, 1 failure while running, 2 wrong configuration, 3 environment (address taken, directory not writable, no answer from a node).")]
+Exit codes: 0 success, 1 failure, 2 invalid arguments or configuration, 3 environment (node unreachable, address in use, directory not writable), 4 drift found by `connectors diff`.")]
 pub(super) struct Cli {
-    /// What to do.
     #[command(subcommand)]
     pub command: Command,
 }
@@ -43,52 +45,59 @@ pub(super) struct Cli {
 pub(super) enum Command {
     /// Run the node until SIGTERM or SIGINT
     Serve(ServeArgs),
-    /// List, create, change and steer connectors
+    /// Manage connectors, and keep them in files
     #[command(alias = "connector")]
     Connectors(ConnectorsArgs),
-    /// List tasks and restart single ones
+    /// List and restart tasks
     #[command(alias = "task")]
     Tasks(TasksArgs),
     /// Show, set and reset the offsets of connectors
     #[command(alias = "offset")]
     Offsets(OffsetsArgs),
-    /// List the connector classes of a node, and their configuration keys
+    /// List a node's connectors, transforms, predicates and converters, and their configuration keys
     #[command(alias = "plugin")]
     Plugins(PluginsArgs),
-    /// List, create and change topics
+    /// List, create, alter and delete topics
     #[command(alias = "topic")]
     Topics(TopicsArgs),
     /// Show consumer groups with their lag, and reset their offsets
     #[command(alias = "group")]
     Groups(GroupsArgs),
-    /// List the subjects of the schema registry, and show their schemas
+    /// List, register and delete schemas, and set compatibility levels
     #[command(alias = "schema")]
     Schemas(SchemasArgs),
     /// Write records to a topic
     Produce(ProduceArgs),
-    /// Read records of topics
+    /// Read records from topics
     Consume(ConsumeArgs),
-    /// Show dead letters by error, and send them again
+    /// Inspect dead letter queues, and resend their records
     Dlq(DlqArgs),
-    /// Show what a node has logged about a connector
+    /// Show a connector's log
     Logs(LogsArgs),
-    /// Tell what is wrong with a connector, and what to do
+    /// Diagnose a connector: the cause of its problem, and the fix
     Why(WhyArgs),
-    /// Watch all connectors live, the ill ones first
+    /// Watch throughput, lag and snapshot progress, unhealthy connectors first
     Top(TopArgs),
-    /// Keep addresses and logins of nodes under names
+    /// Check whether a node is ready; exits with 0 if it is, else with 1
+    Health(HealthArgs),
+    /// Collect versions, settings, health, logs and metrics into a zip file, without secrets
+    SupportBundle(SupportBundleArgs),
+    /// Save the addresses and credentials of clusters under names
     Context(ContextArgs),
-    /// Show the nodes of the cluster and what it lacks; drain and remove nodes
+    /// Show the cluster's nodes and unhealthy partitions; drain, remove and recover nodes
     Cluster(Box<ClusterArgs>),
-    /// Show every configuration key with its effective value and where it comes from
+    /// Show every setting with its effective value and its source
     Config(ConfigArgs),
-    /// Check a connector's configuration and what it needs outside, and tell all that is wrong or may be unintended
+    /// Validate a connector file and the external system that it names, without a node
     Doctor(DoctorArgs),
-    /// Say who may log in: add, list and remove users
+    /// Manage users for authentication
     Users(UsersArgs),
-    /// Write the completions of a shell to stdout
+    /// List, add and remove Kafka ACLs
+    #[command(alias = "acl")]
+    Acls(AclsArgs),
+    /// Print a shell completion script
     Completions(CompletionsArgs),
-    /// Load one connector library and say what it is; started by the node itself
+    /// Load and describe one connector library; the node runs this itself
     #[command(hide = true)]
     PluginScan(PluginScanArgs),
 }
@@ -111,12 +120,11 @@ pub(super) struct CompletionsArgs {
   levada users add alice
   echo secret | levada users add bob --password-file -
   levada users add carol --rest operate --set worker.rest.users.file=/etc/levada/rest-users
-  LEVADA_PASSWORD=... levada users list --server kafka.example:9093 --login admin --trust ca.pem
-  levada users rights --context prod
+  LEVADA_PASSWORD=... levada users list --server kafka.example:9093 --user admin --ca-file ca.pem
+  levada users permissions --context prod
 
-Without --server the data directory is used if no node runs on it, else the node's first listener.")]
+Without --server, the command uses the node's first listener, or its data directory if the node is not running.")]
 pub(super) struct UsersArgs {
-    /// What to do.
     #[command(subcommand)]
     pub command: UsersCommand,
 }
@@ -124,14 +132,15 @@ pub(super) struct UsersArgs {
 /// Commands of `levada users`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum UsersCommand {
-    /// Add a user, or give one another password; prints the password where it chose one
+    /// Add a user or change a password; prints the password if it generated one
     Add(UsersAdd),
-    /// Take a user's login away
+    /// Remove a user's credentials
     Remove(UsersRemove),
-    /// List the users of the Kafka listeners and how they can log in
+    /// List the Kafka users and their SCRAM mechanisms
     List(UsersList),
-    /// List Kafka users, ACLs, and REST users with their roles; asks the REST API, and needs the role admin
-    Rights(Access),
+    /// List Kafka users, ACLs, and REST users with their roles; needs the REST role admin
+    #[command(alias = "rights")]
+    Permissions(Access),
 }
 
 /// `levada users add`.
@@ -144,15 +153,14 @@ pub(super) struct UsersAdd {
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
 
-    /// Make a user of the REST API, with this role
+    /// Create a REST API user with this role, instead of a Kafka user
     #[arg(long, value_enum, value_name = "ROLE")]
     pub rest: Option<levada_rest::auth::Role>,
 
-    /// Make a token for `Authorization: Bearer` instead of a password
+    /// Generate a token for `Authorization: Bearer` instead of a password
     #[arg(long, requires = "rest", conflicts_with = "password_file")]
     pub token: bool,
 
-    /// Node.
     #[command(flatten)]
     pub node: NodeAccess,
 }
@@ -163,11 +171,10 @@ pub(super) struct UsersRemove {
     /// Name
     pub name: String,
 
-    /// A user of the REST API
+    /// Remove a REST API user, instead of a Kafka user
     #[arg(long)]
     pub rest: bool,
 
-    /// Node.
     #[command(flatten)]
     pub node: NodeAccess,
 }
@@ -175,7 +182,6 @@ pub(super) struct UsersRemove {
 /// `levada users list`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct UsersList {
-    /// Node.
     #[command(flatten)]
     pub node: NodeAccess,
 }
@@ -183,17 +189,17 @@ pub(super) struct UsersList {
 /// How to reach a broker's metadata.
 #[derive(Args, Clone, Debug)]
 pub(super) struct NodeAccess {
-    /// Address of a node that runs
+    /// Kafka address of a running node
     #[arg(long, value_name = "HOST:PORT")]
     pub server: Option<String>,
 
-    /// User to log in as, by SCRAM-SHA-256; the password is in the variable LEVADA_PASSWORD
-    #[arg(long, value_name = "USER")]
-    pub login: Option<String>,
+    /// User to authenticate as, with SCRAM-SHA-256 and the password in LEVADA_PASSWORD
+    #[arg(long, alias = "login", value_name = "USER")]
+    pub user: Option<String>,
 
-    /// Speak TLS, and trust the certificates in this file [default: as this configuration's node does to others]
-    #[arg(long, value_name = "FILE")]
-    pub trust: Option<PathBuf>,
+    /// Use TLS, and trust the CA certificates in this file [default: the node's own TLS settings]
+    #[arg(long, alias = "trust", value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
 
     /// Configuration.
     #[command(flatten)]
@@ -206,27 +212,27 @@ pub(super) struct PluginScanArgs {
     /// Library
     pub file: PathBuf,
 
-    /// Time after which the process ends by itself
+    /// Time after which the process exits
     #[arg(long, default_value_t = 10_000)]
     pub timeout_ms: u64,
 }
 
-/// Where the configuration comes from. Flags win over LEVADA_* variables, those over the file, the file over defaults.
+/// Where the configuration comes from. In order of precedence: flags, LEVADA_* variables, files, defaults.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Inputs {
-    /// Configuration file: TOML with tables [node], [broker] and [worker], or a *.properties file of Apache Kafka's broker or worker; may be given more than once, later files win [default: ./levada.toml where there is one; variable: LEVADA_CONFIG]
+    /// Configuration file: TOML with tables [node], [broker] and [worker], or a *.properties file of Apache Kafka's broker or worker; repeatable, later files win [default: LEVADA_CONFIG, or ./levada.toml if it exists]
     #[arg(long, value_name = "FILE")]
     pub config: Vec<PathBuf>,
 
-    /// Directory of everything the node keeps [default: ./levada-data]
+    /// Data directory [default: ./levada-data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
 
-    /// Address for Kafka clients [default: 127.0.0.1:9092]
+    /// Listen address for Kafka clients [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
     pub kafka_listen: Option<String>,
 
-    /// Address of the REST API [default: 127.0.0.1:8083]
+    /// Listen address of the REST API [default: 127.0.0.1:8083]
     #[arg(long, value_name = "HOST:PORT")]
     pub rest_listen: Option<String>,
 
@@ -234,15 +240,15 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<String>,
 
-    /// The cluster's join secret, as `levada cluster secret` prints it there; others on this machine can see it here, and not in LEVADA_NODE_JOIN_SECRET
+    /// The cluster's join secret, from `levada cluster secret`; prefer LEVADA_NODE_JOIN_SECRET, which the process list does not show
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     pub join_secret: Option<String>,
 
-    /// Directory with connector libraries; may be given more than once or as a comma-separated list
+    /// Directory with connector libraries; repeatable or comma-separated
     #[arg(long, value_name = "DIR")]
     pub plugin_path: Vec<String>,
 
-    /// Any key, as TABLE.KEY=VALUE or, where only one table has it, KEY=VALUE; may be given more than once
+    /// Any setting, as TABLE.KEY=VALUE, or KEY=VALUE if that is unambiguous; repeatable
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }
@@ -260,7 +266,7 @@ pub(super) struct ServeArgs {
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Show the effective configuration and end
+    /// Print the effective configuration and exit
     #[arg(long)]
     pub print_config: bool,
 }
@@ -278,7 +284,7 @@ pub(super) struct ServeArgs {
 Run it on any node with the node's configuration, or name a node. drain and remove need the join secret, also with --url or a context.")]
 #[command(mut_args(|flag| flag.global(true)))]
 pub(super) struct ClusterArgs {
-    /// What to do; without a command the cluster is shown
+    /// Without a subcommand, the cluster is shown.
     #[command(subcommand)]
     pub command: Option<ClusterCommand>,
 
@@ -290,7 +296,6 @@ pub(super) struct ClusterArgs {
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -300,9 +305,9 @@ pub(super) struct ClusterArgs {
 pub(super) enum ClusterCommand {
     /// Print the join secret of this data directory's node, for nodes on other machines
     Secret,
-    /// Move all partitions of a node to the others, so that it can go
+    /// Move all replicas off a node, so that it can be removed
     Drain(DrainArgs),
-    /// Forget a node that has stopped and holds no partitions
+    /// Remove a stopped node that has no replicas
     Remove(RemoveArgs),
     /// After the majority is permanently lost: make this data directory's stopped node the only node of its cluster
     ///
@@ -314,7 +319,7 @@ pub(super) enum ClusterCommand {
 /// `levada cluster recover`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct RecoverArgs {
-    /// Do not ask
+    /// Skip the confirmation
     #[arg(long)]
     pub yes: bool,
 }
@@ -325,7 +330,7 @@ pub(super) struct DrainArgs {
     /// Id of the node
     pub id: i32,
 
-    /// Let it take partitions again
+    /// Let the node take replicas again
     #[arg(long)]
     pub undo: bool,
 }
@@ -344,11 +349,11 @@ pub(super) struct ConfigArgs {
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Only what is not at its default
+    /// Show only settings that differ from their defaults
     #[arg(long)]
     pub changed: bool,
 
-    /// Form of the output
+    /// Output format
     #[arg(long, short, value_enum, default_value_t)]
     pub output: Output,
 }
@@ -359,24 +364,24 @@ pub(super) struct ConfigArgs {
   levada doctor inventory.json
   levada doctor inventory.json --output json | jq '.findings[]'
 
-It asks the server that the configuration names, and needs no running node.")]
+It connects to the server that the configuration names.")]
 pub(super) struct DoctorArgs {
-    /// File with the configuration in JSON, as it is posted to /connectors
+    /// Connector file: YAML, JSON or properties
     pub file: PathBuf,
 
     /// Configuration of the node, for plugins and config providers.
     #[command(flatten)]
     pub inputs: Inputs,
 
-    /// Form of the output
+    /// Output format
     #[arg(long, short, value_enum, default_value_t)]
     pub output: Output,
 }
 
-/// Forms of output.
+/// Output formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
-    /// Columns for people.
+    /// A table.
     #[default]
     Table,
     /// JSON.

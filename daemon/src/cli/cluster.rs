@@ -1,6 +1,6 @@
-//! `levada cluster`: asks a running node how its cluster is, and has it drain and remove nodes.
+//! `levada cluster`: shows the cluster's status, and drains and removes nodes.
 //!
-//! The status comes from the REST API where one is named. Everything else goes to a Kafka listener, with the join secret as the login.
+//! The status comes from the REST API where one is named. Everything else goes to a Kafka listener, authenticated with the join secret.
 
 use super::{
     CliError,
@@ -20,7 +20,7 @@ use std::{
 };
 
 /// How long a node may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
     let (request, done) = match &arguments.command {
@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
                 format!("node {} takes partitions again", drain.id)
             } else {
                 format!(
-                    "the partitions of node {} move to the others; `levada cluster` shows how far they are",
+                    "the replicas of node {} are moving to other nodes; `levada cluster` shows the progress",
                     drain.id
                 )
             };
@@ -57,7 +57,7 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
             Ok(())
         }
         NodeAnswer::Refused { reason, .. } => Err(CliError::runtime(reason)),
-        _ => Err(CliError::runtime("the node answered with something else")),
+        _ => Err(CliError::runtime("the node sent an unexpected response")),
     }
 }
 
@@ -72,7 +72,7 @@ fn print_secret(arguments: &ClusterArgs) -> Result<(), CliError> {
         Ok(None) => Err(CliError::runtime(format!(
             "{path} has no join secret: start the node once, or name its data directory: levada cluster secret --data-dir DIR"
         ))),
-        Err(cause) => Err(CliError::environment(format!("the join secret in {path} can't be read: {cause}"))),
+        Err(cause) => Err(CliError::environment(format!("the join secret in {path} cannot be read: {cause}"))),
     }
 }
 
@@ -86,7 +86,8 @@ fn target(arguments: &ClusterArgs) -> Result<Target, CliError> {
     let has_address = node.is_some() || inputs.kafka_listen.is_some();
     let has_configuration = inputs.data_dir.is_some() || !inputs.config.is_empty() || !inputs.set.is_empty();
     if has_address || (has_configuration && !access.names_target()) {
-        let trust = access.server.trust.clone().filter(|path| !path.is_empty());
+        let trust = access.server.ca_file.clone().or_else(|| levada_env::process::variable("LEVADA_TRUST"));
+        let trust = trust.filter(|path| !path.is_empty());
         return Ok(Target { bootstrap: node.clone(), trust, ..Target::default() });
     }
     access.target()
@@ -97,7 +98,7 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer
     let address = if target.url.is_some() {
         let status = Rest::new(&target)?.get(&["v1", "cluster", "status"]).await?;
         let status: ClusterStatus = serde_json::from_value(status)
-            .map_err(|cause| CliError::runtime(format!("the cluster's status can't be read: {cause}")))?;
+            .map_err(|cause| CliError::runtime(format!("the cluster's status cannot be read: {cause}")))?;
         if matches!(request, NodeRequest::Status) {
             return Ok(NodeAnswer::Status(Box::new(status)));
         }
@@ -118,8 +119,8 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer
         Endpoint::find(&settings, address.as_deref(), target.trust.as_deref().map(Path::new))?;
     let links = Links::new("levada-cluster", login);
     links.set_tls(tls);
-    let answer = links.ask(&address, request, PATIENCE).await;
-    answer.map_err(|error| CliError::runtime(format!("{error}. Is it running? --node names another one{hint}")))
+    let answer = links.ask(&address, request, TIMEOUT).await;
+    answer.map_err(|error| CliError::runtime(format!("{error}. Is it running? Select another node with --node{hint}")))
 }
 
 fn answer(status: &ClusterStatus) -> Output {
@@ -138,16 +139,16 @@ fn render(status: &ClusterStatus) -> String {
         let (leads, replicas, in_sync) = (node.leads.to_string(), node.replicas.to_string(), node.in_sync.to_string());
         [node.id.to_string(), node.address.clone(), state, role, leads, replicas, in_sync]
     }));
-    // Writing to a String can't fail.
+    // Writing to a String cannot fail.
     let mut text = String::new();
     let _ =
         writeln!(text, "Cluster {}, {} partition(s), {} moving\n", status.cluster_id, status.partitions, status.moving);
     table(&mut text, &rows);
     if !status.lacking.is_empty() {
-        let _ = writeln!(text, "\n{} partition(s) lack something:\n", status.lacking_in_all);
+        let _ = writeln!(text, "\n{} unhealthy partition(s):\n", status.lacking_in_all);
         let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
         let mut rows =
-            vec![["PARTITION", "LACK", "LEADER", "REPLICAS", "IN SYNC", "RECORDS BEHIND"].map(str::to_owned)];
+            vec![["PARTITION", "PROBLEM", "LEADER", "REPLICAS", "IN SYNC", "RECORDS BEHIND"].map(str::to_owned)];
         rows.extend(status.lacking.iter().map(|partition| {
             let name = format!("{}-{}", partition.topic, partition.partition);
             let leader = partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());

@@ -63,7 +63,7 @@ fn render(report: &RecoveryReport) -> String {
         at_risk,
         unknown_topics,
     } = report;
-    // Writing to a String can't fail.
+    // Writing to a String cannot fail.
     let mut text = format!(
         "Node {node_id} becomes the only node of cluster {cluster_id}, and leads all {partitions} partition(s).\n"
     );

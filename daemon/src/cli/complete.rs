@@ -1,6 +1,6 @@
 //! Names that completions offer: those that the node of the typed line, or of the current context, has at this moment.
 //!
-//! A shell waits for the answer, so a node that does not answer at once offers nothing.
+//! A shell waits for the response, so a node that does not respond at once offers nothing.
 
 use super::{
     CliError,
@@ -12,7 +12,7 @@ use levada_wire::messages::ListGroupsRequest;
 use serde_json::Value as Json;
 
 /// Longest wait of the shell.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Names of connectors.
 pub(super) fn connectors() -> Vec<CompletionCandidate> {
@@ -31,7 +31,7 @@ pub(super) fn subjects() -> Vec<CompletionCandidate> {
 
 fn names(path: &[&str], name: fn(&Json) -> Option<&str>) -> Vec<CompletionCandidate> {
     let Ok(rest) = typed(std::env::args()).target().and_then(|target| Rest::new(&target)) else { return Vec::new() };
-    let answer = block_on(async { Ok(time::timeout(PATIENCE, rest.get(path)).await) });
+    let response = block_on(async { Ok(time::timeout(TIMEOUT, rest.get(path)).await) });
     let Ok(Ok(Ok(Json::Array(all)))) = answer else { return Vec::new() };
     all.iter().filter_map(name).map(CompletionCandidate::new).collect()
 }
@@ -47,15 +47,15 @@ pub(super) fn topics() -> Vec<CompletionCandidate> {
 /// Names of groups.
 pub(super) fn groups() -> Vec<CompletionCandidate> {
     kafka(async |kafka| {
-        let answer = kafka.ask(ListGroupsRequest::default()).await?;
-        Ok(answer.groups.into_iter().map(|group| group.group_id).collect())
+        let response = kafka.ask(ListGroupsRequest::default()).await?;
+        Ok(response.groups.into_iter().map(|group| group.group_id).collect())
     })
 }
 
 fn kafka(names: impl AsyncFnOnce(Kafka) -> Result<Vec<String>, CliError>) -> Vec<CompletionCandidate> {
     let Ok(target) = typed(std::env::args()).target() else { return Vec::new() };
     let asked = async { names(Kafka::connect(&target).await?).await };
-    let answer = block_on(async { Ok(time::timeout(PATIENCE, asked).await) });
+    let response = block_on(async { Ok(time::timeout(TIMEOUT, asked).await) });
     let Ok(Ok(Ok(names))) = answer else { return Vec::new() };
     names.into_iter().map(CompletionCandidate::new).collect()
 }
@@ -67,8 +67,8 @@ pub(super) fn typed(words: impl Iterator<Item = String>) -> Access {
     let server = Server {
         url: variable("LEVADA_URL"),
         bootstrap: variable("LEVADA_BOOTSTRAP"),
-        login: variable("LEVADA_LOGIN"),
-        trust: variable("LEVADA_TRUST"),
+        user: variable("LEVADA_USER"),
+        ca_file: variable("LEVADA_CA_FILE"),
         ..Server::default()
     };
     access.server = server;
@@ -81,10 +81,10 @@ pub(super) fn typed(words: impl Iterator<Item = String>) -> Access {
         let Some(value) = value.filter(|value| !value.is_empty()) else { continue };
         match flag {
             "--url" => access.server.url = Some(value),
-            "--bootstrap" | "-b" => access.server.bootstrap = Some(value),
+            "--bootstrap" | "--bootstrap-server" | "-b" => access.server.bootstrap = Some(value),
             "--context" => access.context = Some(value),
-            "--login" => access.server.login = Some(value),
-            "--trust" => access.server.trust = Some(value),
+            "--user" | "--login" => access.server.user = Some(value),
+            "--ca-file" | "--trust" => access.server.ca_file = Some(value),
             _ => {}
         }
     }

@@ -23,15 +23,15 @@ pub(super) fn run(arguments: &CompletionsArgs) -> Result<(), CliError> {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Answers a shell that asks for completions; false when this is no such call.
-pub(super) fn answer() -> Result<bool, CliError> {
+/// Responds to a shell that asks for completions; false when this is no such call.
+pub(super) fn respond() -> Result<bool, CliError> {
     let directory = std::env::current_dir().ok();
     let completed =
         CompleteEnv::with_factory(offered).var(VARIABLE).try_complete(std::env::args_os(), directory.as_deref());
     completed.map_err(|error| CliError::runtime(error.to_string()))
 }
 
-/// The command line without the commands that the node keeps for itself.
+/// The command line without its hidden commands.
 fn offered() -> Command {
     let whole = Cli::command();
     let commands: Vec<Command> = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned().collect();

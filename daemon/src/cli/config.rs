@@ -7,15 +7,16 @@ use super::{
 };
 use crate::config::{ConfigFile, Inputs, Settings, Source, USUAL_FILE, all_keys};
 use levada_env::{Disk, OpenOptions, RealDisk};
+use levada_rest::auth::holds_password;
 use levada_telemetry::secrets::is_secret_key;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::{
     fmt::Write as _,
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, Read},
     path::{Path, PathBuf},
 };
 
-/// Larger files are no configuration.
+/// The size limit of an input file.
 const LARGEST_FILE: u64 = 16 * 1024 * 1024;
 
 pub(super) fn run(arguments: &ConfigArgs) -> Result<(), CliError> {
@@ -53,14 +54,14 @@ pub(super) fn settings(flags: &Flags) -> Result<Settings, CliError> {
     Settings::resolve(&all_keys(), &inputs).map_err(|error| CliError::config(error.to_string()))
 }
 
-/// Java writes its files in ISO 8859-1, people in UTF-8.
+/// Java writes properties files in ISO 8859-1.
 fn config_file(path: &Path) -> io::Result<ConfigFile> {
     let text = match String::from_utf8(read_bytes(path)?) {
         Ok(text) => text,
         Err(other) if path.extension().is_some_and(|extension| extension == "properties") => {
             other.as_bytes().iter().copied().map(char::from).collect()
         }
-        Err(_) => return Err(no_text()),
+        Err(_) => return Err(not_utf8()),
     };
     Ok(ConfigFile { name: path.display().to_string(), text })
 }
@@ -92,10 +93,26 @@ pub(super) fn unreadable(path: &Path, cause: &io::Error) -> CliError {
 }
 
 pub(super) fn read(path: &Path) -> io::Result<String> {
-    String::from_utf8(read_bytes(path)?).map_err(|_| no_text())
+    String::from_utf8(read_bytes(path)?).map_err(|_| not_utf8())
 }
 
-fn no_text() -> io::Error {
+/// As [`read`]; `-` is standard input.
+pub(super) fn read_input(path: &Path) -> io::Result<String> {
+    if path.as_os_str() != "-" {
+        return read(path);
+    }
+    let mut bytes = Vec::new();
+    if io::stdin().lock().take(LARGEST_FILE + 1).read_to_end(&mut bytes)? as u64 > LARGEST_FILE {
+        return Err(too_large());
+    }
+    String::from_utf8(bytes).map_err(|_| not_utf8())
+}
+
+fn too_large() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("it is too large: the limit is {} MiB", LARGEST_FILE >> 20))
+}
+
+fn not_utf8() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "it is not UTF-8")
 }
 
@@ -103,11 +120,24 @@ pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let file = RealDisk::new().open(path, OpenOptions::READ)?;
     let length = file.len()?;
     if length > LARGEST_FILE {
-        return Err(io::Error::new(ErrorKind::InvalidData, "it is too large to be a configuration"));
+        return Err(too_large());
     }
     let mut bytes = vec![0; length as usize];
     file.read_exact_at(&mut bytes, 0)?;
     Ok(bytes)
+}
+
+/// Every setting with its value and source, without secrets (invariant 12).
+pub(crate) fn redacted_settings(settings: &Settings) -> Json {
+    let entries = settings.iter().map(|(table, name, setting)| {
+        let entry = json!({ "value": redacted(name, &setting.value), "source": setting.source.to_string() });
+        (format!("{table}.{name}"), entry)
+    });
+    Json::Object(entries.collect())
+}
+
+fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
+    if is_secret_key(name) && !value.is_empty() || holds_password(name, value) { "[hidden]" } else { value }
 }
 
 /// Writes the configuration to stdout.
@@ -116,9 +146,7 @@ pub(super) fn print(settings: &Settings, output: Output, changed: bool) -> Resul
         .iter()
         .filter(|(_, _, setting)| !changed || setting.source != Source::Default)
         .map(|(table, name, setting)| {
-            let value =
-                if is_secret_key(name) && !setting.value.is_empty() { "[hidden]" } else { setting.value.as_str() };
-            (format!("{table}.{name}"), value, setting.source.to_string())
+            (format!("{table}.{name}"), redacted(name, &setting.value), setting.source.to_string())
         })
         .collect();
     let mut text = String::new();
@@ -135,7 +163,7 @@ pub(super) fn print(settings: &Settings, output: Output, changed: bool) -> Resul
             let keys = widest(|(key, ..)| key.chars().count());
             let values = widest(|(_, value, _)| value.chars().count()).min(60);
             for (key, value, source) in &shown {
-                // Writing to a String can't fail.
+                // Writing to a String cannot fail.
                 let _ = writeln!(text, "{key:keys$}  {value:values$}  {source}");
             }
         }

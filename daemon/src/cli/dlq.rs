@@ -1,4 +1,4 @@
-//! `levada dlq`: dead letters of a sink, by error, and their way back into the topics that they came from.
+//! `levada dlq`: lists a sink's dead letter records by error, and resends them to their original topics.
 
 use super::{
     CliError, complete, config,
@@ -19,7 +19,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::{fmt::Write, path::PathBuf};
 
-/// Time between two looks at how far sending is.
+/// How often the progress of a resend is polled.
 const EVERY: Duration = Duration::from_millis(500);
 /// Characters of an error's whole id.
 const ID_LENGTH: usize = 16;
@@ -29,18 +29,16 @@ const ID_LENGTH: usize = 16;
 #[command(after_help = "Examples:
   levada dlq list orders
   levada dlq show orders --error 3f2a
-  levada dlq send orders --error 3f2a --dry-run
-  levada dlq send orders --all --rate 100
-  levada dlq send orders --all --snapshot
-  levada dlq send orders 0@17 --value-file fixed.json
+  levada dlq resend orders --error 3f2a --dry-run
+  levada dlq resend orders --all --rate 100
+  levada dlq resend orders --all --snapshot
+  levada dlq resend orders 0@17 --value-file fixed.json
 
 Each record is resent at most once. Records that would overwrite newer data are skipped.")]
 pub(super) struct DlqArgs {
-    /// What to do
     #[command(subcommand)]
     pub command: DlqCommand,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -48,31 +46,31 @@ pub(super) struct DlqArgs {
 /// Commands of `levada dlq`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum DlqCommand {
-    /// List a connector's dead letters by error; without a connector, those that have a dead letter queue
+    /// List a connector's dead letter records by error, or all dead letter queues
     List {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: Option<String>,
     },
-    /// Show dead letters, the newest first; `-o json` has traces and headers too
+    /// Show dead letter records, newest first; `-o json` adds traces and headers
     Show {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
-        /// Only those of this error, by its id in `levada dlq list` or the beginning of that id
+        /// Show only records with this error id from `levada dlq list`, or a prefix of it
         #[arg(long, value_name = "ID")]
         error: Option<String>,
-        /// Only those that were sent again, or with `false` those that were not
-        #[arg(long, value_name = "BOOL")]
+        /// Show only records that were, or were not, resent
+        #[arg(long = "resent", alias = "sent", value_name = "BOOL")]
         sent: Option<bool>,
-        /// Most letters
+        /// Maximum number of records
         #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 20)]
         count: u32,
     },
-    /// Write dead letters to their topics again, and wait until it is done
-    #[command(alias = "resend")]
-    Send(SendArgs),
-    /// End sending that is under way
+    /// Resend dead letter records to their original topics, and wait until that is done
+    #[command(alias = "send")]
+    Resend(SendArgs),
+    /// Stop a resend that is in progress
     Stop {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
@@ -80,26 +78,26 @@ pub(super) enum DlqCommand {
     },
 }
 
-/// `levada dlq send`.
+/// `levada dlq resend`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct SendArgs {
     /// Connector
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub connector: String,
 
-    /// Letters, as `levada dlq show` names them
+    /// Records, as `levada dlq show` lists them
     #[arg(value_name = "PARTITION@OFFSET")]
     pub letters: Vec<String>,
 
-    /// All letters
+    /// Resend all records
     #[arg(long, conflicts_with_all = ["letters", "error"])]
     pub all: bool,
 
-    /// All letters of this error, by its id in `levada dlq list` or the beginning of that id
+    /// Resend all records with this error id from `levada dlq list`, or a prefix of it
     #[arg(long, value_name = "ID", conflicts_with = "letters")]
     pub error: Option<String>,
 
-    /// Say what would be sent, and send nothing
+    /// Show what would be resent, and send nothing
     #[arg(long)]
     pub dry_run: bool,
 
@@ -111,23 +109,23 @@ pub(super) struct SendArgs {
     #[arg(long, conflicts_with = "include_superseded")]
     pub snapshot: bool,
 
-    /// Most letters in a second
+    /// Maximum records per second
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
 
-    /// Topic to write to, for all letters [default: the one that each came from]
+    /// Topic to write to [default: each record's original topic]
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
 
-    /// Send the one named letter with this key instead of its own
+    /// Replace the key of the one selected record
     #[arg(long, value_name = "TEXT")]
     pub key: Option<String>,
 
-    /// Send the one named letter with this value instead of its own
+    /// Replace the value of the one selected record
     #[arg(long, value_name = "TEXT")]
     pub value: Option<String>,
 
-    /// Like --value, with all bytes of a file
+    /// Like --value, with the bytes of a file
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     pub value_file: Option<PathBuf>,
 }
@@ -151,10 +149,10 @@ pub(super) fn run(arguments: &DlqArgs) -> Result<(), CliError> {
                 query.extend(sent.as_deref().map(|sent| ("sent", sent)));
                 letters(&rest.call(Method::GET, &path(connector), &query, None).await?)?.print(format)
             }
-            DlqCommand::Send(arguments) => send(&rest, arguments).await?.print(format),
+            DlqCommand::Resend(arguments) => send(&rest, arguments).await?.print(format),
             DlqCommand::Stop { connector } => {
                 rest.call(Method::DELETE, &resend(connector), &[], None).await?;
-                say("sending ends");
+                say("the resend is stopping");
                 Ok(())
             }
         }
@@ -178,7 +176,7 @@ async fn queues(rest: &Rest) -> Result<Output, CliError> {
         table.row([name.into(), topic.into(), Cell::number(unsent.map(|count| count as i64))]);
     }
     if data.is_empty() {
-        say("no connector has a dead letter queue: errors.deadletterqueue.topic.name gives it one");
+        say("no connector has a dead letter queue: set errors.deadletterqueue.topic.name");
     }
     Ok(Output::list(data.into(), "name", &table))
 }
@@ -191,9 +189,9 @@ async fn errors(rest: &Rest, connector: &str) -> Result<Output, CliError> {
     let response = rest.call(Method::GET, &path(connector), &[("limit", "1")], None).await?;
     let DeadLetters { errors, .. } = decode(&response)?;
     if errors.is_empty() {
-        say(&format!("{connector} has no dead letters"));
+        say(&format!("{connector} has no dead letter records"));
     }
-    let mut table = Table::new(["ERROR", "LETTERS", "SENT", "LAST", "STAGE", "MESSAGE"]);
+    let mut table = Table::new(["ERROR", "RECORDS", "RESENT", "LAST", "STAGE", "MESSAGE"]);
     for error in errors {
         table.row([
             error.id.into(),
@@ -225,12 +223,14 @@ fn the_one_beginning_with<'a>(
     match ids.filter(|id| !beginning.is_empty() && id.starts_with(beginning)).collect::<Vec<_>>().as_slice() {
         [] => Err(no_such_error(connector, beginning)),
         [id] => Ok((*id).to_owned()),
-        several => Err(CliError::config(format!("--error {beginning} fits {}: name one", several.join(", ")))),
+        several => Err(CliError::config(format!("--error {beginning} matches {}: choose one", several.join(", ")))),
     }
 }
 
 fn no_such_error(connector: &str, id: &str) -> CliError {
-    CliError::runtime(format!("no dead letter has the error {id:?}; `levada dlq list {connector}` shows the errors"))
+    CliError::runtime(format!(
+        "no dead letter record has the error {id:?}; `levada dlq list {connector}` shows the errors"
+    ))
 }
 
 /// A key or value for the table.
@@ -243,7 +243,7 @@ fn part(part: Option<Part>) -> String {
 }
 
 fn letters(response: &Json) -> Result<Output, CliError> {
-    let mut table = Table::new(["LETTER", "TIME", "ERROR", "SENT", "KEY", "VALUE", "MESSAGE"]);
+    let mut table = Table::new(["RECORD", "TIME", "ERROR", "RESENT", "KEY", "VALUE", "MESSAGE"]);
     let mut names = Vec::new();
     for letter in decode::<DeadLetters>(response)?.letters {
         let name = format!("{}@{}", letter.partition, letter.offset);
@@ -269,7 +269,7 @@ async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Output, CliError> {
     let id = progress.id.clone();
     let mut reported = String::new();
     while !arguments.dry_run && progress.state == "running" && progress.id == id {
-        let now = format!("{} of {} letters are sent", progress.sent, progress.letters);
+        let now = format!("{} of {} records were resent", progress.sent, progress.letters);
         if now != reported {
             say(&now);
             reported = now;
@@ -279,7 +279,7 @@ async fn send(rest: &Rest, arguments: &SendArgs) -> Result<Output, CliError> {
         progress = decode(&response)?;
     }
     if let Some(error) = &progress.error {
-        return Err(CliError::runtime(format!("{error}; {} letters are sent", progress.sent)));
+        return Err(CliError::runtime(format!("{error}; {} records were resent", progress.sent)));
     }
     if let Some(error) = arguments.error.as_ref().filter(|_| progress.state != "stopped" && progress.letters == 0) {
         return Err(no_such_error(&arguments.connector, error));
@@ -312,7 +312,7 @@ async fn resend_body(rest: &Rest, arguments: &SendArgs) -> Result<ResendBody, Cl
     } else {
         let mut letters = arguments.letters.iter().map(|letter| named(letter)).collect::<Result<Vec<_>, _>>()?;
         let Some(first) = letters.first_mut() else {
-            return Err(CliError::config("say what to send: PARTITION@OFFSET of letters, --error ID or --all"));
+            return Err(CliError::config("select the records to resend: PARTITION@OFFSET, --error ID or --all"));
         };
         (first.key, first.value) = (key, value);
         body.letters = Some(letters);
@@ -328,7 +328,9 @@ fn replacements(arguments: &SendArgs) -> Result<(Option<Payload>, Option<Payload
         value = Some(Payload::Binary { base64: BASE64_STANDARD.encode(bytes) });
     }
     if (key.is_some() || value.is_some()) && arguments.letters.len() != 1 {
-        return Err(CliError::config("--key, --value and --value-file mend one letter: name it by PARTITION@OFFSET"));
+        return Err(CliError::config(
+            "--key, --value and --value-file apply to one record: select it by PARTITION@OFFSET",
+        ));
     }
     Ok((key, value))
 }
@@ -336,24 +338,24 @@ fn replacements(arguments: &SendArgs) -> Result<(Option<Payload>, Option<Payload
 fn summary(resend: &Resend, response: Json, dry_run: bool) -> Output {
     let Resend { sent, letters, topics, .. } = resend;
     let mut text = if dry_run {
-        format!("{sent} of {letters} letters would be sent; nothing is sent\n")
+        format!("{sent} of {letters} records would be resent (--dry-run)\n")
     } else {
-        format!("{sent} of {letters} letters are sent\n")
+        format!("{sent} of {letters} records were resent\n")
     };
     for (count, why) in [
-        (resend.already_sent, "were sent before and are left out"),
+        (resend.already_sent, "skipped, because they were resent before"),
         (
             resend.superseded,
             "skipped, because a later record has, or may have had, the same key: --include-superseded overwrites it",
         ),
-        (resend.without_origin, "do not say which topic they came from: --topic names one"),
+        (resend.without_origin, "skipped, because their original topic is unknown: set one with --topic"),
     ] {
         if count > 0 {
-            // Writing to a String can't fail.
+            // Writing to a String cannot fail.
             let _ = writeln!(text, "{count} {why}");
         }
     }
-    let mut table = Table::new(["TOPIC", "LETTERS"]);
+    let mut table = Table::new(["TOPIC", "RECORDS"]);
     for (topic, letters) in topics {
         table.row([topic.as_str().into(), letters.to_string().into()]);
     }
@@ -397,8 +399,8 @@ mod tests {
             json!({"letters": 4, "sent": 3, "already_sent": 1, "without_origin": 0, "topics": {"orders": 3}});
         let text = summary(&decode(&response).unwrap(), response, true).text;
         assert!(
-            text.starts_with("3 of 4 letters would be sent")
-                && text.contains("1 were sent before")
+            text.starts_with("3 of 4 records would be resent")
+                && text.contains("1 skipped, because they were resent")
                 && text.contains("orders  3"),
             "{text}"
         );

@@ -1,11 +1,9 @@
-//! `levada doctor`: everything that a check of a connector's configuration finds, errors and what may be unintended.
+//! `levada doctor`: validates a connector file without a node, and prints errors and warnings.
 
 use super::{
     CliError,
     args::{DoctorArgs, Output},
-    config,
-    connectors::parse_file,
-    output,
+    config, connector_files, output,
 };
 use crate::node::{Doctor, NodeError};
 use levada_env::Env;
@@ -16,9 +14,7 @@ use std::fmt::Write as _;
 
 pub(super) fn run(arguments: &DoctorArgs) -> Result<(), CliError> {
     let settings = config::settings(&arguments.inputs)?;
-    let given = config::read(&arguments.file).map_err(|cause| config::unreadable(&arguments.file, &cause))?;
-    let given =
-        parse_file(&given).map_err(|reason| CliError::config(format!("{}: {reason}", arguments.file.display())))?;
+    let given = connector_files::load_one(&arguments.file)?.config;
     let env = Env::real();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
@@ -47,11 +43,11 @@ fn print(found: &FindingList, output: Output) -> Result<(), CliError> {
         Output::Table => {
             for finding in &found.findings {
                 let key = finding.key.as_deref().unwrap_or("-");
-                // Writing to a String can't fail.
+                // Writing to a String cannot fail.
                 let _ = writeln!(text, "{:7}  {key}  {}", finding.severity, finding.message);
             }
             if text.is_empty() {
-                text.push_str("nothing to mend\n");
+                text.push_str("no findings\n");
             }
         }
     }

@@ -21,7 +21,7 @@ impl Endpoint {
     pub(super) fn find(settings: &Settings, given: Option<&str>, trusted: Option<&Path>) -> Result<Self, CliError> {
         let failed = |error| match error {
             NodeError::Config(text) => {
-                CliError::config(format!("{text}\nGive the node's own configuration, or --trust FILE"))
+                CliError::config(format!("{text}\nGive the node's own configuration, or --ca-file FILE"))
             }
             NodeError::Environment(text) => CliError::environment(text),
         };

@@ -13,7 +13,7 @@ use levada_rest::v1::{ConnectorLogs, LogLine};
 use reqwest::Method;
 use serde_json::Value as Json;
 
-/// Time between two questions for new lines.
+/// How often `--follow` polls.
 const EVERY: Duration = Duration::from_secs(1);
 /// Levels, the worst first.
 const LEVELS: [&str; 5] = ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
@@ -28,19 +28,18 @@ pub(super) struct LogsArgs {
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub connector: String,
 
-    /// Go on with new lines until Ctrl-C
+    /// Print new lines until Ctrl-C
     #[arg(long, short)]
     pub follow: bool,
 
-    /// Number of old lines
+    /// Number of recent lines to show
     #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 100)]
     pub lines: u64,
 
-    /// Only lines as bad as this or worse: error, warn, info, debug or trace
+    /// Minimum level: error, warn, info, debug or trace
     #[arg(long, value_name = "LEVEL", value_parser = level)]
     pub level: Option<usize>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }

@@ -1,5 +1,4 @@
-//! The command line. stdout is data, stderr is talk; exit codes: 0 fine, 1 a failure while running, 2 a wrong
-//! configuration or command line, 3 the environment (address taken, directory not writable).
+//! The command line. Data goes to standard output and messages to standard error; [`CliError`] has the exit codes.
 
 mod acls;
 mod args;
@@ -8,31 +7,38 @@ mod cluster_recover;
 mod complete;
 mod completions;
 mod config;
+pub(crate) mod connector_files;
 mod connectors;
 mod dlq;
 mod doctor;
 mod endpoint;
 mod groups;
+mod health;
 mod logs;
 mod offsets;
 mod output;
 mod plugin_scan;
 mod plugins;
 mod records;
+#[cfg(test)]
+mod reference;
 mod reload;
 mod remote;
 mod renamed_loggers;
 mod schemas;
 mod serve;
+mod support_bundle;
 mod tasks;
 mod top;
 mod topics;
 mod users;
 mod why;
 
+pub(crate) use config::redacted_settings;
+
 use args::{Cli, Command};
 use clap::Parser;
-use std::{ffi::OsString, io::Write, process::ExitCode};
+use std::{ffi::OsString, io::Write, path::Path, process::ExitCode};
 
 /// Why a command failed: one line for each cause, and the exit code.
 #[derive(Debug)]
@@ -47,34 +53,49 @@ impl CliError {
         Self { code: 1, message: message.into() }
     }
 
-    /// A wrong configuration.
+    /// An invalid configuration or command line.
     pub fn config(message: impl Into<String>) -> Self {
         Self { code: 2, message: message.into() }
     }
 
-    /// Something outside of the process.
+    /// A failure outside the process, such as an unreachable node.
     pub(crate) fn environment(message: impl Into<String>) -> Self {
         Self { code: 3, message: message.into() }
     }
 
-    /// Tells people, and gives the exit code.
-    fn told(self) -> u8 {
+    /// `connectors diff` found a difference.
+    fn drift(message: impl Into<String>) -> Self {
+        Self { code: 4, message: message.into() }
+    }
+
+    fn unwritable(path: &Path, cause: &dyn std::fmt::Display) -> Self {
+        Self::environment(format!("{} could not be written: {cause}", path.display()))
+    }
+
+    /// Prints the message, and returns the exit code.
+    fn report(self) -> u8 {
         output::say(&self.message);
         self.code
     }
 }
 
-/// Runs the command line and gives the process's exit code.
+impl From<connector_files::LoadError> for CliError {
+    fn from(error: connector_files::LoadError) -> Self {
+        Self::config(error.to_string())
+    }
+}
+
+/// Runs the command line and returns the process's exit code.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    match completions::answer() {
+    match completions::respond() {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
-        Err(error) => return ExitCode::from(error.told()),
+        Err(error) => return ExitCode::from(error.report()),
     }
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version are answers, the rest are mistakes; clap knows where each is printed.
+            // clap reports --help and --version as errors, too.
             let code = if error.use_stderr() { 2 } else { 0 };
             let _ = error.print();
             return ExitCode::from(code);
@@ -99,6 +120,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Logs(arguments) => logs::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),
+        Command::Health(arguments) => health::run(&arguments),
+        Command::Acls(arguments) => acls::run(&arguments),
+        Command::SupportBundle(arguments) => support_bundle::run(&arguments),
         Command::Context(arguments) => remote::run_context(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
@@ -107,7 +131,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Users(arguments) => users::run(&arguments),
         Command::PluginScan(arguments) => plugin_scan::run(&arguments),
     };
-    let code = outcome.err().map_or(0, CliError::told);
+    let code = outcome.err().map_or(0, CliError::report);
     if served {
         let _ = std::io::stdout().flush();
         // What hangs in plugin code must not hold up the end of the process (invariant 10): a library that hangs while

@@ -1,4 +1,4 @@
-//! `levada offsets`: how far a connector has come, and from where it goes on.
+//! `levada offsets`: shows, sets and resets a connector's offsets.
 
 use super::{
     CliError, complete, config,
@@ -10,10 +10,7 @@ use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
-use std::{
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 /// `levada offsets`.
 #[derive(Args, Clone, Debug)]
@@ -23,13 +20,11 @@ use std::{
   levada offsets show files -o json | jq '.offsets[0].offset.position = 0' | levada offsets set files -f - --stop
   levada offsets reset orders --stop
 
-Offsets change only while the connector is stopped: --stop does that, and starts the connector again afterwards.")]
+Offsets can be changed only while the connector is stopped. --stop stops it, and restores its state afterwards.")]
 pub(super) struct OffsetsArgs {
-    /// What to do
     #[command(subcommand)]
     pub command: OffsetsCommand,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -44,7 +39,7 @@ pub(super) enum OffsetsCommand {
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
     },
-    /// Have a connector go on elsewhere
+    /// Set the offsets from which a connector resumes
     Set {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
@@ -55,25 +50,22 @@ pub(super) enum OffsetsCommand {
         /// File with offsets in the JSON form of `levada offsets show -o json`, for sources too; `-` is standard input
         #[arg(long, short, value_name = "FILE", conflicts_with = "offsets")]
         file: Option<PathBuf>,
-        /// How to go about a connector that runs.
         #[command(flatten)]
         stopping: Stopping,
     },
-    /// Forget all offsets: the connector begins anew
+    /// Delete all offsets, so that the connector starts from the beginning
     Reset {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
-        /// How to go about a connector that runs.
         #[command(flatten)]
         stopping: Stopping,
     },
 }
 
-/// How to go about a connector that runs.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Stopping {
-    /// Stop the connector for it, and start it again where it ran
+    /// Stop the connector first, and restore its state afterwards
     #[arg(long)]
     pub stop: bool,
 
@@ -146,15 +138,8 @@ fn of_sink(offsets: &[String]) -> Result<Json, CliError> {
 }
 
 fn read(path: &Path) -> Result<Json, CliError> {
-    let text = if path.as_os_str() == "-" {
-        let mut text = String::new();
-        io::stdin().lock().read_to_string(&mut text).map(|_| text)
-    } else {
-        config::read(path)
-    };
-    let text = text.map_err(|cause| config::unreadable(path, &cause))?;
-    serde_json::from_str(&text)
-        .map_err(|cause| CliError::config(format!("{}: this is no JSON: {cause}", path.display())))
+    let text = config::read_input(path).map_err(|cause| config::unreadable(path, &cause))?;
+    serde_json::from_str(&text).map_err(|cause| CliError::config(format!("{}: invalid JSON: {cause}", path.display())))
 }
 
 /// Changes offsets, or resets all where there are none given.
@@ -176,14 +161,17 @@ async fn change(rest: &Rest, connector: &str, offsets: Option<&Json>, stopping: 
     };
     let changed = changed.map_err(|failure| {
         let error = CliError::from(failure);
-        let hint =
-            if before == "STOPPED" || stops { "" } else { "\n--stop stops the connector for it, and starts it again" };
+        let hint = if before == "STOPPED" || stops {
+            ""
+        } else {
+            "\n--stop stops the connector first, and restores its state afterwards"
+        };
         CliError { message: format!("{}{hint}", error.message), ..error }
     })?;
     say(changed["message"].as_str().unwrap_or("the offsets are changed"));
     again?;
     if stops {
-        say(&format!("{connector} goes on"));
+        say(&format!("{connector} is back in its previous state"));
     }
     Ok(())
 }

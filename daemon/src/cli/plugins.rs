@@ -2,7 +2,7 @@
 
 use super::{
     CliError, complete,
-    output::{Cell, Output, Table, Tone, say},
+    output::{Cell, Format, Output, Table, Tone, say},
     remote::{Access, Rest, block_on, decode},
 };
 use clap::{Args, Subcommand};
@@ -10,18 +10,19 @@ use clap_complete::ArgValueCandidates;
 use levada_rest::v1::PluginCatalog;
 use reqwest::Method;
 
+const TYPES: [&str; 6] = ["source", "sink", "transform", "predicate", "converter", "header_converter"];
+
 /// `levada plugins`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   levada plugins
-  levada plugins list --all
+  levada plugins list --type transform
   levada plugins get file-source")]
 pub(super) struct PluginsArgs {
-    /// What to do; without a command the connector classes are listed
+    /// Without a subcommand, connectors, transforms and predicates are listed.
     #[command(subcommand)]
     pub command: Option<PluginsCommand>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -29,11 +30,14 @@ pub(super) struct PluginsArgs {
 /// Commands of `levada plugins`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum PluginsCommand {
-    /// List connector classes
+    /// List plugins; `-o json`, `yaml` and `name` list only connectors, unless --all or --type is given
     List {
-        /// Converters, transforms and predicates too
+        /// List every type of plugin, including converters
         #[arg(long)]
         all: bool,
+        /// List only plugins of these types; repeatable or comma-separated
+        #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', conflicts_with = "all", value_parser = TYPES)]
+        types: Vec<String>,
     },
     /// Show the configuration keys of a plugin
     #[command(alias = "describe")]
@@ -47,19 +51,27 @@ pub(super) enum PluginsCommand {
 /// Runs `levada plugins`.
 pub(super) fn run(arguments: &PluginsArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
-    let answer = block_on(async {
+    let response = block_on(async {
         match &arguments.command {
             Some(PluginsCommand::Get { plugin }) => keys(&rest, plugin).await,
-            Some(PluginsCommand::List { all }) => list(&rest, *all).await,
-            None => list(&rest, false).await,
+            Some(PluginsCommand::List { all: true, .. }) => list(&rest, None).await,
+            Some(PluginsCommand::List { types, .. }) if !types.is_empty() => {
+                list(&rest, Some(&types.iter().map(String::as_str).collect::<Vec<_>>())).await
+            }
+            _ if arguments.access.output == Format::Table => list(&rest, Some(&TYPES[..4])).await,
+            // Scripts take these entries for connector classes.
+            _ => list(&rest, Some(&TYPES[..2])).await,
         }
     })?;
-    answer.print(arguments.access.output)
+    response.print(arguments.access.output)
 }
 
-async fn list(rest: &Rest, all: bool) -> Result<Output, CliError> {
-    let only = if all { "false" } else { "true" };
-    let data = rest.call(Method::GET, &["connector-plugins"], &[("connectorsOnly", only)], None).await?;
+async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
+    let mut data = rest.call(Method::GET, &["connector-plugins"], &[("connectorsOnly", "false")], None).await?;
+    if let (Some(types), Some(plugins)) = (types, data.as_array_mut()) {
+        let connect_name = |name| if name == "transform" { "transformation" } else { name };
+        plugins.retain(|plugin| types.iter().any(|name| plugin["type"] == connect_name(*name)));
+    }
     let origins = match rest.get(&["v1", "plugins"]).await {
         Err(failure) if failure.is_not_found() => PluginCatalog::default(),
         response => decode(&response?)?,
@@ -77,14 +89,14 @@ async fn list(rest: &Rest, all: bool) -> Result<Output, CliError> {
         ]);
     }
     for library in &origins.refused {
-        say(&format!("{} gave no plugin: {}", library.path, library.reason));
+        say(&format!("{} was not loaded: {}", library.path, library.reason));
     }
     Ok(Output::list(data, "class", &table))
 }
 
 async fn keys(rest: &Rest, plugin: &str) -> Result<Output, CliError> {
     let data = rest.get(&["connector-plugins", plugin, "config"]).await?;
-    let mut table = Table::new(["KEY", "TYPE", "DEFAULT", "WHAT FOR"]);
+    let mut table = Table::new(["KEY", "TYPE", "DEFAULT", "DESCRIPTION"]);
     for key in data.as_array().into_iter().flatten() {
         let field = |name: &str| key[name].as_str().unwrap_or_default();
         let default = match (key["required"].as_bool(), key["default_value"].as_str()) {

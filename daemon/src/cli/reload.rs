@@ -1,10 +1,10 @@
-//! What a running node takes over from its configuration when it gets SIGHUP.
+//! Reloads a running node's configuration on SIGHUP.
 
 use super::{args::Inputs as Flags, config};
 use crate::config::{Settings, keys};
 use levada_telemetry::{LogControl, log::ROOT};
 
-/// Reads the configuration anew, from the same places as at the start.
+/// Reads the configuration again, from the same places as at the start.
 pub(super) struct Reloader<'a> {
     flags: &'a Flags,
     settings: Settings,
@@ -17,12 +17,12 @@ impl<'a> Reloader<'a> {
         Self { flags, settings, logs }
     }
 
-    /// Takes over `node.log.level`, and names the other keys that have changed. A wrong configuration changes nothing.
+    /// Applies `node.log.level`, and names the other keys that have changed. A wrong configuration changes nothing.
     pub(super) fn reload(&mut self) {
         let new = match config::settings(self.flags) {
             Ok(new) => new,
             Err(error) => {
-                tracing::error!("SIGHUP: the configuration is wrong, nothing has been taken over: {}", error.message);
+                tracing::error!("SIGHUP: the configuration is invalid, so nothing was reloaded: {}", error.message);
                 return;
             }
         };

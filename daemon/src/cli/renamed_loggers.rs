@@ -18,6 +18,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_connect::herder::health_monitor", "levada_daemon::connect::herder::health_watch"),
     ("levada_connect::task::startup", "levada_daemon::connect::task::begin"),
     ("levada_connector_kit", "levada_formats"),
+    ("levada_connector_kit::jdbc::query::monitor", "levada_connector_postgres::query::monitor"),
     ("levada_connector_postgres::cdc", "levada_connector_postgres::reading"),
     ("levada_connector_postgres::cdc::server::inspect", "levada_connector_postgres::reading::server::survey"),
     ("levada_connector_postgres::cdc::shell::context", "levada_connector_postgres::reading::shell::surroundings"),

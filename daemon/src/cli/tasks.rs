@@ -19,11 +19,10 @@ use std::fmt::Write;
   levada tasks get orders 0
   levada tasks restart orders 0")]
 pub(super) struct TasksArgs {
-    /// What to do; without a command all tasks are listed
+    /// Without a subcommand, all tasks are listed.
     #[command(subcommand)]
     pub command: Option<TasksCommand>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -37,13 +36,13 @@ pub(super) enum TasksCommand {
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: Option<String>,
     },
-    /// Show a task's state, configuration and, where it has failed, the whole trace
+    /// Show a task's state, configuration and, if it has failed, its trace
     #[command(alias = "describe")]
     Get {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
-        /// Number of the task
+        /// Task number
         task: u32,
     },
     /// Restart one task
@@ -51,7 +50,7 @@ pub(super) enum TasksCommand {
         /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         connector: String,
-        /// Number of the task
+        /// Task number
         task: u32,
     },
 }
@@ -68,7 +67,7 @@ pub(super) fn run(arguments: &TasksArgs) -> Result<(), CliError> {
             Some(TasksCommand::Restart { connector, task }) => {
                 let number = task.to_string();
                 rest.call(Method::POST, &["connectors", connector, "tasks", &number, "restart"], &[], None).await?;
-                say(&format!("task {task} of {connector} restarts"));
+                say(&format!("task {task} of {connector} is restarting"));
                 Ok(())
             }
         }
@@ -120,7 +119,7 @@ async fn get(rest: &Rest, connector: &str, task: u32) -> Result<Output, CliError
     if let Some(trace) = data["trace"].as_str() {
         text.push('\n');
         for line in trace.lines() {
-            // Writing to a String can't fail.
+            // Writing to a String cannot fail.
             let _ = writeln!(text, "{}", clean(&line.replace('\t', "    ")));
         }
     }

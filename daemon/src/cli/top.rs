@@ -1,4 +1,4 @@
-//! `levada top`: all connectors live, the ill ones first, with records per second and lag.
+//! `levada top`: a live view of throughput, lag and snapshot progress, unhealthy connectors first.
 
 use super::{
     CliError,
@@ -15,24 +15,23 @@ use std::{fmt::Write, io::IsTerminal};
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   levada top
-  levada top --every 10 --rows 50
+  levada top --interval 10 --rows 50
   levada top -o json | jq '.[] | select(.lag > 1000)'
 
-It goes on until Ctrl-C. Where nobody looks, in a pipe for example, it ends after one picture.")]
+At a terminal it refreshes until Ctrl-C; otherwise it prints once.")]
 pub(super) struct TopArgs {
-    /// Seconds between two pictures
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    pub every: u64,
+    /// Refresh interval
+    #[arg(long, alias = "every", value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    pub interval: u64,
 
-    /// Most connectors in a picture
+    /// Maximum number of connectors on the screen
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     pub rows: usize,
 
-    /// Number of pictures
+    /// Exit after this many refreshes
     #[arg(long, short = 'n', value_name = "COUNT")]
     pub count: Option<u64>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -46,25 +45,25 @@ pub(super) fn run(arguments: &TopArgs) -> Result<(), CliError> {
     let rows = if watched { arguments.rows } else { usize::MAX };
     block_on(async {
         for number in 1..=count {
-            let answer = picture(overview(&rest).await?, rows);
+            let response = screen(overview(&rest).await?, rows);
             if watched {
-                if !redraw(&answer.text)? {
+                if !redraw(&response.text)? {
                     break;
                 }
             } else {
-                answer.print(format)?;
+                response.print(format)?;
             }
             if number < count {
-                time::sleep(Duration::from_secs(arguments.every)).await;
+                time::sleep(Duration::from_secs(arguments.interval)).await;
             }
         }
         Ok(())
     })
 }
 
-fn picture(mut all: Vec<Overview>, rows: usize) -> Output {
+fn screen(mut all: Vec<Overview>, rows: usize) -> Output {
     all.sort_by(|a, b| (rank(&a.health), &a.name).cmp(&(rank(&b.health), &b.name)));
-    let mut table = Table::new(["NAME", "HEALTH", "TASKS", "RECORDS/S", "LAG", "CAUSE"]);
+    let mut table = Table::new(["NAME", "HEALTH", "TASKS", "RECORDS/S", "LAG", "DETAIL"]);
     for one in all.iter().take(rows) {
         table.row([
             one.name.as_str().into(),
@@ -72,7 +71,7 @@ fn picture(mut all: Vec<Overview>, rows: usize) -> Output {
             format!("{}/{}", one.running(), one.tasks.len()).into(),
             Cell::number(one.records_per_second.map(|rate| rate.round() as i64)),
             Cell::number(one.lag),
-            one.causes.first().cloned().unwrap_or_default().into(),
+            one.detail().into(),
         ]);
     }
     let well = all.iter().filter(|one| one.health == "HEALTHY").count();
@@ -81,7 +80,7 @@ fn picture(mut all: Vec<Overview>, rows: usize) -> Output {
     let head = tone.paint(&format!("{well} of {} connectors are healthy", all.len()), painted());
     let mut text = format!("{head}, {rate:.0} records/s\n\n{}", table.render(painted()));
     if all.len() > rows {
-        // Writing to a String can't fail.
+        // Writing to a String cannot fail.
         let _ = writeln!(text, "and {} more (--rows)", all.len() - rows);
     }
     Output { data: json!(all), names: all.into_iter().map(|one| one.name).collect(), text }
@@ -104,16 +103,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ill_ones_come_first() {
+    fn unhealthy_connectors_come_first() {
         let one = |name: &str, health: &str, rate: f64| Overview {
             name: name.into(),
             health: health.into(),
             records_per_second: Some(rate),
             ..Overview::default()
         };
-        let answer = picture(vec![one("a", "HEALTHY", 10.4), one("b", "FAILED", 0.0), one("c", "PAUSED", 1.0)], 2);
-        assert_eq!(answer.names, ["b", "a", "c"]);
-        assert!(answer.text.starts_with("1 of 3 connectors are healthy, 11 records/s"), "{}", answer.text);
-        assert!(answer.text.ends_with("and 1 more (--rows)\n"), "{}", answer.text);
+        let response = screen(vec![one("a", "HEALTHY", 10.4), one("b", "FAILED", 0.0), one("c", "PAUSED", 1.0)], 2);
+        assert_eq!(response.names, ["b", "a", "c"]);
+        assert!(response.text.starts_with("1 of 3 connectors are healthy, 11 records/s"), "{}", response.text);
+        assert!(response.text.ends_with("and 1 more (--rows)\n"), "{}", response.text);
     }
 }

@@ -1,5 +1,5 @@
-//! `levada users`: who may log in. Kafka users are in the broker's metadata: of a node that runs they are changed over its listener, of one
-//! that does not run in its data directory. Users of the REST interface are in `rest.users.file`.
+//! `levada users`: Kafka users are in the broker's metadata, which is changed through a running node's listener, or else
+//! in its data directory. REST users are in `rest.users.file`.
 
 use super::{
     CliError,
@@ -34,7 +34,7 @@ use std::{
 
 /// As Kafka's tools choose.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const LARGEST_FILE: u64 = 1 << 20;
 
 pub(super) fn run(arguments: &UsersArgs) -> Result<(), CliError> {
@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &UsersArgs) -> Result<(), CliError> {
             UsersCommand::Add(add) => self::add(add).await,
             UsersCommand::Remove(remove) => self::remove(remove).await,
             UsersCommand::List(list) => self::list(list).await,
-            UsersCommand::Rights(access) => super::acls::run(access).await,
+            UsersCommand::Permissions(access) => super::acls::permissions(access).await,
         }
     })
 }
@@ -116,7 +116,7 @@ async fn list(list: &UsersList) -> Result<(), CliError> {
     access.close().await;
     let mut text = String::new();
     for (name, mechanism) in users? {
-        // Writing to a String can't fail.
+        // Writing to a String cannot fail.
         let _ = writeln!(text, "{}  {}", clean(&name), mechanism.name());
     }
     say(&text)
@@ -133,12 +133,12 @@ fn say(text: &str) -> Result<(), CliError> {
 fn change_rest_user(settings: &Settings, name: &str, line: Option<&str>) -> Result<(), CliError> {
     let Some(path) = settings.get(keys::worker::REST_USERS_FILE).map(PathBuf::from) else {
         return Err(CliError::config(
-            "worker.rest.users.file is not set: name the file for users of the REST interface, here and for `levada serve`",
+            "worker.rest.users.file is not set: set it to the file of REST users, here and for `levada serve`",
         ));
     };
     if line.is_some() && !is_name(name) {
         return Err(CliError::config(
-            "a user's name must not be empty, begin with #, or have a colon, a control character, or a blank at an end",
+            "a user's name must not be empty, begin with #, contain a colon or control character, or begin or end with a space",
         ));
     }
     // A bare name has no directory that could be synced.
@@ -185,13 +185,13 @@ impl Access {
         {
             return Ok(Self { transport: broker.transport("levada-users"), broker: Some(broker) });
         }
-        let Endpoint { address, tls } = Endpoint::find(settings, node.server.as_deref(), node.trust.as_deref())?;
-        let login = match &node.login {
+        let Endpoint { address, tls } = Endpoint::find(settings, node.server.as_deref(), node.ca_file.as_deref())?;
+        let login = match &node.user {
             // Who may read the data directory may change its users.
             None => own_login(settings),
             Some(user) => {
                 let password = std::env::var("LEVADA_PASSWORD")
-                    .map_err(|_| CliError::config("--login needs the password in the variable LEVADA_PASSWORD"))?;
+                    .map_err(|_| CliError::config("--user needs the password in LEVADA_PASSWORD"))?;
                 let mechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
                 Some(SaslCredentials { mechanism, user: user.clone(), password })
             }
@@ -202,18 +202,18 @@ impl Access {
     }
 
     async fn ask<R: TypedRequest>(&self, request: R) -> Result<R::Response, CliError> {
-        let answer = call(&*self.transport, request, PATIENCE).await;
-        answer.map_err(|error| {
-            CliError::runtime(format!("{error}. --server, --login and --trust say how to reach a node that runs"))
+        let response = call(&*self.transport, request, TIMEOUT).await;
+        response.map_err(|error| {
+            CliError::runtime(format!("{error}. Connect to a running node with --server, --user and --ca-file"))
         })
     }
 
     async fn alter(&self, request: AlterUserScramCredentialsRequest) -> Result<(), CliError> {
-        let answer = self.ask(request).await?;
-        match answer.results.into_iter().find(|result| result.error_code != 0) {
-            Some(refused) => {
-                let reason = refused.error_message.unwrap_or_else(|| format!("error {}", refused.error_code));
-                Err(CliError::config(format!("user {}: {reason}", refused.user)))
+        let response = self.ask(request).await?;
+        match response.results.into_iter().find(|result| result.error_code != 0) {
+            Some(rejected) => {
+                let reason = rejected.error_message.unwrap_or_else(|| format!("error {}", rejected.error_code));
+                Err(CliError::config(format!("user {}: {reason}", rejected.user)))
             }
             None => Ok(()),
         }
@@ -230,14 +230,14 @@ impl Access {
     }
 
     async fn users(&self) -> Result<Vec<(String, ScramMechanism)>, CliError> {
-        let answer = self.ask(DescribeUserScramCredentialsRequest { users: None }).await?;
-        if answer.error_code != 0 {
+        let response = self.ask(DescribeUserScramCredentialsRequest { users: None }).await?;
+        if response.error_code != 0 {
             return Err(CliError::runtime(
-                answer.error_message.unwrap_or_else(|| format!("error {}", answer.error_code)),
+                response.error_message.unwrap_or_else(|| format!("error {}", response.error_code)),
             ));
         }
         let mut users = Vec::new();
-        for user in answer.results {
+        for user in response.results {
             let mechanisms = user.credential_infos.iter().filter_map(|info| ScramMechanism::from_code(info.mechanism));
             users.extend(mechanisms.map(|mechanism| (user.user.clone(), mechanism)));
         }
@@ -251,7 +251,7 @@ impl Access {
     }
 }
 
-/// The login of the node whose data directory this is.
+/// The credentials of the node whose data directory this is.
 fn own_login(settings: &Settings) -> Option<SaslCredentials> {
     let log_dir = Path::new(settings.get(keys::node::DATA_DIR)).join("log");
     let secret = JoinSecret::read(&Env::real(), &log_dir).ok()??;

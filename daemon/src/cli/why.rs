@@ -19,11 +19,10 @@ use std::fmt::Write;
   levada why
   levada why orders")]
 pub(super) struct WhyArgs {
-    /// Connector; without one, all that are not well
+    /// Connector [default: all unhealthy connectors]
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub name: Option<String>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -48,7 +47,8 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
         let mut all = Vec::new();
         let connectors = overview(&rest).await?;
         let count = connectors.len();
-        for found in connectors.into_iter().filter(|found| is_ill(&found.health) || found.unsent_note().is_some()) {
+        for found in connectors.into_iter().filter(|found| is_unhealthy(&found.health) || found.unsent_note().is_some())
+        {
             all.push(diagnose(&rest, found).await);
         }
         let mut text: Vec<String> = all.iter().map(|one| one.text(painted())).collect();
@@ -66,12 +66,12 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
     Output { data, names, text }.print(arguments.access.output)
 }
 
-fn is_ill(health: &str) -> bool {
+fn is_unhealthy(health: &str) -> bool {
     matches!(health, "FAILED" | "STALLED" | "DEGRADED")
 }
 
 async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
-    // Asks the servers that the configuration names, too. Where that can't be done, the causes alone must do.
+    // Asks the servers that the configuration names, too. Where that cannot be done, the causes alone must do.
     let response = match found.health.as_str() {
         "PAUSED" => None,
         _ => rest.get(&["v1", "connectors", &found.name, "findings"]).await.ok(),
@@ -95,20 +95,20 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
     let mut steps = Vec::new();
     match found.health.as_str() {
         "PAUSED" | "STOPPED" => {
-            steps.push(format!("Somebody has asked for this. Have it run again: levada connectors resume {name}"));
+            steps.push(format!("This state was requested. To resume it: levada connectors resume {name}"));
         }
-        "STARTING" => steps.push(format!("Wait a little. If it stays so, look at its log: levada logs {name}")),
+        "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
         "HEALTHY" => {}
         _ => {
             if wrong_config {
-                steps.push(format!("Mend the configuration: levada connectors config {name} --set KEY=VALUE"));
+                steps.push(format!("Fix the configuration: levada connectors config {name} --set KEY=VALUE"));
             } else {
-                steps.push("Mend the cause that is named above.".to_owned());
+                steps.push("Fix the cause above.".to_owned());
             }
             if failed {
-                steps.push(format!("Then restart what has failed: levada connectors restart {name} --failed"));
+                steps.push(format!("Then restart the failed tasks: levada connectors restart {name} --failed"));
             } else {
-                steps.push("It goes on by itself then.".to_owned());
+                steps.push("It then resumes automatically.".to_owned());
             }
             if found.causes.iter().any(|cause| cause.contains("hangs") || cause.contains("has been running for")) {
                 steps.push(format!("If it still hangs, restart it: levada connectors restart {name}"));
@@ -149,12 +149,12 @@ impl Diagnosis {
         let mut part = |title: &str, lines: &mut dyn Iterator<Item = String>| {
             for (place, line) in lines.enumerate() {
                 let title = if place == 0 { title } else { "" };
-                // Writing to a String can't fail.
+                // Writing to a String cannot fail.
                 let _ = writeln!(text, "  {title:14}{}", clean(&line));
             }
         };
         part("Cause:", &mut found.causes.iter().cloned());
-        part("To know:", &mut found.findings.iter().cloned().chain(found.unsent_note()));
+        part("Findings:", &mut found.findings.iter().cloned().chain(found.unsent_note()));
         part(
             "Configuration:",
             &mut check.iter().map(|(severity, key, message)| match key.as_str() {

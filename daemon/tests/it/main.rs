@@ -2,6 +2,7 @@
 
 mod bus;
 mod chain;
+mod cli;
 mod dead_letters;
 mod guards;
 mod health;

@@ -69,6 +69,11 @@ impl RecentLines {
         (found, lines.next)
     }
 
+    /// Every line that is kept, oldest first.
+    pub fn all(&self) -> Vec<LogLine> {
+        self.lines.lock().kept.iter().cloned().collect()
+    }
+
     fn add(&self, mut line: LogLine) {
         line.text = secrets::masked(&line.text).into_owned();
         line.timestamp = self.clock.wall_ms();

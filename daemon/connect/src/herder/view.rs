@@ -12,7 +12,7 @@ use crate::{
     health::{self, Health},
     plugin::Registry,
     sink_task::SinkTaskOptions,
-    store::{ConfigState, StatusStore},
+    store::{ConfigState, ConfigVersion, StatusStore, TargetState},
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
@@ -96,6 +96,16 @@ impl View {
         let config = entry.config.clone()?;
         let kind = self.kind(&config);
         Some(ConnectorDescription { name: name.to_owned(), config, tasks: entry.tasks.len(), kind })
+    }
+
+    /// A connector's configurations, oldest first; the last is the current one.
+    pub fn config_versions(&self, name: &str) -> Option<Vec<ConfigVersion>> {
+        self.config.read().versions(name)
+    }
+
+    /// The state that was requested for a connector.
+    pub fn target_state(&self, name: &str) -> Option<TargetState> {
+        self.config.read().connector(name).map(|entry| entry.target)
     }
 
     /// The value of one key in a connector's configuration.

@@ -2,7 +2,10 @@
 //!
 //! Task configs take effect only with the commit that follows them, so that a reader never acts on half of a change.
 
-use super::record::{self, ConfigKey, TargetState};
+use super::{
+    config_history::{ConfigVersion, History},
+    record::{self, ConfigKey, TargetState},
+};
 use levada_connector_api::Config;
 use std::collections::{BTreeMap, HashMap};
 
@@ -54,6 +57,7 @@ pub(crate) struct ConfigState {
     connectors: BTreeMap<String, ConnectorEntry>,
     /// The last task count records. They outlive their connectors: a new one of that name has the same transactional ids.
     task_counts: HashMap<String, usize>,
+    histories: HashMap<String, History>,
     commits: u64,
 }
 
@@ -78,12 +82,23 @@ impl ConfigState {
         self.task_counts.get(name).copied().unwrap_or_default()
     }
 
-    /// Applies one record. `None` when it changes nothing or is in no form we know.
+    /// A connector's configurations, oldest first; the last is the current one.
+    pub(crate) fn versions(&self, name: &str) -> Option<Vec<ConfigVersion>> {
+        Some(self.histories.get(name)?.versions(self.config(name)?))
+    }
+
+    #[cfg(test)]
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<ConfigChange> {
+        self.apply_at(0, key, value)
+    }
+
+    /// Applies one record. `None` if it changes nothing or has an unknown format.
+    pub(crate) fn apply_at(&mut self, timestamp: i64, key: &[u8], value: Option<&[u8]>) -> Option<ConfigChange> {
         match (ConfigKey::parse(key)?, value) {
             (ConfigKey::Connector(name), Some(value)) => {
                 let config = record::parse_properties(value)?;
                 self.entry(&name).config = Some(config);
+                self.histories.insert(name.clone(), History::parse(value, timestamp));
                 Some(ConfigChange::Connector(name))
             }
             (ConfigKey::Connector(name), None) => self.remove(name),
@@ -124,6 +139,7 @@ impl ConfigState {
     }
 
     fn remove(&mut self, name: String) -> Option<ConfigChange> {
+        self.histories.remove(&name);
         let removed = self.connectors.remove(&name)?;
         removed.config.is_some().then_some(ConfigChange::Removed(name))
     }
@@ -138,7 +154,7 @@ impl ConfigState {
 
     /// Makes the task configs before this commit the effective ones. Configs of an unchanged task need not be
     /// written again; a set with a hole is left as it was (compaction or a crash tore it), and the connector's next
-    /// start computes it anew.
+    /// start recomputes it.
     fn commit(&mut self, name: String, count: usize) -> Option<ConfigChange> {
         let entry = self.connectors.entry(name.clone()).or_default();
         let former = std::mem::take(&mut entry.tasks);

@@ -4,6 +4,7 @@
 //! always what a restart would find.
 
 use super::{
+    config_history,
     config_state::{ConfigChange, ConfigState},
     record::{self, ConfigKey, TargetState},
     topic::InternalTopic,
@@ -43,9 +44,9 @@ impl ConfigStore {
         let records = std::mem::take(&mut self.unapplied);
         // What was read counts even when the reading ended early: the reader will not give it again.
         let mut state = self.state.write();
-        let changes = records
-            .iter()
-            .filter_map(|record| state.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref()));
+        let changes = records.iter().filter_map(|record| {
+            state.apply_at(record.timestamp, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
+        });
         self.untold.extend(changes);
         drop(state);
         outcome.map(|()| self.take_untold())
@@ -64,7 +65,8 @@ impl ConfigStore {
         target: Option<TargetState>,
     ) -> levada_bus::Result<Vec<ConfigChange>> {
         let target = target.map(|target| (ConfigKey::TargetState(name.to_owned()), Some(record::target_state(target))));
-        let config = (ConfigKey::Connector(name.to_owned()), Some(record::properties(config)));
+        let versions = self.state.read().versions(name).unwrap_or_default();
+        let config = (ConfigKey::Connector(name.to_owned()), Some(config_history::encode(config, versions)));
         self.append(target.into_iter().chain([config])).await
     }
 

@@ -3,6 +3,7 @@
 //! The topics are the only truth; what is in memory is a replay of them. They are made on first use, compacted, and
 //! hold records in Kafka Connect's own forms.
 
+mod config_history;
 mod config_state;
 mod config_store;
 mod fenced_writer;
@@ -13,6 +14,7 @@ mod status_store;
 mod topic;
 mod write_lease;
 
+pub use config_history::ConfigVersion;
 pub(crate) use config_state::{ConfigChange, ConfigState, ConnectorEntry};
 pub(crate) use config_store::ConfigStore;
 pub use offset_store::OffsetStore;

@@ -1,84 +1,69 @@
-//! Creates connectors from files, and changes configurations; people see the difference before it is saved.
+//! Creates, updates and prunes connectors. The diff is shown before anything is saved.
 
-use super::{ApplyArgs, ConfigArgs, CreateArgs, Files, Saving, Wanted, diff::difference, file, wait};
+use super::{
+    ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff,
+    lifecycle::{self, Step},
+    plan::{Action, Plan},
+    wait,
+};
 use crate::cli::{
-    CliError, config as configuration,
-    output::{Cell, Format, Output, Table, Tone, clean, painted, print, say},
+    CliError,
+    connector_files::{Definition, parse_state, state_name},
+    output::{Cell, Format, Output, Table, Tone, clean, confirm, painted, print, say},
     remote::{Rest, decode},
 };
-use levada_connect::validate::RawConfig;
-use levada_rest::{
-    parse_config,
-    v1::{ConnectorHealth, FindingList},
-};
+use levada_connect::{store::TargetState, validate::RawConfig};
+use levada_rest::v1::{ConnectorHealth, FindingList};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
-use std::io::{self, IsTerminal, Read, Write};
-
-/// Configurations larger than this are none.
-const LARGEST: u64 = 16 << 20;
 
 pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> Result<(), CliError> {
-    let mut made = Vec::new();
-    for (name, config) in read(&create.from)? {
-        let mut body = json!({ "name": name, "config": config });
-        if let Some(state) = &create.state {
-            body["initial_state"] = json!(state.to_uppercase());
-        }
-        rest.call(Method::POST, &["connectors"], &[], Some(&body)).await?;
-        say(&format!("{name} is created"));
-        warn_of_unknown_keys(rest, &name).await;
-        made.push(name);
+    let unknown = |name: &str| CliError::config(format!("--state {name} is unknown; use running, paused or stopped"));
+    let state = create.state.as_deref().map(|name| parse_state(name).ok_or_else(|| unknown(name))).transpose()?;
+    let mut created = Vec::new();
+    for definition in diff::load(&create.from.files, false)? {
+        let state = state.or(definition.state).or(definition.initial_state).unwrap_or_default();
+        post(rest, &definition.name, &definition.with_stored_secrets(None)?, state).await?;
+        created.push((definition.name, state));
     }
-    let rests = create.state.as_ref().is_some_and(|state| !state.eq_ignore_ascii_case("running"));
-    if create.waiting.wait && !rests {
-        for name in &made {
-            wait(rest, name, Wanted::Running, &create.waiting).await?;
-        }
-    }
-    names(&made, format)
+    wait_for_all(rest, &created, &create.waiting).await?;
+    print_names(created.into_iter().map(|(name, _)| name).collect(), format)
 }
 
 pub(super) async fn apply(rest: &Rest, apply: &ApplyArgs, format: Format) -> Result<(), CliError> {
+    let definitions = diff::load(&apply.from.files, apply.prune)?;
     let mut changed = Vec::new();
-    for (name, config) in read(&apply.from)? {
-        let old = stored(rest, &name).await?;
-        if save(rest, &name, old.as_ref(), &config, &apply.saving).await? {
-            changed.push(name);
-        }
+    for definition in &definitions {
+        let state = reconcile(rest, definition, &apply.saving).await?;
+        changed.extend(state.map(|state| (definition.name.clone(), state)));
     }
-    if apply.waiting.wait && !apply.saving.dry_run {
-        for name in &changed {
-            wait(rest, name, Wanted::Running, &apply.waiting).await?;
-        }
-    }
-    names(&changed, format)
+    let deleted = if apply.prune { prune(rest, &definitions, &apply.saving).await? } else { Vec::new() };
+    wait_for_all(rest, &changed, &apply.waiting).await?;
+    print_names(changed.into_iter().map(|(name, _)| name).chain(deleted).collect(), format)
 }
 
-pub(super) async fn config(rest: &Rest, config: &ConfigArgs, format: Format) -> Result<(), CliError> {
-    let name = config.name.as_str();
-    if config.set.is_empty() && config.remove.is_empty() {
+pub(super) async fn config(rest: &Rest, arguments: &ConfigArgs, format: Format) -> Result<(), CliError> {
+    let name = arguments.name.as_str();
+    if arguments.set.is_empty() && arguments.remove.is_empty() {
         return show_config(rest, name, format).await;
     }
-    let old = stored(rest, name).await?;
-    let old = old.ok_or_else(|| CliError::runtime(format!("there is no connector {name}")))?;
-    let mut new = old.clone();
-    for setting in &config.set {
+    let mut config = deployed::existing(rest, name).await?.config;
+    for setting in &arguments.set {
         let (key, value) = setting
             .split_once('=')
             .ok_or_else(|| CliError::config(format!("--set {setting} has no value: write --set KEY=VALUE")))?;
-        new.insert(key.trim().to_owned(), Some(value.to_owned()));
+        config.insert(key.trim().to_owned(), Some(value.to_owned()));
     }
-    for key in &config.remove {
-        if new.shift_remove(key.trim()).is_none() {
+    for key in &arguments.remove {
+        if config.shift_remove(key.trim()).is_none() {
             return Err(CliError::config(format!("--remove {key}: {name} has no such key")));
         }
     }
-    if save(rest, name, Some(&old), &new, &config.saving).await? && config.waiting.wait && !config.saving.dry_run {
-        wait(rest, name, Wanted::Running, &config.waiting).await?;
-    }
-    Ok(())
+    config.insert("name".to_owned(), Some(name.to_owned()));
+    let definition = Definition { name: name.to_owned(), config, origin: "--set".to_owned(), ..Definition::default() };
+    let Some(state) = reconcile(rest, &definition, &arguments.saving).await? else { return Ok(()) };
+    wait_for_all(rest, &[(definition.name, state)], &arguments.waiting).await
 }
 
 async fn show_config(rest: &Rest, name: &str, format: Format) -> Result<(), CliError> {
@@ -90,47 +75,90 @@ async fn show_config(rest: &Rest, name: &str, format: Format) -> Result<(), CliE
     Output { data, names: vec![name.to_owned()], text: table.render(painted()) }.print(format)
 }
 
-async fn stored(rest: &Rest, name: &str) -> Result<Option<RawConfig>, CliError> {
-    match rest.get(&["connectors", name, "config"]).await {
-        Err(failure) if failure.is_not_found() => Ok(None),
-        Err(failure) => Err(failure.into()),
-        Ok(config) => parse_config(config).map(Some).map_err(|error| CliError::runtime(error.message())),
-    }
-}
-
-/// Shows the difference and saves the new configuration; whether there was anything to save, and nobody said no.
-async fn save(
-    rest: &Rest,
-    name: &str,
-    old: Option<&RawConfig>,
-    new: &RawConfig,
-    saving: &Saving,
-) -> Result<bool, CliError> {
-    // The worker adds the name by itself.
-    let mut new = new.clone();
-    new.insert("name".to_owned(), Some(name.to_owned()));
-    let changes = difference(old.unwrap_or(&RawConfig::new()), &new, painted());
-    if changes.is_empty() {
+/// Makes a connector match its definition. Returns its state if anything was saved.
+async fn reconcile(rest: &Rest, definition: &Definition, saving: &Saving) -> Result<Option<TargetState>, CliError> {
+    let (plan, config) = diff::compare(rest, definition).await?;
+    let name = plan.name.as_str();
+    let named = |error: CliError| CliError { message: format!("{name}: {}", error.message), ..error };
+    if plan.action == Action::Keep {
         say(&format!("{name} is unchanged"));
-        return Ok(false);
+        return Ok(None);
     }
     if saving.dry_run {
-        print(&format!("{name}\n{changes}"))?;
-        return check(rest, &new).await.map(|()| false);
+        print(&plan.render(painted()))?;
+        return check(rest, &config).await.map(|()| None).map_err(named);
     }
-    if old.is_some() {
-        eprint!("{changes}");
-        if !saving.yes && !agrees(&format!("Save this configuration of {name}?"))? {
-            return Err(CliError::runtime(format!("nothing was saved of {name}")));
-        }
+    if plan.action == Action::Create {
+        post(rest, name, &config, plan.state).await.map_err(named)?;
+    } else {
+        approve(&plan.render(painted()), &format!("Update {name}?"), saving)?;
+        update(rest, &plan, &config).await.map_err(named)?;
     }
-    rest.put(&["connectors", name, "config"], Some(&json!(new))).await?;
-    say(&format!("{name} is {}", if old.is_some() { "changed" } else { "created" }));
-    warn_of_unknown_keys(rest, name).await;
-    Ok(true)
+    Ok(Some(plan.state))
 }
 
-/// Connect's API accepts unknown keys without a word. A worker of Apache Kafka does not report them either.
+async fn post(rest: &Rest, name: &str, config: &RawConfig, state: TargetState) -> Result<(), CliError> {
+    let mut body = json!({ "name": name, "config": config });
+    // Kafka Connect before 3.7 rejects the member.
+    if state != TargetState::Started {
+        body["initial_state"] = json!(state_name(state).to_uppercase());
+    }
+    rest.call(Method::POST, &["connectors"], &[], Some(&body)).await?;
+    say(&format!("{name} is created"));
+    warn_of_unknown_keys(rest, name).await;
+    Ok(())
+}
+
+/// Pauses or stops before the configuration changes, and resumes after it, so that no record moves under the wrong one.
+async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliError> {
+    let name = plan.name.as_str();
+    let step = plan.state_change().map(Step::towards);
+    if let Some(step) = step.filter(|step| *step != Step::Resume) {
+        lifecycle::perform(rest, step, name).await?;
+    }
+    if !plan.changes.is_empty() {
+        rest.put(&["connectors", name, "config"], Some(&json!(config))).await?;
+        say(&format!("{name} is changed"));
+        warn_of_unknown_keys(rest, name).await;
+    }
+    if step == Some(Step::Resume) {
+        lifecycle::perform(rest, Step::Resume, name).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the connectors that no file defines, and returns their names.
+async fn prune(rest: &Rest, definitions: &[Definition], saving: &Saving) -> Result<Vec<String>, CliError> {
+    let plans = diff::undefined(rest, definitions).await?;
+    let text: String = plans.iter().map(|plan| plan.render(painted())).collect();
+    if saving.dry_run || plans.is_empty() {
+        return print(&text).map(|()| Vec::new());
+    }
+    approve(&text, &format!("Delete {}?", counted(plans.len(), "connector", "connectors")), saving)?;
+    for plan in &plans {
+        lifecycle::perform(rest, Step::Delete, &plan.name).await?;
+    }
+    Ok(plans.into_iter().map(|plan| plan.name).collect())
+}
+
+/// Shows a diff on standard error, and asks for confirmation at a terminal.
+pub(super) fn approve(diff: &str, question: &str, saving: &Saving) -> Result<(), CliError> {
+    eprint!("{diff}");
+    if saving.yes || confirm(question)? { Ok(()) } else { Err(CliError::runtime("cancelled")) }
+}
+
+pub(super) async fn wait_for_all(
+    rest: &Rest,
+    connectors: &[(String, TargetState)],
+    waiting: &Waiting,
+) -> Result<(), CliError> {
+    for (name, state) in connectors.iter().filter(|_| waiting.wait) {
+        wait(rest, name, Wanted::from(*state), waiting).await?;
+    }
+    Ok(())
+}
+
+/// Connect's API silently accepts unknown keys, so Levada reports them as findings.
 async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
     let response = rest.get(&["v1", "connectors", name, "health"]).await.unwrap_or_default();
     let findings = decode::<ConnectorHealth>(&response).unwrap_or_default().findings;
@@ -139,7 +167,7 @@ async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
     }
 }
 
-/// Asks the node what it makes of a configuration; errors end the command.
+/// Has the node validate a configuration, and prints the findings.
 async fn check(rest: &Rest, config: &RawConfig) -> Result<(), CliError> {
     let class = config.get("connector.class").cloned().flatten();
     let class = class.ok_or_else(|| CliError::config("the configuration has no connector.class"))?;
@@ -161,40 +189,8 @@ async fn check(rest: &Rest, config: &RawConfig) -> Result<(), CliError> {
     }
 }
 
-/// Asks a person. Programs are not asked: they have said what they want.
-fn agrees(question: &str) -> Result<bool, CliError> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(true);
-    }
-    eprint!("{question} [y/N] ");
-    let _ = io::stderr().flush();
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(|cause| CliError::runtime(format!("standard input: {cause}")))?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
-}
-
-fn read(from: &Files) -> Result<Vec<(String, RawConfig)>, CliError> {
-    let mut all = Vec::new();
-    for path in &from.files {
-        let (shown, text) = if path.as_os_str() == "-" {
-            let mut text = String::new();
-            let read = io::stdin().lock().take(LARGEST).read_to_string(&mut text);
-            ("standard input".to_owned(), read.map(|_| text))
-        } else {
-            (path.display().to_string(), configuration::read(path))
-        };
-        let text = text.map_err(|cause| CliError::config(format!("{shown} could not be read: {cause}")))?;
-        let found = file::parse_all(&text).map_err(|reason| CliError::config(format!("{shown}: {reason}")))?;
-        all.extend(found);
-    }
-    Ok(all)
-}
-
-/// Programs get the names; people have been told already.
-fn names(names: &[String], format: Format) -> Result<(), CliError> {
-    if format == Format::Table {
-        return Ok(());
-    }
+/// Prints the names for programs; the table format has had its messages.
+fn print_names(names: Vec<String>, format: Format) -> Result<(), CliError> {
     let data: Vec<Json> = names.iter().map(|name| json!({ "name": name })).collect();
-    Output { data: data.into(), names: names.to_vec(), text: String::new() }.print(format)
+    Output { data: data.into(), names, text: String::new() }.print(format)
 }

@@ -1,47 +1,77 @@
-//! The difference between two connector configurations.
+//! `levada connectors diff`: compares connector files with a node.
 
-use crate::cli::output::{Tone, clean};
+use super::{
+    DiffArgs, deployed,
+    plan::{Action, Plan},
+    secrets::Secrets,
+};
+use crate::cli::{
+    CliError,
+    connector_files::{self, Definition},
+    output::{Format, Output, painted, say},
+    remote::Rest,
+};
 use levada_connect::validate::RawConfig;
-use levada_rest::auth::holds_password;
-use levada_telemetry::secrets::is_secret_key;
-use std::fmt::Write;
+use levada_telemetry::plural::counted;
+use std::path::PathBuf;
 
-/// A line for each key that differs, in the order of keys; empty where nothing does.
-pub(super) fn difference(old: &RawConfig, new: &RawConfig, painted: bool) -> String {
-    let mut keys: Vec<&String> = old.keys().chain(new.keys()).collect();
-    keys.sort_unstable();
-    keys.dedup();
-    let mut text = String::new();
-    for key in keys {
-        let (before, after) = (old.get(key).cloned().flatten(), new.get(key).cloned().flatten());
-        if before == after {
-            continue;
-        }
-        for (sign, value, tone) in [('-', before, Tone::Bad), ('+', after, Tone::Good)] {
-            if let Some(value) = value {
-                let value = if is_secret_key(key) || holds_password(key, &value) { "[hidden]" } else { &value };
-                // Writing to a String can't fail.
-                let _ = writeln!(text, "{}", tone.paint(&clean(&format!("{sign} {key}={value}")), painted));
-            }
-        }
+pub(super) async fn run(rest: &Rest, arguments: &DiffArgs, format: Format) -> Result<(), CliError> {
+    let definitions = load(&arguments.from.files, arguments.prune)?;
+    let mut plans = Vec::new();
+    for definition in &definitions {
+        plans.push(compare(rest, definition).await?.0);
     }
-    text
+    if arguments.prune {
+        plans.extend(undefined(rest, &definitions).await?);
+    }
+    plans.retain(|plan| plan.action != Action::Keep);
+    let text = plans.iter().map(|plan| plan.render(painted())).collect::<Vec<_>>().join("\n");
+    let names = plans.iter().map(|plan| plan.name.clone()).collect();
+    Output { data: plans.iter().map(Plan::to_json).collect(), names, text }.print(format)?;
+    if plans.is_empty() {
+        say("no drift");
+        return Ok(());
+    }
+    Err(CliError::drift(format!("{} from the files", counted(plans.len(), "connector differs", "connectors differ"))))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_differs_is_shown() {
-        let config = |pairs: &[(&str, &str)]| -> RawConfig {
-            pairs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect()
-        };
-        let old = config(&[("a", "1"), ("b", "2"), ("c", "3")]);
-        let new = config(&[("d", "4"), ("b", "5"), ("a", "1")]);
-        assert_eq!(difference(&old, &new, false), "- b=2\n+ b=5\n- c=3\n+ d=4\n");
-        assert_eq!(difference(&old, &old, true), "");
-        let secrets = config(&[("api.key.value", "hush"), ("url", "http://u:hush@h")]);
-        assert_eq!(difference(&config(&[]), &secrets, false), "+ api.key.value=[hidden]\n+ url=[hidden]\n");
+/// Loads the files. Pruning against none is more likely a wrong path than a request to delete everything.
+pub(super) fn load(paths: &[PathBuf], prune: bool) -> Result<Vec<Definition>, CliError> {
+    let definitions = connector_files::load(paths)?;
+    if definitions.is_empty() {
+        let found =
+            "the files define no connector; directories are searched for *.yaml, *.yml, *.json and *.properties";
+        if prune {
+            return Err(CliError::config(format!(
+                "{found}\n--prune would delete every connector; use `connectors delete`"
+            )));
+        }
+        say(found);
     }
+    Ok(definitions)
+}
+
+/// The plan for one definition, and the configuration to store.
+pub(super) async fn compare(rest: &Rest, definition: &Definition) -> Result<(Plan, RawConfig), CliError> {
+    let name = definition.name.as_str();
+    let mut old = deployed::fetch(rest, name).await?;
+    let config = definition.with_stored_secrets(old.as_ref().map(|old| &old.config))?;
+    if let Some(old) = &mut old
+        && !old.confirm_secrets(rest, name, &config).await?
+    {
+        say(&format!(
+            "{name}: secrets count as changed; comparing them needs the role admin on a node of this release"
+        ));
+    }
+    let configs: Vec<&RawConfig> = old.iter().map(|old| &old.config).chain([&config]).collect();
+    let secrets = Secrets::of(rest, &configs).await?;
+    let state = definition.state.or(definition.initial_state.filter(|_| old.is_none()));
+    Ok((Plan::new(name, old.as_ref(), &config, state, &secrets), config))
+}
+
+/// Plans to delete the connectors that `definitions` lack.
+pub(super) async fn undefined(rest: &Rest, definitions: &[Definition]) -> Result<Vec<Plan>, CliError> {
+    let mut names = deployed::names(rest).await?;
+    names.retain(|name| definitions.iter().all(|definition| definition.name != *name));
+    Ok(names.iter().map(|name| Plan::delete(name)).collect())
 }

@@ -2,6 +2,7 @@
 
 use super::{Names, Wanted, wait};
 use crate::cli::{CliError, output::say, remote::Rest};
+use levada_connect::store::TargetState;
 use reqwest::Method;
 
 /// What to do with a connector.
@@ -14,11 +15,11 @@ pub(super) enum Step {
     Delete,
 }
 
-/// Does it with each. What goes wrong with one does not hold up the others.
-pub(super) async fn steer(rest: &Rest, step: Step, names: &Names) -> Result<(), CliError> {
+/// A failure with one connector does not stop the others.
+pub(super) async fn run(rest: &Rest, step: Step, names: &Names) -> Result<(), CliError> {
     let mut failed: Option<CliError> = None;
     for name in &names.names {
-        let done = match one(rest, step, name).await {
+        let done = match perform(rest, step, name).await {
             Ok(()) if names.waiting.wait => wait(rest, name, step.wanted(), &names.waiting).await,
             done => done,
         };
@@ -30,7 +31,7 @@ pub(super) async fn steer(rest: &Rest, step: Step, names: &Names) -> Result<(), 
     failed.map_or(Ok(()), Err)
 }
 
-async fn one(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
+pub(super) async fn perform(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
     let path = |end: &'static str| ["connectors", name, end];
     let notice = if step == Step::Delete { deletion_notice(rest, name).await } else { None };
     match step {
@@ -43,7 +44,7 @@ async fn one(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
         }
         Step::Delete => rest.call(Method::DELETE, &["connectors", name], &[], None).await?,
     };
-    say(&format!("{name} {}", step.told()));
+    say(&format!("{name} {}", step.message()));
     if let Some(notice) = notice {
         say(&format!("{name}: {notice}"));
     }
@@ -64,6 +65,15 @@ fn deletion_notice(_rest: &Rest, _name: &str) -> std::future::Ready<Option<Strin
 }
 
 impl Step {
+    /// The step that leads to `state`.
+    pub(super) fn towards(state: TargetState) -> Self {
+        match state {
+            TargetState::Started => Self::Resume,
+            TargetState::Paused => Self::Pause,
+            TargetState::Stopped => Self::Stop,
+        }
+    }
+
     fn wanted(self) -> Wanted {
         match self {
             Self::Pause => Wanted::Paused,
@@ -73,14 +83,14 @@ impl Step {
         }
     }
 
-    fn told(self) -> &'static str {
+    fn message(self) -> &'static str {
         match self {
             Self::Pause => "is being paused",
             Self::Resume => "is being resumed",
             Self::Stop => "is being stopped",
-            Self::Restart { failed: true } => "restarts what has failed",
-            Self::Restart { failed: false } => "restarts",
-            Self::Delete => "is deleted; its offsets stay",
+            Self::Restart { failed: true } => "is restarting its failed tasks",
+            Self::Restart { failed: false } => "is restarting",
+            Self::Delete => "is deleted; its offsets are kept",
         }
     }
 }

@@ -1,17 +1,24 @@
-//! `levada connectors`: see and steer connectors.
+//! `levada connectors`: its subcommands and flags.
 
 mod apply;
+pub(super) mod deployed;
 mod diff;
-mod file;
+mod effects;
+mod export;
+mod history;
 mod lifecycle;
 mod overview;
+mod plan;
+mod preview;
+mod secrets;
 mod show;
 mod wait;
 
-pub(super) use file::parse as parse_file;
+pub(super) use export::file_stem;
 #[cfg(test)]
 pub(super) use overview::Task;
 pub(super) use overview::{Overview, overview, overview_of};
+pub(super) use secrets::Secrets;
 pub(super) use wait::{Waiting, Wanted, wait};
 
 use super::{
@@ -27,16 +34,18 @@ use clap_complete::ArgValueCandidates;
   levada connectors
   levada connectors list --health failed -o name
   levada connectors apply orders.json --wait
+  levada connectors diff connectors/ --prune
+  levada connectors apply connectors/ --prune
+  levada connectors preview orders.yaml -n 3
   levada connectors config orders --set tasks.max=4
   levada connectors restart orders --failed
 
-A configuration is JSON as it is posted to /connectors, or a *.properties file of Connect's standalone worker.")]
+A connector file is YAML or JSON with name, config and optionally state, or a *.properties file of Connect's standalone worker.")]
 pub(super) struct ConnectorsArgs {
-    /// What to do; without a command the connectors are listed
+    /// Without a subcommand, the connectors are listed.
     #[command(subcommand)]
     pub command: Option<ConnectorsCommand>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -46,33 +55,46 @@ pub(super) struct ConnectorsArgs {
 pub(super) enum ConnectorsCommand {
     /// List connectors with their health
     List(ListArgs),
-    /// Show all about one connector
+    /// Show a connector's health, tasks, configuration and events
     #[command(alias = "describe")]
     Get {
-        /// Name
+        /// Connector
         #[arg(add = ArgValueCandidates::new(complete::connectors))]
         name: String,
     },
-    /// Create connectors; it is an error if one exists
+    /// Create connectors; fails if one exists
     Create(CreateArgs),
-    /// Create connectors, or change those that exist
+    /// Create or update connectors to match files
     Apply(ApplyArgs),
-    /// Show a connector's configuration, or change keys of it
+    /// Compare connector files with the node; exits with 4 if they differ
+    Diff(DiffArgs),
+    /// Write connectors as YAML or JSON that `apply` reads
+    Export(ExportArgs),
+    /// Show a connector's first records before and after each transform, without side effects
+    Preview(preview::PreviewArgs),
+    /// List a connector's earlier configurations
+    History {
+        /// Connector
+        #[arg(add = ArgValueCandidates::new(complete::connectors))]
+        name: String,
+    },
+    /// Restore an earlier configuration; offsets and state do not change
+    Rollback(RollbackArgs),
+    /// Show a connector's configuration, or change single keys
     Config(ConfigArgs),
-    /// Delete connectors; their offsets stay
+    /// Delete connectors; their offsets are kept
     Delete {
-        /// Which connectors.
         #[command(flatten)]
         names: Names,
         /// Accepted for scripts; this command never asks for confirmation
         #[arg(long, short)]
         yes: bool,
     },
-    /// Stop moving data and keep the tasks
+    /// Pause connectors; their tasks keep their resources
     Pause(Names),
-    /// Run again after pause or stop
+    /// Resume paused or stopped connectors
     Resume(Names),
-    /// End the tasks; offsets can then be changed
+    /// Stop connectors and their tasks, so that offsets can be changed
     Stop(Names),
     /// Restart connectors with their tasks
     Restart(RestartArgs),
@@ -81,7 +103,7 @@ pub(super) enum ConnectorsCommand {
 /// `levada connectors list`.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct ListArgs {
-    /// Only those in this health, for example failed; may be given more than once or with commas
+    /// Show only connectors with this health, for example failed; repeatable or comma-separated
     #[arg(long, value_name = "HEALTH", value_delimiter = ',')]
     pub health: Vec<String>,
 }
@@ -89,11 +111,11 @@ pub(super) struct ListArgs {
 /// Where configurations come from.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Files {
-    /// Files with configurations; `-` is standard input
-    #[arg(required = true, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    /// Connector files or directories; `-` is standard input
+    #[arg(required = true, value_name = "PATH", value_hint = clap::ValueHint::AnyPath)]
     pub files: Vec<std::path::PathBuf>,
 
-    /// Accepted because kcctl and kubectl want it before the file
+    /// Accepted for compatibility with kcctl and kubectl
     #[arg(short = 'f', hide = true)]
     pub file: bool,
 }
@@ -101,15 +123,13 @@ pub(super) struct Files {
 /// `levada connectors create`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct CreateArgs {
-    /// Files.
     #[command(flatten)]
     pub from: Files,
 
-    /// State to begin in: running, paused or stopped
+    /// Initial state: running, paused or stopped
     #[arg(long, value_name = "STATE")]
     pub state: Option<String>,
 
-    /// Whether to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -117,15 +137,61 @@ pub(super) struct CreateArgs {
 /// `levada connectors apply`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ApplyArgs {
-    /// Files.
     #[command(flatten)]
     pub from: Files,
 
-    /// How to save.
+    /// Afterwards, delete the connectors that the files do not define
+    #[arg(long)]
+    pub prune: bool,
+
     #[command(flatten)]
     pub saving: Saving,
 
-    /// Whether to wait.
+    #[command(flatten)]
+    pub waiting: Waiting,
+}
+
+/// `levada connectors diff`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct DiffArgs {
+    #[command(flatten)]
+    pub from: Files,
+
+    /// Also report the connectors that the files do not define
+    #[arg(long)]
+    pub prune: bool,
+}
+
+/// `levada connectors export`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct ExportArgs {
+    /// Connectors [default: all]
+    #[arg(value_name = "NAME", add = ArgValueCandidates::new(complete::connectors))]
+    pub names: Vec<String>,
+
+    /// Write one file per connector into this directory, instead of standard output
+    #[arg(long, short, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
+    pub dir: Option<std::path::PathBuf>,
+
+    /// Include the secrets that the node returns; a node with REST users returns none
+    #[arg(long)]
+    pub show_secrets: bool,
+}
+
+/// `levada connectors rollback`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct RollbackArgs {
+    /// Connector
+    #[arg(add = ArgValueCandidates::new(complete::connectors))]
+    pub name: String,
+
+    /// Version from `levada connectors history` [default: the previous one]
+    #[arg(long, value_name = "VERSION")]
+    pub to: Option<u64>,
+
+    #[command(flatten)]
+    pub saving: Saving,
+
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -133,11 +199,11 @@ pub(super) struct ApplyArgs {
 /// How a changed configuration is saved.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Saving {
-    /// Show the difference and what a check finds, and save nothing
+    /// Show the diff, and change nothing
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Save without a question; only people at a terminal are asked
+    /// Skip the confirmation, which only a terminal gets
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -145,23 +211,21 @@ pub(super) struct Saving {
 /// `levada connectors config`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ConfigArgs {
-    /// Name
+    /// Connector
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub name: String,
 
-    /// Set a key; may be given more than once
+    /// Set a key; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 
-    /// Remove a key; may be given more than once
+    /// Remove a key; repeatable
     #[arg(long, value_name = "KEY")]
     pub remove: Vec<String>,
 
-    /// How to save.
     #[command(flatten)]
     pub saving: Saving,
 
-    /// Whether to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -169,11 +233,10 @@ pub(super) struct ConfigArgs {
 /// Connectors by name.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Names {
-    /// Names
+    /// Connectors
     #[arg(required = true, value_name = "NAME", add = ArgValueCandidates::new(complete::connectors))]
     pub names: Vec<String>,
 
-    /// Whether to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -181,11 +244,10 @@ pub(super) struct Names {
 /// `levada connectors restart`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct RestartArgs {
-    /// Which.
     #[command(flatten)]
     pub names: Names,
 
-    /// Only what has failed
+    /// Restart only failed connectors and tasks
     #[arg(long)]
     pub failed: bool,
 }
@@ -201,13 +263,18 @@ pub(super) fn run(arguments: &ConnectorsArgs) -> Result<(), CliError> {
             ConnectorsCommand::Get { name } => show::get(&rest, name, format).await,
             ConnectorsCommand::Create(create) => apply::create(&rest, create, format).await,
             ConnectorsCommand::Apply(apply) => apply::apply(&rest, apply, format).await,
+            ConnectorsCommand::Diff(diff) => diff::run(&rest, diff, format).await,
+            ConnectorsCommand::Export(export) => export::run(&rest, export, format).await,
+            ConnectorsCommand::Preview(preview) => preview::run(&rest, preview, &arguments.access).await,
+            ConnectorsCommand::History { name } => history::list(&rest, name, format).await,
+            ConnectorsCommand::Rollback(rollback) => history::rollback(&rest, rollback).await,
             ConnectorsCommand::Config(config) => apply::config(&rest, config, format).await,
-            ConnectorsCommand::Delete { names, .. } => lifecycle::steer(&rest, lifecycle::Step::Delete, names).await,
-            ConnectorsCommand::Pause(names) => lifecycle::steer(&rest, lifecycle::Step::Pause, names).await,
-            ConnectorsCommand::Resume(names) => lifecycle::steer(&rest, lifecycle::Step::Resume, names).await,
-            ConnectorsCommand::Stop(names) => lifecycle::steer(&rest, lifecycle::Step::Stop, names).await,
+            ConnectorsCommand::Delete { names, .. } => lifecycle::run(&rest, lifecycle::Step::Delete, names).await,
+            ConnectorsCommand::Pause(names) => lifecycle::run(&rest, lifecycle::Step::Pause, names).await,
+            ConnectorsCommand::Resume(names) => lifecycle::run(&rest, lifecycle::Step::Resume, names).await,
+            ConnectorsCommand::Stop(names) => lifecycle::run(&rest, lifecycle::Step::Stop, names).await,
             ConnectorsCommand::Restart(restart) => {
-                lifecycle::steer(&rest, lifecycle::Step::Restart { failed: restart.failed }, &restart.names).await
+                lifecycle::run(&rest, lifecycle::Step::Restart { failed: restart.failed }, &restart.names).await
             }
         }
     })

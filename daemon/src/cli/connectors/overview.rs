@@ -2,14 +2,15 @@
 
 use crate::cli::{
     CliError,
-    remote::{Rest, RestFailure, decode},
+    output::units,
+    remote::{Rest, decode},
 };
 use levada_rest::v1::{ConnectorHealth, ConnectorSummary};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 /// A connector as `levada connectors list` shows it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -32,6 +33,34 @@ pub(in crate::cli) struct Overview {
     /// Records in its dead letter queue that have not been resent.
     pub(in crate::cli) unsent_dead_letters: Option<u64>,
     pub(in crate::cli) tasks: Vec<Task>,
+    /// Present during a snapshot.
+    pub(in crate::cli) progress: Option<Snapshot>,
+}
+
+/// The progress of a snapshot.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::cli) struct Snapshot {
+    pub(in crate::cli) phase: String,
+    pub(in crate::cli) percent: Option<f64>,
+    pub(in crate::cli) eta_ms: Option<u64>,
+    pub(in crate::cli) rows_done: Option<u64>,
+    pub(in crate::cli) rows_total: Option<u64>,
+}
+
+impl fmt::Display for Snapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.phase)?;
+        if let Some(percent) = self.percent {
+            write!(f, " {}%", percent.floor())?;
+        }
+        match (self.rows_done, self.rows_total) {
+            (Some(done), Some(total)) => write!(f, " ({done} of about {total} rows)")?,
+            (Some(done), None) => write!(f, " ({done} rows)")?,
+            (None, _) => {}
+        }
+        self.eta_ms.map_or(Ok(()), |eta| write!(f, ", ETA {}", units::duration(eta)))
+    }
 }
 
 /// One of its tasks.
@@ -50,6 +79,11 @@ impl Overview {
         self.tasks.iter().filter(|task| task.state == "RUNNING").count()
     }
 
+    /// The first cause of a problem, or else the snapshot's progress.
+    pub(in crate::cli) fn detail(&self) -> String {
+        self.causes.first().cloned().or_else(|| self.progress.as_ref().map(Snapshot::to_string)).unwrap_or_default()
+    }
+
     /// A line about dead letter records that have not been resent, if there are any.
     pub(in crate::cli) fn unsent_note(&self) -> Option<String> {
         let count = self.unsent_dead_letters.filter(|count| *count > 0)?;
@@ -61,16 +95,17 @@ impl Overview {
 pub(in crate::cli) async fn overview(rest: &Rest) -> Result<Vec<Overview>, CliError> {
     let expand = [("expand", "status"), ("expand", "info")];
     let all = rest.call(Method::GET, &["connectors"], &expand, None).await?;
-    let health = health(rest, &["v1", "connectors"]).await?;
+    let health = rest.find(&["v1", "connectors"]).await?;
     joined(all, health)
 }
 
 /// Joins Connect's expanded list and Levada's list of healths.
 fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
-    let summaries: Vec<ConnectorSummary> = decode(&health.unwrap_or_default())?;
+    let rows = health.unwrap_or_default();
+    let summaries: Vec<ConnectorSummary> = decode(&rows)?;
     let mut health: BTreeMap<_, _> = summaries.into_iter().map(|summary| (summary.name.clone(), summary)).collect();
     let Json::Object(all) = all else {
-        return Err(CliError::runtime("GET /connectors was answered with something else"));
+        return Err(CliError::runtime("GET /connectors returned an unexpected response"));
     };
     let mut all: Vec<Overview> = all
         .into_iter()
@@ -82,18 +117,23 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
     // Connect's list leaves out the connectors that have no status yet, also those whose start hangs.
     all.extend(health.into_iter().map(|(name, health)| read(name, &Json::Null, &Json::Null, Some(health))));
     all.sort_by(|a, b| a.name.cmp(&b.name));
+    for row in rows.as_array().into_iter().flatten().filter(|row| row["progress"].is_object()) {
+        if let Some(one) = all.iter_mut().find(|one| row["name"] == one.name) {
+            one.progress = decode(&row["progress"])?;
+        }
+    }
     Ok(all)
 }
 
 /// One connector.
 pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overview, CliError> {
     let info = rest.get(&["connectors", name]).await?;
-    // One that was made a moment ago has no status yet.
+    // One that was created a moment ago has no status yet.
     let status = match rest.get(&["connectors", name, "status"]).await {
         Err(failure) if failure.is_not_found() => Json::Null,
-        answer => answer?,
+        response => response?,
     };
-    let health = health(rest, &["v1", "connectors", name, "health"]).await?;
+    let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let summary = health.as_ref().map(decode).transpose()?.map(
         |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, .. }| ConnectorSummary {
             health,
@@ -104,15 +144,8 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
             ..ConnectorSummary::default()
         },
     );
-    Ok(read(name.to_owned(), &status, &info["config"], summary))
-}
-
-/// Levada's health; `None` from a worker that has only Connect's calls.
-async fn health(rest: &Rest, path: &[&str]) -> Result<Option<Json>, CliError> {
-    match rest.get(path).await {
-        Err(failure @ RestFailure::Refused { .. }) if failure.is_not_found() => Ok(None),
-        answer => Ok(Some(answer?)),
-    }
+    let progress = decode(&health.unwrap_or_default()["progress"])?;
+    Ok(Overview { progress, ..read(name.to_owned(), &status, &info["config"], summary) })
 }
 
 fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSummary>) -> Overview {
@@ -151,6 +184,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         lag,
         unsent_dead_letters,
         tasks,
+        progress: None,
     }
 }
 
@@ -192,6 +226,14 @@ mod tests {
         let all = joined(expanded, Some(health)).unwrap();
         let all: Vec<_> = all.iter().map(|one| (one.name.as_str(), one.health.as_str())).collect();
         assert_eq!(all, [("a", "STALLED"), ("b", "HEALTHY")]);
+    }
+
+    #[test]
+    fn a_snapshot_shows_its_progress_and_eta() {
+        let progress =
+            json!({"phase": "snapshot", "percent": 42.9, "eta_ms": 130_000, "rows_done": 429, "rows_total": 1000});
+        let all = joined(json!({}), Some(json!([{"name": "a", "health": "HEALTHY", "progress": progress}]))).unwrap();
+        assert_eq!(all[0].detail(), "snapshot 42% (429 of about 1000 rows), ETA 2m10s");
     }
 
     #[test]

@@ -23,17 +23,16 @@ pub(super) async fn list(rest: &Rest, wanted: &[String], format: Format) -> Resu
     }
     let mut all = overview(rest).await?;
     all.retain(|one| wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(&one.health)));
-    let mut table = Table::new(["NAME", "TYPE", "HEALTH", "TASKS", "DLQ", "CAUSE"]);
+    let mut table = Table::new(["NAME", "TYPE", "HEALTH", "TASKS", "DLQ", "DETAIL"]);
     for one in &all {
         let tasks = format!("{}/{}", one.running(), one.tasks.len());
-        let cause = one.causes.first().cloned().unwrap_or_default();
         table.row([
             one.name.as_str().into(),
             one.kind.as_str().into(),
             Cell::state(&one.health),
             tasks.into(),
             Cell::number(one.unsent_dead_letters.map(|count| count as i64)),
-            cause.into(),
+            one.detail().into(),
         ]);
     }
     Output::list(json!(all), "name", &table).print(format)
@@ -59,7 +58,7 @@ fn newest_events(events: &[ConnectorEvent], painted: bool) -> String {
     if events.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(["TIME", "EVENT", "TASK", "TEXT"]);
+    let mut table = Table::new(["TIME", "EVENT", "TASK", "MESSAGE"]);
     for event in events.iter().skip(events.len().saturating_sub(EVENTS)) {
         table.row([
             Timestamp::from_millisecond(event.timestamp).map(|time| format!("{time:.0}")).unwrap_or_default().into(),
@@ -75,9 +74,10 @@ fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> St
     let mut text = String::new();
     let health = Tone::of_state(&found.health).paint(&found.health, painted);
     let topics: Vec<&str> = topics.as_array().into_iter().flatten().filter_map(Json::as_str).collect();
-    // Writing to a String can't fail.
+    // Writing to a String cannot fail.
     let _ = writeln!(text, "Name:    {}\nType:    {}\nHealth:  {health}", clean(&found.name), found.kind);
-    for line in found.causes.iter().chain(&found.findings).chain(&found.unsent_note()) {
+    let progress = found.progress.as_ref().map(ToString::to_string);
+    for line in found.causes.iter().chain(&progress).chain(&found.findings).chain(&found.unsent_note()) {
         let _ = writeln!(text, "         {}", clean(line));
     }
     if !topics.is_empty() {

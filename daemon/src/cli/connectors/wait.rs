@@ -1,18 +1,19 @@
-//! `--wait`: until a connector is as it was asked to be.
+//! `--wait`: polls until a connector reaches the requested state.
 
 use super::{Overview, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
+use levada_connect::store::TargetState;
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
 
-/// Time between two looks.
-const EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often it must be seen as wanted: a restart may not have begun at the first look.
-const LOOKS: u32 = 2;
+/// How often in a row it must be seen running: a restart may not have begun at the first poll.
+const DONE_POLLS: u32 = 2;
 
 /// How often in a row it must be seen failing: after a change, the former failure shows until the tasks have restarted.
 const FAILED_POLLS: u32 = 8;
@@ -20,11 +21,11 @@ const FAILED_POLLS: u32 = 8;
 /// Whether to wait for what was asked for.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Waiting {
-    /// Wait until it is done, and say how far it is
+    /// Wait until the connector reaches the requested state, and show snapshot progress
     #[arg(long)]
     pub wait: bool,
 
-    /// Longest wait in seconds
+    /// Maximum time to wait for each connector
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub timeout: u64,
 }
@@ -32,9 +33,9 @@ pub(crate) struct Waiting {
 /// What to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Wanted {
-    /// It runs and moves.
+    /// Running and healthy.
     Running,
-    /// It rests.
+    /// Paused, with all its tasks.
     Paused,
     /// Its tasks have ended.
     Stopped,
@@ -42,63 +43,77 @@ pub(in crate::cli) enum Wanted {
     Gone,
 }
 
-/// Where a connector stands on its way.
-#[derive(Debug, PartialEq, Eq)]
-enum Poll {
-    There,
-    OnItsWay,
-    Broken,
-}
-
-/// Waits, and tells each change.
-pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waiting: &Waiting) -> Result<(), CliError> {
-    let end = Instant::now() + Duration::from_secs(waiting.timeout.min(86_400));
-    let (mut told, mut seen, mut failed) = (String::new(), 0, 0);
-    loop {
-        let found = match overview_of(rest, name).await {
-            Ok(found) => Some(found),
-            Err(_)
-                if wanted == Wanted::Gone
-                    && rest.get(&["connectors", name]).await.is_err_and(|error| error.is_not_found()) =>
-            {
-                None
-            }
-            Err(error) => return Err(error),
-        };
-        let look = look(found.as_ref(), wanted);
-        let now =
-            found.map_or_else(|| "gone".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
-        if now != told {
-            say(&format!("{name}: {now}"));
-            told = now;
+impl From<TargetState> for Wanted {
+    fn from(state: TargetState) -> Self {
+        match state {
+            TargetState::Started => Self::Running,
+            TargetState::Paused => Self::Paused,
+            TargetState::Stopped => Self::Stopped,
         }
-        seen = if look == Poll::There { seen + 1 } else { 0 };
-        failed = if look == Poll::Broken { failed + 1 } else { 0 };
-        let is_last_poll = Instant::now() + EVERY > end;
-        if failed >= FAILED_POLLS || (failed > 0 && is_last_poll) {
-            return Err(CliError::runtime(format!("it does not work; `levada why {name}` says what to do")));
-        }
-        if seen >= LOOKS || (seen > 0 && wanted != Wanted::Running) {
-            return Ok(());
-        }
-        if is_last_poll {
-            let limit = waiting.timeout;
-            return Err(CliError::runtime(format!("it is not done after {limit} s (--timeout); it goes on")));
-        }
-        time::sleep(EVERY).await;
     }
 }
 
-fn look(found: Option<&Overview>, wanted: Wanted) -> Poll {
-    let Some(found) = found else { return if wanted == Wanted::Gone { Poll::There } else { Poll::OnItsWay } };
-    match (wanted, found.health.as_str()) {
-        (Wanted::Running, "HEALTHY") => Poll::There,
-        (Wanted::Running, "FAILED" | "DEGRADED") => Poll::Broken,
-        (Wanted::Paused, _) if found.state == "PAUSED" && found.tasks.iter().all(|task| task.state != "RUNNING") => {
-            Poll::There
+/// The result of one poll.
+#[derive(Debug, PartialEq, Eq)]
+enum Poll {
+    Done,
+    Pending,
+    Failed,
+}
+
+/// Waits, and reports each change. An initial snapshot prolongs the wait, but outlasting the timeout is not a failure.
+pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waiting: &Waiting) -> Result<(), CliError> {
+    let end = Instant::now() + Duration::from_secs(waiting.timeout.min(86_400));
+    let (mut reported, mut reported_at, mut seen, mut failed) = (String::new(), Instant::now(), 0, 0);
+    loop {
+        let found = match overview_of(rest, name).await {
+            Ok(found) => Some(found),
+            Err(_) if wanted == Wanted::Gone && matches!(rest.find(&["connectors", name]).await, Ok(None)) => None,
+            Err(error) => return Err(error),
+        };
+        let poll = assess(found.as_ref(), wanted);
+        let snapshot = found.as_ref().and_then(|found| found.progress.clone()).filter(|_| wanted == Wanted::Running);
+        let status =
+            found.map_or_else(|| "deleted".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
+        if status != reported || (snapshot.is_some() && reported_at.elapsed() >= PROGRESS_INTERVAL) {
+            let progress = snapshot.as_ref().map(|snapshot| format!("; {snapshot}")).unwrap_or_default();
+            say(&format!("{name}: {status}{progress}"));
+            (reported, reported_at) = (status, Instant::now());
         }
-        (Wanted::Stopped, _) if found.state == "STOPPED" && found.tasks.is_empty() => Poll::There,
-        _ => Poll::OnItsWay,
+        seen = if poll == Poll::Done { seen + 1 } else { 0 };
+        failed = if poll == Poll::Failed { failed + 1 } else { 0 };
+        let is_last_poll = Instant::now() + POLL_INTERVAL > end;
+        if failed >= FAILED_POLLS || (failed > 0 && is_last_poll) {
+            return Err(CliError::runtime(format!(
+                "{name} has failed; `levada why {name}` shows the cause and the fix"
+            )));
+        }
+        match snapshot.filter(|snapshot| snapshot.phase == "snapshot") {
+            Some(snapshot) if seen > 0 && is_last_poll => {
+                say(&format!("{name} is running and continues its {snapshot}"));
+                return Ok(());
+            }
+            None if seen >= DONE_POLLS || (seen > 0 && wanted != Wanted::Running) => return Ok(()),
+            _ => {}
+        }
+        if is_last_poll {
+            let limit = waiting.timeout;
+            return Err(CliError::runtime(format!("timed out after {limit} s (--timeout); the operation continues")));
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {
+    let Some(found) = found else { return if wanted == Wanted::Gone { Poll::Done } else { Poll::Pending } };
+    match (wanted, found.health.as_str()) {
+        (Wanted::Running, "HEALTHY") => Poll::Done,
+        (Wanted::Running, "FAILED" | "DEGRADED") => Poll::Failed,
+        (Wanted::Paused, _) if found.state == "PAUSED" && found.tasks.iter().all(|task| task.state != "RUNNING") => {
+            Poll::Done
+        }
+        (Wanted::Stopped, _) if found.state == "STOPPED" && found.tasks.is_empty() => Poll::Done,
+        _ => Poll::Pending,
     }
 }
 
@@ -110,12 +125,12 @@ mod tests {
     fn what_has_failed_ends_the_wait_and_what_stalls_does_not() {
         let found =
             |health: &str, state: &str| Overview { health: health.into(), state: state.into(), ..Overview::default() };
-        let running = |health: &str| look(Some(&found(health, "RUNNING")), Wanted::Running);
+        let running = |health: &str| assess(Some(&found(health, "RUNNING")), Wanted::Running);
         assert_eq!(
             [running("HEALTHY"), running("STALLED"), running("FAILED")],
-            [Poll::There, Poll::OnItsWay, Poll::Broken]
+            [Poll::Done, Poll::Pending, Poll::Failed]
         );
-        assert_eq!(look(Some(&found("FAILED", "PAUSED")), Wanted::Paused), Poll::There);
-        assert_eq!(look(None, Wanted::Gone), Poll::There);
+        assert_eq!(assess(Some(&found("FAILED", "PAUSED")), Wanted::Paused), Poll::Done);
+        assert_eq!(assess(None, Wanted::Gone), Poll::Done);
     }
 }

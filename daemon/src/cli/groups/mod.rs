@@ -22,11 +22,10 @@ use clap_complete::ArgValueCandidates;
 
 Offsets are reset only while the group has no members: stop its consumers first.")]
 pub(super) struct GroupsArgs {
-    /// What to do; without a command the groups are listed
+    /// Without a subcommand, the groups are listed.
     #[command(subcommand)]
     pub command: Option<GroupsCommand>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -34,7 +33,7 @@ pub(super) struct GroupsArgs {
 /// Commands of `levada groups`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum GroupsCommand {
-    /// List groups
+    /// List consumer groups with their total lag
     List,
     /// Show committed offsets with their lag, and the members
     #[command(alias = "get")]
@@ -43,16 +42,16 @@ pub(super) enum GroupsCommand {
         #[arg(add = ArgValueCandidates::new(complete::groups))]
         group: String,
     },
-    /// Have a group go on elsewhere
+    /// Reset a group's committed offsets
     #[command(alias = "seek")]
     Reset {
         /// Group
         #[arg(add = ArgValueCandidates::new(complete::groups))]
         group: String,
-        /// Where: earliest, latest, an offset, a time (2026-12-22T06:00Z, @MILLISECONDS), or how long ago (-2h, -30m)
+        /// New position: earliest, latest, an offset, a time (2026-12-22T06:00Z, @MILLISECONDS), or an age (-2h, -30m)
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         to: Position,
-        /// Topics, or single partitions of them; may be given more than once [default: all that the group has read]
+        /// Topic or single partition; repeatable [default: all that the group has read]
         #[arg(long = "topic", value_name = "TOPIC[/PARTITION]", add = ArgValueCandidates::new(complete::topics))]
         topics: Vec<String>,
         /// Show what would change, and change nothing

@@ -1,11 +1,11 @@
-//! Has a group go on elsewhere.
+//! Resets a group's committed offsets.
 
 use super::show::topic_names;
 use crate::cli::{
     CliError,
     output::{Output, Table, painted, say},
     records::{Position, positions},
-    remote::{Kafka, PATIENCE},
+    remote::{Kafka, TIMEOUT},
 };
 use levada_client::{
     TopicName,
@@ -23,7 +23,7 @@ pub(super) async fn reset(
     dry_run: bool,
 ) -> Result<Output, CliError> {
     let names = topic_names(kafka).await?;
-    let committed = offsets::fetch(&kafka.cluster, group, None, &names, PATIENCE).await?;
+    let committed = offsets::fetch(&kafka.cluster, group, None, &names, TIMEOUT).await?;
     let mut partitions: Vec<(Arc<str>, i32)> = Vec::new();
     if topics.is_empty() {
         let exists = |topic: &Arc<str>| names.iter().any(|known| known.name == *topic);
@@ -51,7 +51,7 @@ pub(super) async fn reset(
         };
         let new: Vec<_> = partitions.iter().zip(&offsets).map(entry).collect();
         let nobody = Committer { group: group.to_owned(), member: String::new(), generation: -1 };
-        let committed = offsets::commit(&kafka.cluster, &nobody, &new, PATIENCE).await;
+        let committed = offsets::commit(&kafka.cluster, &nobody, &new, TIMEOUT).await;
         committed.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress | ErrorCode::NonEmptyGroup) => {
                 CliError::runtime(format!("group {group} has members: stop its consumers first"))
@@ -70,7 +70,7 @@ pub(super) async fn reset(
     say(&if dry_run {
         "nothing is changed (--dry-run)".to_owned()
     } else {
-        format!("group {group} goes on from these offsets")
+        format!("group {group} resumes from these offsets")
     });
     let names = partitions.iter().map(|(topic, partition)| format!("{topic}/{partition}")).collect();
     Ok(Output { data: data.into(), names, text: table.render(painted()) })

@@ -3,10 +3,15 @@
 use crate::cli::{
     CliError,
     output::{Cell, Output, Table, Tone, clean, painted},
-    remote::{Kafka, PATIENCE, check},
+    remote::{Kafka, TIMEOUT, check},
 };
 use bytes::{Buf, Bytes};
-use levada_client::{TopicName, admin::LATEST, offsets};
+use levada_client::{
+    ClientError, TopicName,
+    admin::LATEST,
+    offsets::{self, CommittedOffset},
+};
+use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 use levada_wire::{
     ErrorCode, Message,
@@ -16,21 +21,63 @@ use levada_wire::{
     },
 };
 use serde_json::json;
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+/// The list is shown without a lag that takes longer to read.
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(kafka: &Kafka) -> Result<Output, CliError> {
-    let answer = kafka.ask(ListGroupsRequest::default()).await?;
-    check("groups", answer.error_code, None)?;
-    let mut groups = answer.groups;
+    let response = kafka.ask(ListGroupsRequest::default()).await?;
+    check("groups", response.error_code, None)?;
+    let mut groups = response.groups;
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-    let mut table = Table::new(["NAME", "STATE", "TYPE"]);
+    let names: Vec<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
+    let lags = total_lags(kafka, &names).await?;
+    let mut table = Table::new(["NAME", "STATE", "TYPE", "LAG"]);
     let mut data = Vec::new();
-    for group in groups {
+    for (group, lag) in groups.into_iter().zip(lags) {
         let kind = if group.protocol_type.is_empty() { "-" } else { &group.protocol_type };
-        table.row([group.group_id.as_str().into(), state(&group.group_state), kind.into()]);
-        data.push(json!({ "name": group.group_id, "state": group.group_state, "type": group.protocol_type }));
+        table.row([group.group_id.as_str().into(), state(&group.group_state), kind.into(), Cell::number(lag)]);
+        data.push(
+            json!({ "name": group.group_id, "state": group.group_state, "type": group.protocol_type, "lag": lag }),
+        );
     }
     Ok(Output::list(data.into(), "name", &table))
+}
+
+/// The lag of each group; `None` if it has no offsets, or if its offsets or the end of one of its partitions cannot be read.
+async fn total_lags(kafka: &Kafka, groups: &[&str]) -> Result<Vec<Option<i64>>, CliError> {
+    let topics = kafka.metadata(None).await?.topics;
+    let names = topic_names(kafka).await?;
+    let (mut committed, mut has_timed_out) = (Vec::new(), false);
+    for group in groups {
+        // One unavailable coordinator must not cost a timeout for each of its groups.
+        let timeout = if has_timed_out { LAG_TIMEOUT / 10 } else { LAG_TIMEOUT };
+        let fetched = offsets::fetch(&kafka.cluster, group, None, &names, timeout).await;
+        has_timed_out |= fetched.as_ref().is_err_and(ClientError::is_retriable);
+        let mut fetched = fetched.unwrap_or_default();
+        // The offsets of a deleted topic remain for a while.
+        fetched.retain(|entry| names.iter().any(|known| known.name == entry.topic));
+        committed.push(fetched);
+    }
+    let led: HashSet<(&str, i32)> = topics
+        .iter()
+        .flat_map(|topic| {
+            let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+            led.map(move |partition| (topic.name.as_deref().unwrap_or_default(), partition.partition_index))
+        })
+        .collect();
+    let wanted = committed.iter().flatten().filter(|entry| led.contains(&(&*entry.topic, entry.partition)));
+    let wanted: HashSet<(Arc<str>, i32)> = wanted.map(|entry| (entry.topic.clone(), entry.partition)).collect();
+    let wanted: Vec<_> = wanted.into_iter().collect();
+    let ends = kafka.cluster.admin(LAG_TIMEOUT).list_offsets(&wanted, LATEST, false).await.unwrap_or_default();
+    let ends: HashMap<(Arc<str>, i32), i64> = wanted.into_iter().zip(ends).collect();
+    let lag =
+        |entry: &CommittedOffset| Some((ends.get(&(entry.topic.clone(), entry.partition))? - entry.offset).max(0));
+    Ok(committed.iter().map(|all| if all.is_empty() { None } else { all.iter().map(lag).sum() }).collect())
 }
 
 fn state(state: &str) -> Cell {
@@ -48,7 +95,7 @@ struct Member {
 pub(super) async fn describe(kafka: &Kafka, group: &str) -> Result<Output, CliError> {
     let (state, members) = members(kafka, group).await?;
     let names = topic_names(kafka).await?;
-    let mut committed = offsets::fetch(&kafka.cluster, group, None, &names, PATIENCE).await?;
+    let mut committed = offsets::fetch(&kafka.cluster, group, None, &names, TIMEOUT).await?;
     committed.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     // Offsets of topics that were deleted stay for a while.
     let exists = |topic: &Arc<str>| names.iter().any(|known| known.name == *topic);
@@ -121,8 +168,8 @@ pub(super) async fn topic_names(kafka: &Kafka) -> Result<Vec<TopicName>, CliErro
 /// State and members, of a group of either protocol.
 async fn members(kafka: &Kafka, group: &str) -> Result<(String, Vec<Member>), CliError> {
     let missing = || CliError::runtime(format!("there is no group {group}"));
-    let answer = kafka.ask(DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() }).await?;
-    let found = answer.groups.into_iter().next().ok_or_else(missing)?;
+    let response = kafka.ask(DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() }).await?;
+    let found = response.groups.into_iter().next().ok_or_else(missing)?;
     let unknown = ErrorCode::from_code(found.error_code) == Some(ErrorCode::GroupIdNotFound);
     if !unknown && found.group_state != "Dead" {
         check(&format!("group {group}"), found.error_code, found.error_message)?;
@@ -137,7 +184,7 @@ async fn members(kafka: &Kafka, group: &str) -> Result<(String, Vec<Member>), Cl
     // Groups of the protocol of KIP-848 answer to a request of their own, which not every broker has.
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.to_owned()], include_authorized_operations: false };
-    let found = kafka.ask(request).await.ok().and_then(|answer| answer.groups.into_iter().next());
+    let found = kafka.ask(request).await.ok().and_then(|answer| response.groups.into_iter().next());
     let found = found.filter(|found| found.error_code == 0).ok_or_else(missing)?;
     let members = found.members.into_iter().map(|member| Member {
         id: member.member_id,

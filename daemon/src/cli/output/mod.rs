@@ -3,6 +3,7 @@
 mod color;
 mod table;
 mod terminal;
+pub(super) mod units;
 mod yaml;
 
 pub(super) use color::{Tone, painted};
@@ -14,21 +15,21 @@ use clap::ValueEnum;
 use serde_json::Value as Json;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
-/// Forms of an answer.
+/// Output formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// Columns for people
+    /// A table
     #[default]
     Table,
     /// JSON
     Json,
     /// YAML
     Yaml,
-    /// Only the names, a line each
+    /// Names only, one per line
     Name,
 }
 
-/// An answer in all its forms.
+/// A result in every format.
 pub(super) struct Output {
     /// Everything that is known.
     pub(super) data: Json,
@@ -39,14 +40,14 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// An answer whose names are under `key` of each entry of `data`.
+    /// A result whose names are under `key` of each entry of `data`.
     pub(super) fn list(data: Json, key: &str, table: &Table) -> Self {
         let name = |entry: &Json| entry.get(key).and_then(Json::as_str).map(str::to_owned);
         let names = data.as_array().into_iter().flatten().filter_map(name).collect();
         Self { data, names, text: table.render(painted()) }
     }
 
-    /// Writes the answer in the wanted form.
+    /// Writes the result in `format`.
     pub(super) fn print(&self, format: Format) -> Result<(), CliError> {
         print(&match format {
             Format::Table => self.text.clone(),
@@ -85,7 +86,18 @@ fn write_raw(bytes: &[u8]) -> Result<bool, CliError> {
     }
 }
 
-/// Says something to people, on standard error.
+/// Asks for confirmation at a terminal. A script is not asked.
+pub(super) fn confirm(question: &str) -> Result<bool, CliError> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(true);
+    }
+    eprint!("{} [y/N] ", clean(question));
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply).map_err(|cause| CliError::runtime(format!("standard input: {cause}")))?;
+    Ok(matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Prints a message on standard error.
 pub(super) fn say(text: &str) {
     for line in text.lines() {
         eprintln!("levada: {}", clean(line));

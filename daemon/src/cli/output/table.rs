@@ -63,7 +63,7 @@ impl Table {
             let said = row.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1);
             for (column, (cell, widest)) in row.iter().zip(&widths).take(said).enumerate() {
                 let fill = if column + 1 == said { 0 } else { widest - self::width(&cell.text) + 2 };
-                // Writing to a String can't fail.
+                // Writing to a String cannot fail.
                 let _ = write!(text, "{}{:fill$}", cell.tone.paint(&cell.text, painted), "");
             }
             text.push('\n');

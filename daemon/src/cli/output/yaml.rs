@@ -61,7 +61,8 @@ fn scalar(text: &str) -> String {
     }
     let quoted = Json::from(text).to_string();
     // JSON lets these stand; YAML does not.
-    let barred = |c: char| matches!(c, '\u{7f}'..='\u{9f}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    let barred =
+        |c: char| matches!(c, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
     quoted.chars().map(|c| if barred(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
 }
 

@@ -1,7 +1,8 @@
-//! `levada consume`: records of topics, from and up to where people want, outside of any group.
+//! `levada consume`: reads a range of records without joining a consumer group.
 
 use super::{
     decode::Decoder,
+    filter::Filter,
     format::{self, Template},
     position::{Position, partitions, record_positions},
 };
@@ -31,44 +32,49 @@ const WAIT: Duration = Duration::from_secs(1);
   levada consume orders/3 --from 4711 -n 1 -o json
   levada consume orders --from -2h --until -1h --key customer-17
   levada consume orders --values-as avro
+  levada consume orders --filter 'value.amount > 100 && value.country == \"PT\"'
   levada consume orders --format '%k\\t%v\\n' >orders.tsv
 
-A position is earliest, latest, an offset, -N for the last N records of each partition, a time (2026-12-22T06:00Z, @MILLISECONDS), or how
-long ago (-2h, -30m). No offsets are committed.")]
+A position is earliest, latest, an offset, -N for the last N records of each partition, a time (2026-12-22T06:00Z, @MILLISECONDS), or an
+age (-2h, -30m). No offsets are committed.")]
 pub(crate) struct ConsumeArgs {
-    /// Topics, or single partitions of them
+    /// Topics or single partitions
     #[arg(required = true, value_name = "TOPIC[/PARTITION]", add = ArgValueCandidates::new(complete::topics))]
     pub topics: Vec<String>,
 
-    /// Position to begin at [default: earliest; with --follow latest]
+    /// Start position [default: earliest, or latest with --follow]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     pub from: Option<Position>,
 
-    /// Position to end before [default: the end when the command starts]
+    /// End position, exclusive [default: the end when the command starts]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "follow")]
     pub until: Option<Position>,
 
-    /// Go on with new records until Ctrl-C
+    /// Wait for new records until Ctrl-C
     #[arg(long, short)]
     pub follow: bool,
 
-    /// End after so many records
+    /// Exit after this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     pub count: Option<usize>,
 
-    /// Only records with this key
+    /// Show only records with this key
     #[arg(long, short, value_name = "KEY")]
     pub key: Option<String>,
 
-    /// Only records whose value has this text
+    /// Show only records whose value contains this string
     #[arg(long, value_name = "TEXT")]
     pub search: Option<String>,
+
+    /// Show only records for which this CEL condition over key, value, headers, topic, partition and timestamp is true
+    #[arg(long, value_name = "EXPRESSION")]
+    pub filter: Option<String>,
 
     /// Decode keys with a converter of the node; the formats are those of --values-as
     #[arg(long, value_name = "FORMAT")]
     pub keys_as: Option<String>,
 
-    /// Decode values with a converter of the node: auto, avro, protobuf, jsonschema, long, ... [default: the bytes as they are]
+    /// Decode values with a converter of the node: auto, avro, protobuf, jsonschema, long, ... [default: raw bytes]
     #[arg(long, value_name = "FORMAT")]
     pub values_as: Option<String>,
 
@@ -76,7 +82,6 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, short = 'F', value_name = "TEMPLATE", conflicts_with = "output")]
     pub format: Option<Template>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -85,10 +90,20 @@ pub(crate) struct ConsumeArgs {
 pub(in crate::cli) fn run(arguments: &ConsumeArgs) -> Result<(), CliError> {
     let target = arguments.access.target()?;
     let decoder = Decoder::new(&target, arguments.keys_as.clone(), arguments.values_as.clone())?;
-    block_on(async { consume(&Kafka::connect(&target).await?, decoder.as_ref(), arguments).await })
+    let mut filter = arguments.filter.as_deref().map(Filter::compile).transpose()?;
+    block_on(async { consume(&Kafka::connect(&target).await?, decoder.as_ref(), filter.as_mut(), arguments).await })?;
+    if let Some(filter) = filter {
+        filter.finish();
+    }
+    Ok(())
 }
 
-async fn consume(kafka: &Kafka, decoder: Option<&Decoder>, arguments: &ConsumeArgs) -> Result<(), CliError> {
+async fn consume(
+    kafka: &Kafka,
+    decoder: Option<&Decoder>,
+    mut filter: Option<&mut Filter>,
+    arguments: &ConsumeArgs,
+) -> Result<(), CliError> {
     let mut read: Vec<(Arc<str>, i32)> = Vec::new();
     for topic in &arguments.topics {
         read.extend(partitions(kafka, topic).await?);
@@ -127,13 +142,17 @@ async fn consume(kafka: &Kafka, decoder: Option<&Decoder>, arguments: &ConsumeAr
         }
         let mut out = Vec::new();
         for ((topic, partition), mut records) in fetched {
-            if arguments.key.is_none() && arguments.search.is_none() {
+            if arguments.key.is_none() && arguments.search.is_none() && filter.is_none() {
                 records.truncate(left);
             }
             if let Some(decoder) = decoder.filter(|_| left > 0) {
                 decoder.decode(&topic, partition, &mut records).await?;
             }
-            for record in records.iter().filter(|record| is_wanted(arguments, record)).take(left) {
+            let wanted = records.iter().filter(|record| {
+                is_wanted(arguments, record)
+                    && filter.as_mut().is_none_or(|filter| filter.matches(&topic, partition, record))
+            });
+            for record in wanted.take(left) {
                 left -= 1;
                 put(&mut out, arguments, &topic, partition, record);
             }

@@ -1,4 +1,4 @@
-//! Keys and values as the node's converters read them, which is how the web page shows them.
+//! Keys and values as the node's converters read them, which is how the web UI shows them.
 //!
 //! The records come by Kafka's protocol. The REST API is asked only for their texts, because the node knows the schemas.
 
@@ -46,7 +46,7 @@ impl Decoder {
         Ok(Some(Self { rest: Rest::new(target)?, key_format, value_format }))
     }
 
-    /// Decodes records of one partition, which are in the order of their offsets. What can't be read keeps its bytes, and standard
+    /// Decodes records of one partition, which are in the order of their offsets. What cannot be read keeps its bytes, and standard
     /// error says why.
     pub(super) async fn decode(&self, topic: &str, partition: i32, records: &mut [Record]) -> Result<(), CliError> {
         let mut known = HashMap::new();
@@ -109,7 +109,7 @@ fn text(part: Option<&Part>) -> Result<Option<&str>, &str> {
         return Ok(None);
     }
     if part.cut {
-        return Err("its text is too long");
+        return Err("it is too long");
     }
     Ok(Some(&part.text))
 }

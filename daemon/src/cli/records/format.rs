@@ -55,19 +55,19 @@ pub(super) struct Written {
 /// Reads a line that [`json`] made, or one that somebody wrote: all keys but `value` may be missing. Topic and offset are of the
 /// place where it was read, and its partition counts only where `keep_partition` says so.
 pub(super) fn parse(line: &str, keep_partition: bool) -> Result<Written, String> {
-    let Json::Object(mut map) = serde_json::from_str(line).map_err(|cause| format!("this is no JSON: {cause}"))? else {
-        return Err("this is no JSON object".to_owned());
+    let Json::Object(mut map) = serde_json::from_str(line).map_err(|cause| format!("invalid JSON: {cause}"))? else {
+        return Err("expected a JSON object".to_owned());
     };
     const KNOWN: [&str; 7] = ["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
     if let Some(unknown) = map.keys().find(|key| !KNOWN.contains(&key.as_str())) {
-        return Err(format!("{unknown:?} is unknown; known are {}", KNOWN.join(", ")));
+        return Err(format!("{unknown:?} is unknown; use one of {}", KNOWN.join(", ")));
     }
     if !map.contains_key("value") {
         return Err("\"value\" is missing; null is a tombstone".to_owned());
     }
     let number = |map: &Map<String, Json>, name: &str| match map.get(name) {
         None | Some(Json::Null) => Ok(None),
-        Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("{name:?} is no whole number")),
+        Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("{name:?} is not an integer")),
     };
     let partition = number(&map, "partition")?;
     let partition = partition.map(i32::try_from).transpose().map_err(|_| "\"partition\" is too large".to_owned())?;
@@ -103,7 +103,7 @@ fn bytes(name: &str, value: Json) -> Result<Option<Vec<u8>>, String> {
         Json::String(text) => Ok(Some(text.into_bytes())),
         Json::Object(map) if map.len() == 1 && map.contains_key("base64") => {
             let text = map.get("base64").and_then(Json::as_str).unwrap_or_default();
-            BASE64_STANDARD.decode(text).map(Some).map_err(|cause| format!("{name:?} is no base64: {cause}"))
+            BASE64_STANDARD.decode(text).map(Some).map_err(|cause| format!("{name:?} is not valid base64: {cause}"))
         }
         // What people write without quotes is meant as its JSON text.
         other => Ok(Some(other.to_string().into_bytes())),
@@ -186,7 +186,7 @@ impl Template {
         let mut text = String::new();
         for piece in &self.0 {
             text.clear();
-            // Writing to a String can't fail.
+            // Writing to a String cannot fail.
             let _ = match piece {
                 Piece::Text(plain) => write!(text, "{plain}"),
                 Piece::Topic => write!(text, "{topic}"),

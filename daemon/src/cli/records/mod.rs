@@ -2,6 +2,7 @@
 
 mod consume;
 mod decode;
+mod filter;
 mod format;
 mod position;
 mod produce;

@@ -31,8 +31,9 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let wrong =
-            || format!("{text:?} is no position: use earliest, latest, an offset, -N for the last N, a time, or -2h");
+        let wrong = || {
+            format!("{text:?} is not a position: use earliest, latest, an offset, -N for the last N, a time, or -2h")
+        };
         match text.to_ascii_lowercase().as_str() {
             "earliest" | "start" | "beginning" => return Ok(Self::Earliest),
             "latest" | "end" => return Ok(Self::Latest),

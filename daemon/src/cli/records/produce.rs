@@ -27,7 +27,7 @@ const LINES: usize = 1024;
 /// How long the producer is driven at a time while no line comes.
 const IDLE: Duration = Duration::from_millis(100);
 /// How long a batch is tried before the command gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `levada produce`.
 #[derive(Args, Clone, Debug)]
@@ -41,11 +41,11 @@ pub(crate) struct ProduceArgs {
     #[arg(add = ArgValueCandidates::new(complete::topics))]
     pub topic: String,
 
-    /// What standard input has
-    #[arg(long, value_enum, default_value_t, value_name = "FORM")]
+    /// Format of standard input
+    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     pub input: Input,
 
-    /// Write this value instead of standard input; may be given more than once
+    /// Write this value instead of standard input; repeatable
     #[arg(long, value_name = "TEXT")]
     pub value: Vec<String>,
 
@@ -61,34 +61,33 @@ pub(crate) struct ProduceArgs {
     #[arg(long, short, value_name = "PARTITION")]
     pub partition: Option<i32>,
 
-    /// Header of the records; may be given more than once
+    /// Header of the records; repeatable
     #[arg(long, short = 'H', value_name = "NAME=VALUE")]
     pub header: Vec<String>,
 
-    /// Codec: none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = codec)]
     pub compression: Compression,
 
-    /// What stands between key and value with --input key
+    /// Separator between key and value with --input key [default: a tab]
     #[arg(long, value_name = "TEXT", default_value = "\t", hide_default_value = true)]
     pub separator: String,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
 
-/// What standard input has.
+/// Formats of standard input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Input {
-    /// A value in each line
+    /// One value per line
     #[default]
     Value,
-    /// Key, a tab and the value in each line
+    /// Key, separator and value on each line
     Key,
-    /// A JSON object in each line, as `levada consume -o json` writes them
+    /// One JSON object per line, as `levada consume -o json` writes them
     Json,
-    /// One value: all of it
+    /// The whole input as one value
     Whole,
 }
 
@@ -105,7 +104,7 @@ pub(in crate::cli) fn run(arguments: &ProduceArgs) -> Result<(), CliError> {
 async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError> {
     let options = ProducerOptions {
         compression: arguments.compression,
-        delivery_timeout: Some(PATIENCE),
+        delivery_timeout: Some(TIMEOUT),
         deliveries: true,
         create_topics: false,
         ..ProducerOptions::default()
@@ -114,7 +113,7 @@ async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError>
     if producer.load_topic(&arguments.topic, false).await?.is_none() {
         let topic = &arguments.topic;
         return Err(CliError::runtime(format!(
-            "topic {topic} does not exist; `levada topics create {topic}` makes it"
+            "topic {topic} does not exist; `levada topics create {topic}` creates it"
         )));
     }
     let mut common = Vec::new();
@@ -137,16 +136,16 @@ async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError>
     }
     let finished = producer.finish().await;
     done.take(&mut producer);
-    let answer = done.answer(&arguments.topic);
+    let response = done.answer(&arguments.topic);
     if arguments.access.output != Format::Table {
-        answer.print(arguments.access.output)?;
+        response.print(arguments.access.output)?;
     }
     finished.map_err(|error| {
         let error = CliError::from(error);
         let records = counted(done.records, "record is", "records are");
         CliError { message: format!("{}; {records} written", error.message), ..error }
     })?;
-    say(&answer.text);
+    say(&response.text);
     Ok(())
 }
 
@@ -158,7 +157,7 @@ async fn from_standard_input(
 ) -> Result<(), CliError> {
     let unreadable = |cause: io::Error| CliError::runtime(format!("standard input: {cause}"));
     if io::stdin().is_terminal() {
-        say("a record in each line; Ctrl-D ends");
+        say("reading one record per line; press Ctrl-D to finish");
     }
     if arguments.input == Input::Whole {
         let mut value = Vec::new();
@@ -225,7 +224,7 @@ fn lines() -> Result<mpsc::Receiver<io::Result<Vec<u8>>>, CliError> {
 fn read(arguments: &ProduceArgs, line: Vec<u8>) -> Result<Written, String> {
     match arguments.input {
         Input::Json => {
-            let text = String::from_utf8(line).map_err(|_| "this is no UTF-8".to_owned())?;
+            let text = String::from_utf8(line).map_err(|_| "invalid UTF-8".to_owned())?;
             format::parse(&text, false)
         }
         Input::Key => {

@@ -18,12 +18,11 @@ const LARGEST_FILE: u64 = 1 << 20;
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   levada context add local --url http://127.0.0.1:8083 --bootstrap 127.0.0.1:9092
-  levada context add prod --url https://kafka.example:8083 --bootstrap SASL_SSL://kafka.example:9093 --login alice --password-file - --trust ca.pem
+  levada context add prod --url https://kafka.example:8083 --bootstrap SASL_SSL://kafka.example:9093 --user alice --password-file - --ca-file ca.pem
   levada context use prod
 
-The file ~/.config/levada/contexts.toml keeps them, passwords too. Only its owner can read it.")]
+Contexts are stored with their passwords in ~/.config/levada/contexts.toml, which only its owner can read.")]
 pub(crate) struct ContextArgs {
-    /// What to do
     #[command(subcommand)]
     pub command: ContextCommand,
 }
@@ -31,26 +30,26 @@ pub(crate) struct ContextArgs {
 /// Commands of `levada context`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Keep addresses and a login under a name; one that is there is replaced
+    /// Save addresses and credentials under a name, replacing a context of that name
     Add {
         /// Name
         name: String,
-        /// Addresses and login.
+        /// Addresses and credentials.
         #[command(flatten)]
         server: Server,
     },
-    /// Make a context the current one: commands without --url and --bootstrap use it
+    /// Select the context for commands without --url and --bootstrap
     Use {
         /// Name
         name: String,
     },
-    /// Show all contexts; the current one has a star
+    /// List the contexts; a star marks the current one
     List {
-        /// Form of the answer
-        #[arg(long, short, value_enum, default_value_t, value_name = "FORM")]
+        /// Output format
+        #[arg(long, short, value_enum, default_value_t, value_name = "FORMAT")]
         output: Format,
     },
-    /// Forget a context
+    /// Remove a context
     #[command(alias = "delete")]
     Remove {
         /// Name
@@ -133,7 +132,7 @@ pub(in crate::cli) fn run(arguments: &ContextArgs) -> Result<(), CliError> {
             } else {
                 format!("`levada context use {name}` makes it the current one")
             };
-            say(&format!("context {name} is kept; {next}"));
+            say(&format!("context {name} is saved; {next}"));
             Ok(())
         }
         ContextCommand::Use { name } => {
@@ -148,7 +147,7 @@ pub(in crate::cli) fn run(arguments: &ContextArgs) -> Result<(), CliError> {
             kept.contexts.remove(name);
             kept.current.take_if(|current| current == name);
             kept.save()?;
-            say(&format!("context {name} is forgotten"));
+            say(&format!("context {name} is removed"));
             Ok(())
         }
         ContextCommand::List { output } => list(&kept).print(*output),
@@ -156,7 +155,7 @@ pub(in crate::cli) fn run(arguments: &ContextArgs) -> Result<(), CliError> {
 }
 
 fn list(kept: &Contexts) -> Output {
-    let mut table = Table::new(["", "NAME", "URL", "BOOTSTRAP", "LOGIN"]);
+    let mut table = Table::new(["", "NAME", "URL", "BOOTSTRAP", "USER"]);
     let mut data = Vec::new();
     for (name, target) in &kept.contexts {
         let current = kept.current.as_ref() == Some(name);

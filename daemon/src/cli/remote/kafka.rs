@@ -1,10 +1,10 @@
-//! The way to a cluster that speaks Kafka's protocol.
+//! The CLI's Kafka client.
 
 use super::{Rest, Target, decode};
 use crate::cli::CliError;
 use levada_client::{
-    Admin, ClientError, Cluster, SaslCredentials, SaslMechanism, TcpOptions, Transport, TransportError, call,
-    scram::ScramMechanism,
+    Admin, ClientError, Cluster, SaslCredentials, SaslMechanism, TcpOptions, TcpTransport, Transport, TransportError,
+    call, scram::ScramMechanism,
 };
 use levada_env::time::Duration;
 use levada_rest::admin::{ClusterView, NodeView};
@@ -16,20 +16,21 @@ use levada_wire::{
 use std::sync::Arc;
 
 /// Longest time for a request with what it has the cluster do.
-pub(in crate::cli) const PATIENCE: Duration = Duration::from_secs(30);
+pub(in crate::cli) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Name under which brokers know this program.
 const CLIENT_ID: &str = "levada-cli";
 
-/// A cluster that has answered. Cheap to clone.
+/// A connected cluster. Cheap to clone.
 #[derive(Clone)]
 pub(in crate::cli) struct Kafka {
     pub(in crate::cli) cluster: Cluster,
     pub(in crate::cli) admin: Admin,
+    options: TcpOptions,
 }
 
 impl Kafka {
-    /// Connects, and fails at once where nobody answers. Call it on the runtime on which the connections are to live.
+    /// Connects, and fails at once if no broker responds. Call it on the runtime on which the connections are to live.
     pub(in crate::cli) async fn connect(target: &Target) -> Result<Self, CliError> {
         let (protocol, brokers) = match (&target.bootstrap, &target.url) {
             (None, Some(_)) => (None, brokers_of_node(target).await?),
@@ -63,19 +64,24 @@ impl Kafka {
             login: if logs_in { Some(login(target, &protocol)?) } else { None },
             ..TcpOptions::default()
         };
-        let cluster = Cluster::connect(&tokio::runtime::Handle::current(), &brokers, options);
-        let kafka = Self { admin: cluster.admin(PATIENCE), cluster };
-        kafka.metadata(Some(&[])).await.map_err(|error| error.with_hint("--bootstrap names another one"))?;
+        let cluster = Cluster::connect(&tokio::runtime::Handle::current(), &brokers, options.clone());
+        let kafka = Self { admin: cluster.admin(TIMEOUT), cluster, options };
+        kafka.metadata(Some(&[])).await.map_err(|error| error.with_hint("Select another cluster with --bootstrap"))?;
         Ok(kafka)
     }
 
-    /// One request with its answer.
+    /// One request with its response.
     pub(in crate::cli) async fn ask<R: TypedRequest>(&self, request: R) -> Result<R::Response, CliError> {
         // What a request has the cluster do may take as long as the request itself allows.
-        call(&self.cluster as &dyn Transport, request, PATIENCE + Duration::from_secs(5)).await.map_err(CliError::from)
+        call(&self.cluster as &dyn Transport, request, TIMEOUT + Duration::from_secs(5)).await.map_err(CliError::from)
     }
 
-    /// What the brokers say of topics: of all with `None`.
+    /// A connection to one broker, for what only that broker knows.
+    pub(in crate::cli) fn broker(&self, host: &str, port: i32) -> TcpTransport {
+        TcpTransport::new(&tokio::runtime::Handle::current(), format!("{host}:{port}"), self.options.clone())
+    }
+
+    /// The metadata of `topics`, or of all.
     pub(in crate::cli) async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, CliError> {
         let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
         let topics = topics.map(|topics| topics.iter().map(topic).collect());
@@ -103,7 +109,9 @@ async fn brokers_of_node(target: &Target) -> Result<Vec<String>, CliError> {
 
 fn login(target: &Target, protocol: &str) -> Result<SaslCredentials, CliError> {
     let (Some(user), Some(password)) = (target.login.clone(), target.password.clone()) else {
-        return Err(CliError::config(format!("{protocol} needs a login: give --login USER and LEVADA_PASSWORD")));
+        return Err(CliError::config(format!(
+            "{protocol} needs credentials: pass --user USER and set LEVADA_PASSWORD"
+        )));
     };
     let name = target.properties.get("sasl.mechanism").map_or("SCRAM-SHA-256", String::as_str).to_ascii_uppercase();
     let mechanism = match (name.as_str(), ScramMechanism::from_name(&name)) {
@@ -118,8 +126,8 @@ fn login(target: &Target, protocol: &str) -> Result<SaslCredentials, CliError> {
     Ok(SaslCredentials { mechanism, user, password })
 }
 
-/// What a broker refuses, in words, and whose fault it is.
-fn refused(subject: &str, code: i16, message: Option<String>) -> CliError {
+/// The message and exit code for a broker's error code.
+fn rejected(subject: &str, code: i16, message: Option<String>) -> CliError {
     let code = ErrorCode::from_code_or_unknown(code);
     let words = message.filter(|message| !message.is_empty()).unwrap_or_else(|| code.message().to_owned());
     let text = format!("{subject}: {} ({})", words.trim_end_matches('.'), code.name());
@@ -137,18 +145,18 @@ fn refused(subject: &str, code: i16, message: Option<String>) -> CliError {
 
 /// `Ok` for code 0.
 pub(in crate::cli) fn check(subject: &str, code: i16, message: Option<String>) -> Result<(), CliError> {
-    if code == 0 { Ok(()) } else { Err(refused(subject, code, message)) }
+    if code == 0 { Ok(()) } else { Err(rejected(subject, code, message)) }
 }
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Transport(TransportError::Connection { address, cause }) => {
-                Self::environment(format!("no answer from {address}: {cause}"))
+                Self::environment(format!("no response from {address}: {cause}"))
             }
             ClientError::Transport(TransportError::Login { .. }) => Self::config(error.to_string()),
             ClientError::Timeout { .. } => Self::environment(error.to_string()),
-            ClientError::Refused { subject, code, message } => refused(&subject, code.code(), message),
+            ClientError::Refused { subject, code, message } => rejected(&subject, code.code(), message),
             other => Self::runtime(other.to_string()),
         }
     }

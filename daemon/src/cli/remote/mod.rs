@@ -1,4 +1,4 @@
-//! The way to a node or cluster that runs somewhere: which address, who logs in, and the calls.
+//! Connects to a node or cluster: addresses, credentials, and the REST and Kafka clients.
 
 mod access;
 mod body;
@@ -10,13 +10,13 @@ mod target;
 pub(super) use access::{Access, Server};
 pub(super) use body::decode;
 pub(super) use contexts::{ContextArgs, run as run_context};
-pub(super) use kafka::{Kafka, PATIENCE, check};
+pub(super) use kafka::{Kafka, TIMEOUT, check};
 pub(super) use rest::{Rest, RestFailure};
 pub(super) use target::Target;
 
 use super::CliError;
 
-/// Runs a command that speaks with others.
+/// Runs an asynchronous command.
 pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
@@ -28,11 +28,11 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Re
 }
 
 impl CliError {
-    /// What to try where nobody answers; other errors say it themselves.
+    /// Adds the fix to a connection error.
     fn with_hint(self, address: &str) -> Self {
         let hint = match self.code {
-            3 if self.message.contains("certificate") => "--trust FILE names the certificates to believe".to_owned(),
-            3 => format!("Does it run? {address}"),
+            3 if self.message.contains("certificate") => "--ca-file FILE sets the CA certificates to trust".to_owned(),
+            3 => format!("Is it running? {address}"),
             _ => return self,
         };
         Self { message: format!("{}. {hint}", self.message), ..self }

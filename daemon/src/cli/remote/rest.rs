@@ -8,21 +8,21 @@ use reqwest::{Client, Method, Response, StatusCode, Url, header::CONTENT_TYPE, r
 use serde_json::Value as Json;
 use std::error::Error as _;
 
-/// Longest time until a connection stands.
+/// The connect timeout.
 const CONNECT: Duration = Duration::from_secs(10);
-/// Longest time for an answer: a little more than the node gives itself.
-const PATIENCE: Duration = Duration::from_secs(100);
+/// The request timeout: a little more than the node's own.
+const TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Why a call failed.
 #[derive(Clone, Debug)]
 pub(in crate::cli) enum RestFailure {
-    /// Nobody answered.
-    NoAnswer(String),
-    /// The node said no.
-    Refused {
+    /// No valid response arrived.
+    Unreachable(String),
+    /// The node rejected the request.
+    Rejected {
         /// HTTP status.
         status: StatusCode,
-        /// The node's own words.
+        /// The node's message.
         message: String,
     },
 }
@@ -30,21 +30,21 @@ pub(in crate::cli) enum RestFailure {
 impl RestFailure {
     /// Whether the node knows no such thing.
     pub(in crate::cli) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
+        matches!(self, Self::Rejected { status: StatusCode::NOT_FOUND, .. })
     }
 }
 
 impl From<RestFailure> for CliError {
     fn from(failure: RestFailure) -> Self {
         match failure {
-            RestFailure::NoAnswer(text) => Self::environment(text).with_hint("--url names another one"),
-            RestFailure::Refused { status: StatusCode::UNAUTHORIZED, .. } => Self::config(
-                "the node wants to know who you are: give --login USER and LEVADA_PASSWORD, or use a context that has them",
+            RestFailure::Unreachable(text) => Self::environment(text).with_hint("Select another node with --url"),
+            RestFailure::Rejected { status: StatusCode::UNAUTHORIZED, .. } => Self::config(
+                "authentication is required or has failed: pass --user USER and set LEVADA_PASSWORD, or use a context with credentials",
             ),
-            RestFailure::Refused { status: StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, message } => {
+            RestFailure::Rejected { status: StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, message } => {
                 Self::config(message)
             }
-            RestFailure::Refused { message, .. } => Self::runtime(message),
+            RestFailure::Rejected { message, .. } => Self::runtime(message),
         }
     }
 }
@@ -78,7 +78,7 @@ impl Rest {
             .user_agent(concat!("levada/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(tls)
             .build()
-            .map_err(|cause| CliError::environment(format!("the HTTP client could not be made: {cause}")))?;
+            .map_err(|cause| CliError::environment(format!("the HTTP client could not be created: {cause}")))?;
         let login = target.login.clone().zip(target.password.clone());
         Ok(Self { client, base, login, token: target.token.clone() })
     }
@@ -93,12 +93,25 @@ impl Rest {
         self.call(Method::GET, path, &[], None).await
     }
 
+    /// `GET`; `None` if the resource or the route does not exist.
+    pub(in crate::cli) async fn find(&self, path: &[&str]) -> Result<Option<Json>> {
+        match self.get(path).await {
+            Err(failure) if failure.is_not_found() => Ok(None),
+            response => response.map(Some),
+        }
+    }
+
+    /// `GET` of a body that is not JSON.
+    pub(in crate::cli) async fn text(&self, path: &[&str]) -> Result<String> {
+        self.send(Method::GET, path, &[], None).await?.text().await.map_err(|cause| self.unreachable(&cause))
+    }
+
     /// `PUT` with a body or without one.
     pub(in crate::cli) async fn put(&self, path: &[&str], body: Option<&Json>) -> Result<Json> {
         self.call(Method::PUT, path, &[], body).await
     }
 
-    /// Any call; `null` where the answer has no body.
+    /// Any call; `null` if the response has no body.
     pub(in crate::cli) async fn call(
         &self,
         method: Method,
@@ -106,16 +119,13 @@ impl Rest {
         query: &[(&str, &str)],
         body: Option<&Json>,
     ) -> Result<Json> {
-        let answer = self.send(method, path, query, body).await?;
-        let text = answer.text().await.map_err(|cause| self.no_answer(&cause))?;
+        let response = self.send(method, path, query, body).await?;
+        let text = response.text().await.map_err(|cause| self.unreachable(&cause))?;
         if text.trim().is_empty() {
             return Ok(Json::Null);
         }
         serde_json::from_str(&text).map_err(|_| {
-            RestFailure::NoAnswer(format!(
-                "{} answers something else than JSON: is it a node's REST API?",
-                self.address()
-            ))
+            RestFailure::Unreachable(format!("{} did not respond with JSON: is it a node's REST API?", self.address()))
         })
     }
 
@@ -132,12 +142,12 @@ impl Rest {
         }
         if path.iter().any(|part| matches!(*part, "." | ".." | "")) {
             let message = "a name that is empty, . or .. has no address in the REST API".to_owned();
-            return Err(RestFailure::Refused { status: StatusCode::BAD_REQUEST, message });
+            return Err(RestFailure::Rejected { status: StatusCode::BAD_REQUEST, message });
         }
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
-        let mut request = self.client.request(method, url).timeout(PATIENCE);
+        let mut request = self.client.request(method, url).timeout(TIMEOUT);
         if let Some((user, password)) = &self.login {
             request = request.basic_auth(user, Some(password));
         } else if let Some(token) = &self.token {
@@ -146,26 +156,26 @@ impl Rest {
         if let Some(body) = body {
             request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
-        let answer = request.send().await.map_err(|cause| self.no_answer(&cause))?;
-        let status = answer.status();
+        let response = request.send().await.map_err(|cause| self.unreachable(&cause))?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        let said = answer.text().await.unwrap_or_default();
+        let said = response.text().await.unwrap_or_default();
         let said =
             serde_json::from_str::<Json>(&said).ok().and_then(|body| Some(body.get("message")?.as_str()?.to_owned()));
         let message = match said {
             // What Connect's own REST server says of a path.
             Some(said) if said == "HTTP 404 Not Found" => {
-                format!("{} has no such call: this needs a Levada node of this release", self.address())
+                format!("{} has no such route: this command needs a Levada node of this release", self.address())
             }
             Some(said) => said,
-            None => format!("{} answers {status}", self.address()),
+            None => format!("{} responded with {status}", self.address()),
         };
-        Err(RestFailure::Refused { status, message })
+        Err(RestFailure::Rejected { status, message })
     }
 
-    fn no_answer(&self, error: &reqwest::Error) -> RestFailure {
+    fn unreachable(&self, error: &reqwest::Error) -> RestFailure {
         // The innermost cause is what people can act upon.
         let mut cause = error.to_string();
         let mut inner = error.source();
@@ -173,8 +183,8 @@ impl Rest {
             cause = error.to_string();
             inner = error.source();
         }
-        let cause = if error.is_timeout() { "the time is over".to_owned() } else { cause };
+        let cause = if error.is_timeout() { "timed out".to_owned() } else { cause };
         let address = self.address();
-        RestFailure::NoAnswer(format!("no answer from {address}: {cause}"))
+        RestFailure::Unreachable(format!("no response from {address}: {cause}"))
     }
 }

@@ -1,4 +1,4 @@
-//! Whom a command speaks with: flags over the context, and the context over the defaults.
+//! Resolves the cluster that a command connects to: flags override the context, which overrides the defaults.
 
 use super::{Access, Server, contexts::Contexts};
 use crate::cli::{CliError, config};
@@ -19,7 +19,7 @@ const LARGEST_STORE: u64 = 16 << 20;
 /// Keys of a Kafka client that count here, beside `ssl.*`.
 const KEYS: [&str; 2] = ["security.protocol", "sasl.mechanism"];
 
-/// Addresses, login and encryption.
+/// Addresses, credentials and TLS settings. The field names are the keys of `contexts.toml`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(in crate::cli) struct Target {
@@ -38,7 +38,7 @@ pub(in crate::cli) struct Target {
     /// Token for the REST API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) token: Option<String>,
-    /// Certificates to believe.
+    /// The CA file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) trust: Option<String>,
     /// Keys of a Kafka client.
@@ -62,7 +62,9 @@ fn given(value: Option<&String>) -> Option<String> {
 pub(super) fn of_flags(flags: &Server, mut target: Target) -> Result<Target, CliError> {
     target.url = given(flags.url.as_ref()).or(target.url);
     target.bootstrap = given(flags.bootstrap.as_ref()).or(target.bootstrap);
-    if let Some(login) = given(flags.login.as_ref()) {
+    // The former names of the variables.
+    let former = |name: &str| given(levada_env::process::variable(name).as_ref());
+    if let Some(login) = given(flags.user.as_ref()).or_else(|| former("LEVADA_LOGIN")) {
         target.password = match &flags.password_file {
             Some(path) => Some(first_line(path)?),
             None => levada_env::process::variable("LEVADA_PASSWORD").or(target.password),
@@ -73,11 +75,13 @@ pub(super) fn of_flags(flags: &Server, mut target: Target) -> Result<Target, Cli
             )));
         }
         (target.login, target.token) = (Some(login), None);
+    } else if flags.password_file.is_some() {
+        return Err(CliError::config("--password-file needs --user"));
     }
     if let Some(path) = &flags.token_file {
         (target.token, target.login, target.password) = (Some(first_line(path)?), None, None);
     }
-    if let Some(path) = given(flags.trust.as_ref()) {
+    if let Some(path) = given(flags.ca_file.as_ref()).or_else(|| former("LEVADA_TRUST")) {
         // A context is used from other directories too.
         let path = std::path::absolute(&path).unwrap_or_else(|_| path.into());
         target.trust = Some(path.display().to_string());
@@ -89,7 +93,7 @@ pub(super) fn of_flags(flags: &Server, mut target: Target) -> Result<Target, Cli
         let key = key.trim();
         if !KEYS.contains(&key) && !SSL_KEYS.contains(&key) {
             return Err(CliError::config(format!(
-                "-X {key} is unknown; known are {}, {}",
+                "-X {key} is unknown; use one of {}, {}",
                 KEYS.join(", "),
                 SSL_KEYS.join(", ")
             )));
@@ -109,7 +113,7 @@ fn first_line(path: &Path) -> Result<String, CliError> {
     let text = text.map_err(|cause| config::unreadable(path, &cause))?;
     let line = text.lines().next().unwrap_or_default();
     if line.is_empty() {
-        return Err(CliError::config(format!("{} has nothing in its first line", path.display())));
+        return Err(CliError::config(format!("{} has an empty first line", path.display())));
     }
     Ok(line.to_owned())
 }
@@ -120,7 +124,7 @@ impl Access {
         [&self.context, &self.server.url, &self.server.bootstrap].into_iter().any(|flag| given(flag.as_ref()).is_some())
     }
 
-    /// Whom to speak with. An address on the command line is not that of the current context, so its login is not sent there.
+    /// An address on the command line disables the current context, so that its credentials are not sent there.
     pub(in crate::cli) fn target(&self) -> Result<Target, CliError> {
         let named = self.context.as_deref().filter(|name| !name.is_empty());
         let addressed = given(self.server.url.as_ref()).or_else(|| given(self.server.bootstrap.as_ref())).is_some();
@@ -162,7 +166,7 @@ impl Target {
             match port {
                 Some(Ok(_)) => addresses.push(address.to_owned()),
                 None if !address.is_empty() => addresses.push(format!("{address}:9092")),
-                _ => return Err(CliError::config(format!("--bootstrap {address}: this is no HOST:PORT"))),
+                _ => return Err(CliError::config(format!("--bootstrap {address}: expected HOST:PORT"))),
             }
         }
         if addresses.is_empty() {
@@ -189,7 +193,7 @@ impl Target {
         let config = SslConfig::from_keys(&get).map_err(|errors| CliError::config(errors.join("\n")))?;
         let read = |path: &str| RealDisk::new().read_file(Path::new(path), LARGEST_STORE);
         config.client(&read).map_err(|cause| match &self.trust {
-            Some(_) => CliError::config(cause.replace("ssl.truststore.location", "--trust")),
+            Some(_) => CliError::config(cause.replace("ssl.truststore.location", "--ca-file")),
             None => CliError::config(cause),
         })
     }
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_no_client_has_is_refused() {
+    fn a_key_that_no_client_has_is_rejected() {
         let flags = |property: &str| Server { property: vec![property.to_owned()], ..Server::default() };
         assert!(of_flags(&flags("ssl.keystore.location=/k"), Target::default()).is_ok());
         assert!(

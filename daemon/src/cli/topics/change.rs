@@ -3,7 +3,7 @@
 use crate::cli::{
     CliError,
     output::say,
-    remote::{Kafka, PATIENCE, check},
+    remote::{Kafka, TIMEOUT, check},
 };
 use levada_wire::messages::{
     CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
@@ -27,7 +27,7 @@ pub(super) async fn create(
     let config = config.iter().map(|setting| pair("--config", setting)).collect::<Result<Vec<_>, _>>()?;
     for topic in topics {
         if !kafka.admin.create_topic(topic, partitions, replicas, &config).await? {
-            return Err(CliError::runtime(format!("topic {topic} exists already")));
+            return Err(CliError::runtime(format!("topic {topic} already exists")));
         }
         say(&format!("topic {topic} is created"));
     }
@@ -46,8 +46,9 @@ pub(super) async fn alter(kafka: &Kafka, topic: &str, set: &[String], remove: &[
         value: None,
     }));
     let resource = AlterConfigsResource { resource_type: TOPIC, resource_name: topic.to_owned(), configs };
-    let answer = kafka.ask(IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }).await?;
-    for result in answer.responses {
+    let response =
+        kafka.ask(IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }).await?;
+    for result in response.responses {
         check(&format!("topic {topic}"), result.error_code, result.error_message)?;
     }
     say(&format!("topic {topic} is changed"));
@@ -56,9 +57,9 @@ pub(super) async fn alter(kafka: &Kafka, topic: &str, set: &[String], remove: &[
 
 pub(super) async fn grow(kafka: &Kafka, topic: &str, partitions: i32) -> Result<(), CliError> {
     let grown = CreatePartitionsTopic { name: topic.to_owned(), count: partitions, assignments: None };
-    let timeout_ms = PATIENCE.as_millis() as i32;
-    let answer = kafka.ask(CreatePartitionsRequest { topics: vec![grown], timeout_ms, validate_only: false }).await?;
-    for result in answer.results {
+    let timeout_ms = TIMEOUT.as_millis() as i32;
+    let response = kafka.ask(CreatePartitionsRequest { topics: vec![grown], timeout_ms, validate_only: false }).await?;
+    for result in response.results {
         check(&format!("topic {topic}"), result.error_code, result.error_message)?;
     }
     say(&format!("topic {topic} has {partitions} partitions; keys may go to other partitions than before"));
@@ -70,11 +71,11 @@ pub(super) async fn delete(kafka: &Kafka, topics: &[String]) -> Result<(), CliEr
     let request = DeleteTopicsRequest {
         topics: topics.iter().map(state).collect(),
         topic_names: topics.to_vec(),
-        timeout_ms: PATIENCE.as_millis() as i32,
+        timeout_ms: TIMEOUT.as_millis() as i32,
     };
-    let answer = kafka.ask(request).await?;
+    let response = kafka.ask(request).await?;
     let mut failed = Vec::new();
-    for result in answer.responses {
+    for result in response.responses {
         let name = result.name.unwrap_or_default();
         match check(&format!("topic {name}"), result.error_code, result.error_message) {
             Ok(()) => say(&format!("topic {name} is deleted")),

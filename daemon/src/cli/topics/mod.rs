@@ -2,6 +2,7 @@
 
 mod change;
 mod show;
+mod sizes;
 
 use super::{
     CliError, complete,
@@ -16,14 +17,13 @@ use clap_complete::ArgValueCandidates;
   levada topics
   levada topics create orders -p 6 -c retention.ms=86400000
   levada topics alter orders --set cleanup.policy=compact --remove retention.ms
-  levada topics grow orders -p 12
+  levada topics alter orders --partitions 12
   levada topics list --bootstrap kafka.example:9092 -o name")]
 pub(super) struct TopicsArgs {
-    /// What to do; without a command the topics are listed
+    /// Without a subcommand, the topics are listed.
     #[command(subcommand)]
     pub command: Option<TopicsCommand>,
 
-    /// Whom to ask.
     #[command(flatten)]
     pub access: Access,
 }
@@ -31,9 +31,9 @@ pub(super) struct TopicsArgs {
 /// Commands of `levada topics`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum TopicsCommand {
-    /// List topics
+    /// List topics with the size of their leader replicas
     List {
-        /// Also those that brokers and workers keep for themselves
+        /// Include the internal topics of brokers and workers
         #[arg(long, short)]
         internal: bool,
     },
@@ -43,7 +43,7 @@ pub(super) enum TopicsCommand {
         /// Topic
         #[arg(add = ArgValueCandidates::new(complete::topics))]
         topic: String,
-        /// Also configuration keys that are at their default
+        /// Include configuration keys that have their default value
         #[arg(long, short)]
         all: bool,
     },
@@ -52,29 +52,33 @@ pub(super) enum TopicsCommand {
         /// Topics
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Number of partitions [default: that of the broker]
+        /// Number of partitions [default: the broker's]
         #[arg(long, short, value_name = "COUNT")]
         partitions: Option<i32>,
-        /// Number of replicas [default: that of the broker]
-        #[arg(long, short, value_name = "COUNT")]
+        /// Replication factor [default: the broker's]
+        #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
         replicas: Option<i16>,
-        /// Configuration of the topics; may be given more than once
+        /// Configuration of the topics; repeatable
         #[arg(long, short, value_name = "KEY=VALUE")]
         config: Vec<String>,
     },
-    /// Change the configuration of a topic
+    /// Change a topic's configuration or its number of partitions
     Alter {
         /// Topic
         #[arg(add = ArgValueCandidates::new(complete::topics))]
         topic: String,
-        /// Set a key; may be given more than once
-        #[arg(long, value_name = "KEY=VALUE", required_unless_present = "remove")]
+        /// Set a key; repeatable
+        #[arg(long, value_name = "KEY=VALUE", required_unless_present_any = ["remove", "partitions"])]
         set: Vec<String>,
-        /// Take a key back to its default; may be given more than once
+        /// Reset a key to its default; repeatable
         #[arg(long, value_name = "KEY")]
         remove: Vec<String>,
+        /// Increase the number of partitions to this total; existing records do not move
+        #[arg(long, short, value_name = "COUNT")]
+        partitions: Option<i32>,
     },
-    /// Raise the number of partitions; records that are there stay where they are
+    /// The former name of `alter --partitions`
+    #[command(hide = true)]
     Grow {
         /// Topic
         #[arg(add = ArgValueCandidates::new(complete::topics))]
@@ -104,7 +108,13 @@ pub(super) fn run(arguments: &TopicsArgs) -> Result<(), CliError> {
             Some(TopicsCommand::Create { topics, partitions, replicas, config }) => {
                 change::create(&kafka, topics, *partitions, *replicas, config).await
             }
-            Some(TopicsCommand::Alter { topic, set, remove }) => change::alter(&kafka, topic, set, remove).await,
+            Some(TopicsCommand::Alter { topic, set, remove, partitions }) => {
+                if !set.is_empty() || !remove.is_empty() {
+                    change::alter(&kafka, topic, set, remove).await?;
+                }
+                let Some(partitions) = partitions else { return Ok(()) };
+                change::grow(&kafka, topic, *partitions).await
+            }
             Some(TopicsCommand::Grow { topic, partitions }) => change::grow(&kafka, topic, *partitions).await,
             Some(TopicsCommand::Delete { topics }) => change::delete(&kafka, topics).await,
         }

@@ -1,8 +1,9 @@
 //! Lists topics, and describes one.
 
+use super::sizes::Sizes;
 use crate::cli::{
     CliError,
-    output::{Cell, Output, Table, Tone, clean, painted},
+    output::{Cell, Output, Table, Tone, clean, painted, units},
     remote::{Kafka, check},
 };
 use levada_client::admin::{EARLIEST, LATEST};
@@ -16,9 +17,11 @@ use std::sync::Arc;
 const OWN: i8 = 1;
 
 pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliError> {
-    let mut topics = kafka.metadata(None).await?.topics;
+    let metadata = kafka.metadata(None).await?;
+    let sizes = Sizes::fetch(kafka, &metadata.brokers).await;
+    let mut topics = metadata.topics;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut table = Table::new(["NAME", "PARTITIONS", "REPLICAS", "LACKING"]);
+    let mut table = Table::new(["NAME", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "SIZE"]);
     let mut data = Vec::new();
     for topic in topics {
         let name = topic.name.unwrap_or_default();
@@ -27,16 +30,19 @@ pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliErr
         }
         let partitions = topic.partitions.len();
         let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or_default();
-        let lacking = topic.partitions.iter().filter(|partition| lack(partition).is_some()).count();
+        let lacking = topic.partitions.iter().filter(|partition| problem(partition).is_some()).count();
+        let bytes: Option<i64> = topic.partitions.iter().map(|partition| sizes.of(&name, partition)).sum();
         let tone = if lacking > 0 { Tone::Warning } else { Tone::Faint };
         table.row([
             name.as_str().into(),
             partitions.to_string().into(),
             replicas.to_string().into(),
             Cell::toned(lacking.to_string(), tone),
+            size(bytes),
         ]);
         data.push(json!({
             "name": name, "internal": topic.is_internal, "partitions": partitions, "replicas": replicas, "lacking": lacking,
+            "bytes": bytes,
         }));
     }
     Ok(Output::list(data.into(), "name", &table))
@@ -47,18 +53,24 @@ fn is_own(name: &str) -> bool {
     name.starts_with("__") || matches!(name, "connect-configs" | "connect-offsets" | "connect-status")
 }
 
-fn lack(partition: &MetadataResponsePartition) -> Option<&'static str> {
+fn size(bytes: Option<i64>) -> Cell {
+    bytes.map_or_else(|| "-".to_owned(), units::bytes).into()
+}
+
+fn problem(partition: &MetadataResponsePartition) -> Option<&'static str> {
     if partition.leader_id < 0 {
         Some("no leader")
     } else if partition.isr_nodes.len() < partition.replica_nodes.len() {
-        Some("replicas behind")
+        Some("under-replicated")
     } else {
         None
     }
 }
 
 pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Output, CliError> {
-    let found = kafka.metadata(Some(&[name])).await?.topics.into_iter().next();
+    let metadata = kafka.metadata(Some(&[name])).await?;
+    let sizes = Sizes::fetch(kafka, &metadata.brokers).await;
+    let found = metadata.topics.into_iter().next();
     let topic = found.ok_or_else(|| CliError::runtime(format!("topic {name} does not exist")))?;
     check(&format!("topic {name}"), topic.error_code, None)?;
     let mut partitions = topic.partitions;
@@ -72,7 +84,7 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
         let place = led.iter().position(|(_, known)| *known == partition)?;
         Some((*starts.get(place)?, *ends.get(place)?))
     };
-    let mut table = Table::new(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "LACK"]);
+    let mut table = Table::new(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "SIZE", "PROBLEM"]);
     let mut rows = Vec::new();
     for partition in &partitions {
         let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
@@ -85,11 +97,12 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
             list(&partition.isr_nodes).into(),
             Cell::number(range.map(|(start, _)| start)),
             Cell::number(range.map(|(_, end)| end)),
-            Cell::toned(lack(partition).unwrap_or_default(), Tone::Warning),
+            size(sizes.of(name, partition)),
+            Cell::toned(problem(partition).unwrap_or_default(), Tone::Warning),
         ]);
         rows.push(json!({
             "partition": number, "leader": leader, "replicas": partition.replica_nodes, "in_sync": partition.isr_nodes,
-            "start": range.map(|(start, _)| start), "end": range.map(|(_, end)| end),
+            "start": range.map(|(start, _)| start), "end": range.map(|(_, end)| end), "bytes": sizes.of(name, partition),
         }));
     }
     let (configs, config_table) = configs(kafka, name, all).await?;
@@ -104,10 +117,10 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
 async fn configs(kafka: &Kafka, name: &str, all: bool) -> Result<(Vec<Json>, String), CliError> {
     let resource =
         DescribeConfigsResource { resource_type: 2, resource_name: name.to_owned(), configuration_keys: None };
-    let answer = kafka.ask(DescribeConfigsRequest { resources: vec![resource], ..Default::default() }).await?;
-    let mut table = Table::new(["KEY", "VALUE", "FROM"]);
+    let response = kafka.ask(DescribeConfigsRequest { resources: vec![resource], ..Default::default() }).await?;
+    let mut table = Table::new(["KEY", "VALUE", "SOURCE"]);
     let (mut data, mut shown) = (Vec::new(), 0);
-    for result in answer.results {
+    for result in response.results {
         check(&format!("topic {name}"), result.error_code, result.error_message)?;
         let mut configs = result.configs;
         configs.sort_by(|a, b| a.name.cmp(&b.name));

@@ -1,6 +1,7 @@
-//! `levada users rights`: lists Kafka users, ACLs and REST users.
+//! `levada users permissions`: lists Kafka users, ACLs and REST users.
 
-use super::{
+use super::binding::COLUMNS;
+use crate::cli::{
     CliError,
     output::{Output, Table, painted},
     remote::{Access, Rest, decode},
@@ -8,8 +9,8 @@ use super::{
 use levada_rest::v1::UserList;
 use std::collections::BTreeSet;
 
-/// Runs `levada users rights`.
-pub(super) async fn run(access: &Access) -> Result<(), CliError> {
+/// Runs `levada users permissions`.
+pub(in crate::cli) async fn run(access: &Access) -> Result<(), CliError> {
     let data = Rest::new(&access.target()?)?.get(&["v1", "users"]).await?;
     let UserList { kafka_users, acls, rest_users } = decode(&data)?;
     let kafka_names = kafka_users.iter().map(|user| user.name.clone());
@@ -18,7 +19,7 @@ pub(super) async fn run(access: &Access) -> Result<(), CliError> {
     let kafka = table(["KAFKA USER", "MECHANISMS"], kafka_users, |user| [user.name, user.mechanisms.join(", ")]);
     let rest = rest_users.map(|users| table(["REST USER", "ROLE"], users, |user| [user.name, user.role]));
     let acls = acls.map(|acls| {
-        table(["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"], acls, |acl| {
+        let rows = acls.into_iter().map(|acl| {
             [
                 acl.principal,
                 acl.permission,
@@ -28,12 +29,13 @@ pub(super) async fn run(access: &Access) -> Result<(), CliError> {
                 acl.pattern_type,
                 acl.host,
             ]
-        })
+        });
+        table(COLUMNS, rows.collect(), |row| row)
     });
     let text = format!(
         "{kafka}\n{}\n{}",
-        acls.as_deref().unwrap_or("authorizer.class.name is not set: every Kafka client may do everything.\n"),
-        rest.as_deref().unwrap_or("rest.users.file is not set: everybody may do everything in this node's REST API.\n"),
+        acls.as_deref().unwrap_or("authorizer.class.name is not set: every Kafka client has all permissions.\n"),
+        rest.as_deref().unwrap_or("rest.users.file is not set: this node's REST API requires no authentication.\n"),
     );
     Output { data, names: names.into_iter().collect(), text }.print(access.output)
 }

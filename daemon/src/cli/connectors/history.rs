@@ -1,0 +1,91 @@
+//! `levada connectors history` and `rollback`: the earlier configurations of a connector.
+
+use super::{
+    RollbackArgs,
+    apply::{approve, wait_for_all},
+    deployed::{self, Deployed},
+    plan::{Action, Plan},
+    secrets::Secrets,
+};
+use crate::cli::{
+    CliError,
+    output::{Format, Output, Table, painted, print, say},
+    remote::{Rest, decode},
+};
+use jiff::Timestamp;
+use levada_connect::validate::RawConfig;
+use levada_connector_api::config::HIDDEN;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+/// A stored configuration. Its secrets are hidden.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Version {
+    version: u64,
+    timestamp: i64,
+    config: RawConfig,
+    /// The keys that differ from the previous version.
+    changed: Vec<String>,
+    /// The keys that differ from the current version.
+    differs: Vec<String>,
+}
+
+/// The versions, oldest first, as sent and decoded.
+async fn versions(rest: &Rest, name: &str) -> Result<(Json, Vec<Version>), CliError> {
+    let data = rest.get(&["v1", "connectors", name, "history"]).await?["versions"].clone();
+    let versions = decode(&data)?;
+    Ok((data, versions))
+}
+
+pub(super) async fn list(rest: &Rest, name: &str, format: Format) -> Result<(), CliError> {
+    let (data, versions) = versions(rest, name).await?;
+    let mut table = Table::new(["VERSION", "SAVED", "CHANGED KEYS"]);
+    for (index, version) in versions.iter().enumerate() {
+        let current = if index + 1 == versions.len() { " (current)" } else { "" };
+        let saved = Timestamp::from_millisecond(version.timestamp).map(|time| format!("{time:.0}")).unwrap_or_default();
+        table.row([format!("{}{current}", version.version).into(), saved.into(), version.changed.join(", ").into()]);
+    }
+    let names = versions.iter().map(|version| version.version.to_string()).collect();
+    Output { data, names, text: table.render(painted()) }.print(format)
+}
+
+pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<(), CliError> {
+    let name = arguments.name.as_str();
+    let (_, versions) = versions(rest, name).await?;
+    let target = match arguments.to {
+        Some(number) => versions.iter().find(|version| version.version == number),
+        None => versions.iter().nth_back(1),
+    };
+    let (Some(target), Some(current)) = (target, versions.last()) else {
+        let wanted = arguments.to.map_or_else(|| "earlier version".to_owned(), |number| format!("version {number}"));
+        return Err(CliError::runtime(format!("{name} has no {wanted}; see `levada connectors history {name}`")));
+    };
+    let deployed = Deployed { config: current.config.clone(), ..deployed::existing(rest, name).await? };
+    let plan = plan(name, &deployed, target);
+    if plan.action == Action::Keep {
+        say(&format!("{name} is unchanged"));
+        return Ok(());
+    }
+    if arguments.saving.dry_run {
+        return print(&plan.render(painted()));
+    }
+    let number = target.version;
+    approve(&plan.render(painted()), &format!("Roll {name} back to version {number}?"), &arguments.saving)?;
+    rest.call(Method::POST, &["v1", "connectors", name, "rollback"], &[], Some(&json!({ "version": number }))).await?;
+    say(&format!("{name} is rolled back to version {number}"));
+    wait_for_all(rest, &[(plan.name, plan.state)], &arguments.waiting).await
+}
+
+fn plan(name: &str, deployed: &Deployed, target: &Version) -> Plan {
+    let (mut config, mut secrets) = (target.config.clone(), Secrets::default());
+    // Two different secrets both read `[hidden]`; any other text makes the plan see the change.
+    for (key, value) in config.iter_mut().filter(|(key, _)| target.differs.contains(key)) {
+        if value.as_deref() == Some(HIDDEN) {
+            *value = Some("another secret".to_owned());
+            secrets.declared.insert(key.clone());
+        }
+    }
+    Plan::new(name, Some(deployed), &config, None, &secrets)
+}

@@ -1,0 +1,190 @@
+//! What must change so that a connector matches its definition. Pure.
+
+use super::{
+    deployed::Deployed,
+    effects::{OffsetEffect, on_offsets},
+    secrets::Secrets,
+};
+use crate::cli::{
+    connector_files::state_name,
+    output::{Tone, clean},
+};
+use levada_connect::{store::TargetState, validate::RawConfig};
+use serde::Serialize;
+use serde_json::{Value as Json, json};
+use std::{collections::BTreeSet, fmt::Write};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    Create,
+    Update,
+    Delete,
+    Keep,
+}
+
+/// A key that differs. Its values are masked.
+#[derive(Debug, Serialize)]
+pub(super) struct Change {
+    key: String,
+    old: Option<String>,
+    new: Option<String>,
+    restarts_tasks: bool,
+    offsets: OffsetEffect,
+}
+
+/// The changes to one connector.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) name: String,
+    pub(super) action: Action,
+    pub(super) changes: Vec<Change>,
+    /// The state before, unless the connector is new.
+    pub(super) old_state: Option<TargetState>,
+    /// The state afterwards.
+    pub(super) state: TargetState,
+}
+
+impl Plan {
+    /// From `old` to `config`. Without a `state`, the connector keeps its own.
+    pub(super) fn new(
+        name: &str,
+        old: Option<&Deployed>,
+        config: &RawConfig,
+        state: Option<TargetState>,
+        secrets: &Secrets,
+    ) -> Self {
+        let old_state = old.map(|old| old.state);
+        let state = state.or(old_state).unwrap_or_default();
+        let restarts_tasks = old_state.is_some_and(|old| old != TargetState::Stopped) && state != TargetState::Stopped;
+        let keys: BTreeSet<&String> = old.iter().flat_map(|old| old.config.keys()).chain(config.keys()).collect();
+        let change = |key: &String| {
+            let before = old.and_then(|old| old.config.get(key)?.as_deref());
+            let after = config.get(key).and_then(Option::as_deref);
+            (before != after).then(|| Change {
+                key: key.clone(),
+                old: before.map(|value| secrets.shown(key, value)),
+                new: after.map(|value| secrets.shown(key, value)),
+                restarts_tasks,
+                offsets: old.map_or(OffsetEffect::Kept, |old| on_offsets(&old.kind, &old.class, key)),
+            })
+        };
+        let changes: Vec<Change> = keys.into_iter().filter_map(change).collect();
+        let action = match old_state {
+            None => Action::Create,
+            Some(old) if old == state && changes.is_empty() => Action::Keep,
+            Some(_) => Action::Update,
+        };
+        Self { name: name.to_owned(), action, changes, old_state, state }
+    }
+
+    pub(super) fn delete(name: &str) -> Self {
+        let (changes, state) = (Vec::new(), TargetState::Stopped);
+        Self { name: name.to_owned(), action: Action::Delete, changes, old_state: None, state }
+    }
+
+    /// The new state, if it is not the old one or, for a new connector, the default.
+    pub(super) fn state_change(&self) -> Option<TargetState> {
+        Some(self.state).filter(|state| self.action != Action::Delete && *state != self.old_state.unwrap_or_default())
+    }
+
+    fn restarts_tasks(&self) -> bool {
+        self.changes.iter().any(|change| change.restarts_tasks)
+    }
+
+    fn offsets(&self) -> OffsetEffect {
+        self.changes.iter().map(|change| change.offsets).max().unwrap_or(OffsetEffect::Kept)
+    }
+
+    pub(super) fn to_json(&self) -> Json {
+        let state =
+            self.state_change().map(|new| json!({ "old": self.old_state.map(state_name), "new": state_name(new) }));
+        json!({
+            "name": self.name, "action": self.action, "restarts_tasks": self.restarts_tasks(), "offsets": self.offsets(),
+            "state": state, "changes": self.changes,
+        })
+    }
+
+    /// A heading, and the lines of a diff.
+    pub(super) fn render(&self, painted: bool) -> String {
+        let summary = match self.action {
+            Action::Keep => return String::new(),
+            Action::Create => "create".to_owned(),
+            Action::Delete => "delete (stops its tasks, keeps offsets)".to_owned(),
+            Action::Update => format!("update ({})", effect(self.restarts_tasks(), self.offsets())),
+        };
+        let mut text = format!("{}: {summary}\n", clean(&self.name));
+        // Writing to a String cannot fail.
+        let mut line = |tone: Tone, line: String| _ = writeln!(text, "{}", tone.paint(&clean(&line), painted));
+        for Change { key, old, new, restarts_tasks, offsets } in &self.changes {
+            for (sign, value, tone) in [('-', old, Tone::Bad), ('+', new, Tone::Good)] {
+                if let Some(value) = value {
+                    line(tone, format!("{sign} {key}={value}"));
+                }
+            }
+            if self.action == Action::Update {
+                let tone = if *offsets == OffsetEffect::Kept { Tone::Faint } else { Tone::Warning };
+                line(tone, format!("    {}", effect(*restarts_tasks, *offsets)));
+            }
+        }
+        if let Some(new) = self.state_change() {
+            let old = self.old_state.map(|old| format!("{} -> ", state_name(old))).unwrap_or_default();
+            line(Tone::Warning, format!("~ state: {old}{}", state_name(new)));
+        }
+        text
+    }
+}
+
+fn effect(restarts_tasks: bool, offsets: OffsetEffect) -> String {
+    let offsets = match offsets {
+        OffsetEffect::Kept => "keeps offsets",
+        OffsetEffect::Uncertain => "may invalidate offsets",
+        OffsetEffect::Invalidated => "invalidates offsets",
+    };
+    format!("{}, {offsets}", if restarts_tasks { "restarts tasks" } else { "no restart" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(pairs: &[(&str, &str)]) -> RawConfig {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect()
+    }
+
+    fn deployed(state: TargetState) -> Deployed {
+        let config = config(&[("file", "a"), ("same", "1"), ("gone", "2")]);
+        Deployed { config, state, kind: "source".into(), class: "FileStreamSource".into() }
+    }
+
+    #[test]
+    fn each_change_has_its_effect() {
+        let (old, new) = (deployed(TargetState::Started), config(&[("same", "1"), ("file", "b")]));
+        let plan = Plan::new("c", Some(&old), &new, Some(TargetState::Paused), &Secrets::default());
+        let expected = "c: update (restarts tasks, invalidates offsets)\n- file=a\n+ file=b\n    restarts tasks, invalidates offsets\n\
+                        - gone=2\n    restarts tasks, keeps offsets\n~ state: running -> paused\n";
+        assert_eq!(plan.render(false), expected);
+        let stopped = Plan::new("c", Some(&deployed(TargetState::Stopped)), &new, None, &Secrets::default());
+        assert_eq!((stopped.restarts_tasks(), stopped.state_change()), (false, None));
+    }
+
+    #[test]
+    fn order_nulls_and_an_absent_state_are_not_drift() {
+        let mut new = config(&[("gone", "2"), ("same", "1"), ("file", "a")]);
+        new.insert("unset".into(), None);
+        assert_eq!(
+            Plan::new("c", Some(&deployed(TargetState::Paused)), &new, None, &Secrets::default()).action,
+            Action::Keep
+        );
+    }
+
+    #[test]
+    fn secrets_are_hidden_and_placeholders_are_not() {
+        let new =
+            config(&[("declared", "hush"), ("password", "hush"), ("url", "http://u:hush@h"), ("token", "${env:T}")]);
+        let plan = Plan::new("c", None, &new, None, &Secrets { declared: ["declared".to_owned()].into() });
+        for text in [plan.render(false), plan.to_json().to_string()] {
+            assert!(!text.contains("hush") && text.contains("${env:T}"), "{text}");
+        }
+    }
+}

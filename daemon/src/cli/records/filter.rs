@@ -1,0 +1,59 @@
+//! `consume --filter`: a CEL condition over records, with the variables of `CelFilter`.
+
+use crate::cli::{CliError, output::say};
+use bytes::Bytes;
+use levada_rest::admin::readable;
+use levada_telemetry::plural::counted;
+use levada_transforms::{Condition, RecordView};
+use levada_wire::records::Record;
+use serde_json::Value as Json;
+
+/// A compiled condition. It reports the records that it could not evaluate, which do not match.
+pub(super) struct Filter {
+    condition: Condition,
+    failures: u64,
+}
+
+impl Filter {
+    pub(super) fn compile(expression: &str) -> Result<Self, CliError> {
+        let condition =
+            Condition::compile(expression).map_err(|error| CliError::config(format!("--filter: {error}")))?;
+        Ok(Self { condition, failures: 0 })
+    }
+
+    pub(super) fn matches(&mut self, topic: &str, partition: i32, record: &Record) -> bool {
+        let (key, value) = (as_json(record.key.as_ref()), as_json(record.value.as_ref()));
+        let headers = record.headers.iter().map(|header| {
+            let text = header.value.as_ref().map(|value| String::from_utf8_lossy(value).into_owned());
+            (String::from_utf8_lossy(&header.key).into_owned(), Json::from(text))
+        });
+        let headers: Vec<_> = headers.collect();
+        let timestamp = Some(record.timestamp).filter(|millis| *millis >= 0);
+        let view =
+            RecordView { topic, partition: Some(partition), timestamp, key: &key, value: &value, headers: &headers };
+        self.condition.matches(&view).unwrap_or_else(|error| {
+            // A tombstone has no fields, which is not worth a warning.
+            if record.value.is_some() {
+                if self.failures == 0 {
+                    let hint = if value.is_string() { "; the value is not a JSON object, see --values-as" } else { "" };
+                    say(&format!("--filter skips {topic}/{partition}@{}: {error}{hint}", record.offset));
+                }
+                self.failures += 1;
+            }
+            false
+        })
+    }
+
+    /// Reports how many records were skipped, if there were more than the one already named.
+    pub(super) fn finish(self) {
+        if self.failures > 1 {
+            say(&format!("--filter could not be evaluated for {}", counted(self.failures, "record", "records")));
+        }
+    }
+}
+
+/// JSON without `JsonConverter`'s envelope; anything else is a string.
+fn as_json(bytes: Option<&Bytes>) -> Json {
+    let Some(bytes) = bytes else { return Json::Null };
+    serde_json::from_slice(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), readable)
+}
