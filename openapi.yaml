@@ -638,8 +638,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getConfigHistory
-      summary: The newest 100 configurations since the connector was created, oldest first
-      description: Compaction of the config topic removes earlier versions. With authentication, secrets are redacted.
+      summary: The current configuration and up to 10 earlier ones, oldest first
+      description: Secrets are always redacted. Deleting the connector deletes its history.
       responses:
         "200":
           description: OK
@@ -654,14 +654,86 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [version, timestamp, config]
+                      required: [version, timestamp, config, changed, differs]
                       properties:
-                        version: {type: integer, description: its offset in the config topic}
+                        version: {type: integer, description: counts from 1}
                         timestamp: {type: integer, description: milliseconds since 1970}
                         config: {$ref: "#/components/schemas/Config"}
+                        changed: {type: array, items: {type: string}, description: the keys that differ from the previous version}
+                        differs: {type: array, items: {type: string}, description: the keys that differ from the current version}
                       additionalProperties: false
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/definition:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getConnectorDefinition
+      summary: The configuration and the requested state, whatever the status is
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, type, class, state, config]
+                properties:
+                  name: {type: string}
+                  type: {type: string, enum: [source, sink, unknown]}
+                  class: {type: string, description: "the full name, if `connector.class` is an alias"}
+                  state: {type: string, enum: [RUNNING, PAUSED, STOPPED]}
+                  config: {$ref: "#/components/schemas/Config"}
+                additionalProperties: false
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/compare:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    post:
+      operationId: compareConfig
+      summary: Which of the given values equal the stored ones, including secrets; changes nothing, and needs the role admin
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [equal], properties: {equal: {type: array, items: {type: string}}}, additionalProperties: false}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/diagnostics:
+    get:
+      operationId: getDiagnostics
+      summary: This node's settings and recent log lines, without secrets; needs the role admin
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [settings, log]
+                properties:
+                  settings:
+                    type: object
+                    additionalProperties: {type: object, required: [value, source], properties: {value: {type: string}, source: {type: string}}}
+                  log:
+                    type: array
+                    items:
+                      type: object
+                      required: [timestamp, level, target, connector, task, text]
+                      properties:
+                        timestamp: {type: integer, description: milliseconds since 1970}
+                        level: {type: string}
+                        target: {type: string}
+                        connector: {type: [string, "null"]}
+                        task: {type: [integer, "null"]}
+                        text: {type: string}
+                      additionalProperties: false
+                additionalProperties: false
 
   /v1/connectors/{connector}/rollback:
     parameters: [{$ref: "#/components/parameters/connector"}]

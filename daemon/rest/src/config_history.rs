@@ -9,8 +9,10 @@ use crate::{
     v1::{ConfigHistory, ConfigVersion},
 };
 use axum::{Json, extract::State};
+use levada_connect::store;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -18,19 +20,30 @@ struct RollbackBody {
     version: i64,
 }
 
-async fn versions(rest: &RestState, name: &str) -> Result<Vec<ConfigVersion>, RestError> {
-    if !rest.herder.view().contains(name) {
-        return Err(not_found(name));
-    }
-    Ok(rest.admin.config_history(name).await?)
+/// The versions with their secrets, oldest first.
+fn versions(rest: &RestState, name: &str) -> Result<Vec<store::ConfigVersion>, RestError> {
+    rest.herder.view().config_versions(name).ok_or_else(|| not_found(name))
 }
 
-/// `GET /v1/connectors/{connector}/history`.
+/// `GET /v1/connectors/{connector}/history`. Secrets are hidden even without REST users: a replaced password may be valid elsewhere.
 pub(crate) async fn list(State(rest): State<RestState>, params: Params) -> Result<Json<ConfigHistory>, RestError> {
     let name = params.get(0);
-    let redact = |entry: ConfigVersion| ConfigVersion { config: auth::shown(&rest, entry.config), ..entry };
-    let versions = versions(&rest, name).await?.into_iter().map(redact).collect();
-    Ok(Json(ConfigHistory { name: name.to_owned(), versions }))
+    let all = versions(&rest, name)?;
+    let previous = [None].into_iter().chain(all.iter().map(Some));
+    let versions = all.iter().zip(previous).map(|(one, previous)| ConfigVersion {
+        version: one.version,
+        timestamp: one.timestamp,
+        config: auth::without_secrets(&rest, one.config.clone()),
+        changed: differing_keys(one, previous),
+        differs: differing_keys(one, all.last()),
+    });
+    Ok(Json(ConfigHistory { name: name.to_owned(), versions: versions.collect() }))
+}
+
+fn differing_keys(one: &store::ConfigVersion, other: Option<&store::ConfigVersion>) -> Vec<String> {
+    let Some(other) = other else { return Vec::new() };
+    let keys: BTreeSet<&String> = one.config.keys().chain(other.config.keys()).collect();
+    keys.into_iter().filter(|key| one.config.get(*key) != other.config.get(*key)).cloned().collect()
 }
 
 /// `POST /v1/connectors/{connector}/rollback`. A client cannot do this with `PUT`, because it does not see the version's secrets.
@@ -41,7 +54,7 @@ pub(crate) async fn roll_back(
 ) -> Result<Json<Value>, RestError> {
     let RollbackBody { version } = body::typed(body)?;
     let name = params.get(0);
-    let Some(entry) = versions(&rest, name).await?.into_iter().find(|entry| entry.version == version) else {
+    let Some(entry) = versions(&rest, name)?.into_iter().find(|entry| entry.version == version) else {
         return Err(RestError::not_found(format!("Connector {name} has no version {version}; see its history")));
     };
     let config = entry.config.into_iter().map(|(key, value)| (key, Some(value))).collect();

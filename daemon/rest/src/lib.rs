@@ -11,6 +11,8 @@ mod config_schema;
 mod connectors;
 mod csrf;
 mod dead_letters;
+mod definition;
+mod diagnostics;
 mod dto;
 mod error;
 mod extract;
@@ -81,6 +83,8 @@ pub struct RestState {
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    /// The node's settings with their sources, without secrets.
+    pub settings: Arc<serde_json::Value>,
     /// Version of the daemon.
     pub version: String,
     /// Commit it was built from.

@@ -114,6 +114,7 @@ impl Api {
             metrics: Arc::new(|| "up 1\n".to_owned()),
             version: "4.3.1".into(),
             commit: "abc".into(),
+            settings: Arc::default(),
             cluster_id: "cluster".into(),
             advertised_url: "http://127.0.0.1:8083".into(),
             topic_tracking,

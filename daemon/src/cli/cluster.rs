@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
         }
     };
     match block_on(ask(arguments, request))? {
-        NodeAnswer::Status(status) => answer(&status).print(arguments.access.output),
+        NodeAnswer::Status(status) => output(&status).print(arguments.access.output),
         NodeAnswer::Done => {
             say(&done);
             Ok(())
@@ -119,11 +119,12 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer
         Endpoint::find(&settings, address.as_deref(), target.trust.as_deref().map(Path::new))?;
     let links = Links::new("levada-cluster", login);
     links.set_tls(tls);
-    let answer = links.ask(&address, request, TIMEOUT).await;
-    answer.map_err(|error| CliError::runtime(format!("{error}. Is it running? Select another node with --node{hint}")))
+    let response = links.ask(&address, request, TIMEOUT).await;
+    response
+        .map_err(|error| CliError::runtime(format!("{error}. Is it running? Select another node with --node{hint}")))
 }
 
-fn answer(status: &ClusterStatus) -> Output {
+fn output(status: &ClusterStatus) -> Output {
     let names = status.nodes.iter().map(|node| node.id.to_string()).collect();
     Output { data: serde_json::json!(status), names, text: render(status) }
 }
@@ -189,6 +190,6 @@ mod tests {
             text.contains("t-0        no leader  none    1,2       2") && text.ends_with("Add a third node.\n"),
             "{text}"
         );
-        assert_eq!(serde_json::from_value::<ClusterStatus>(answer(&status).data).unwrap(), status);
+        assert_eq!(serde_json::from_value::<ClusterStatus>(output(&status).data).unwrap(), status);
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn subjects() -> Vec<CompletionCandidate> {
 fn names(path: &[&str], name: fn(&Json) -> Option<&str>) -> Vec<CompletionCandidate> {
     let Ok(rest) = typed(std::env::args()).target().and_then(|target| Rest::new(&target)) else { return Vec::new() };
     let response = block_on(async { Ok(time::timeout(TIMEOUT, rest.get(path)).await) });
-    let Ok(Ok(Ok(Json::Array(all)))) = answer else { return Vec::new() };
+    let Ok(Ok(Ok(Json::Array(all)))) = response else { return Vec::new() };
     all.iter().filter_map(name).map(CompletionCandidate::new).collect()
 }
 
@@ -56,7 +56,7 @@ fn kafka(names: impl AsyncFnOnce(Kafka) -> Result<Vec<String>, CliError>) -> Vec
     let Ok(target) = typed(std::env::args()).target() else { return Vec::new() };
     let asked = async { names(Kafka::connect(&target).await?).await };
     let response = block_on(async { Ok(time::timeout(TIMEOUT, asked).await) });
-    let Ok(Ok(Ok(names))) = answer else { return Vec::new() };
+    let Ok(Ok(Ok(names))) = response else { return Vec::new() };
     names.into_iter().map(CompletionCandidate::new).collect()
 }
 

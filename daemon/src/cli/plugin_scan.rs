@@ -11,5 +11,5 @@ pub(super) fn run(arguments: &PluginScanArgs) -> Result<(), CliError> {
     let response = plugin::scan_in_this_process(&arguments.file, Duration::from_millis(arguments.timeout_ms));
     let mut out = io::stdout().lock();
     let written = out.write_all(response.as_bytes()).and_then(|()| out.flush());
-    written.map_err(|cause| CliError::runtime(format!("the answer could not be written: {cause}")))
+    written.map_err(|cause| CliError::runtime(format!("the report could not be written: {cause}")))
 }

@@ -18,7 +18,7 @@ const MAX_RECORD_BYTES: usize = 256 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
     /// Counts from 1 since the connector's creation.
-    pub version: u64,
+    pub version: i64,
     /// When it was stored, in milliseconds since the epoch.
     pub timestamp: i64,
     /// The configuration, with its secrets.
@@ -29,24 +29,25 @@ pub struct ConfigVersion {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(crate) struct History {
-    version: u64,
+    version: i64,
     timestamp: Option<i64>,
     /// Oldest first.
-    history: Vec<ConfigVersion>,
+    #[serde(rename = "history")]
+    earlier: Vec<ConfigVersion>,
 }
 
 impl History {
     /// Reads a connector's record. One without a valid history is version 1.
     pub(super) fn parse(value: &[u8], record_timestamp: i64) -> Self {
-        let Self { version, timestamp, history } = serde_json::from_slice(value).unwrap_or_default();
-        Self { version: version.max(1), timestamp: timestamp.or(Some(record_timestamp)), history }
+        let Self { version, timestamp, earlier } = serde_json::from_slice(value).unwrap_or_default();
+        Self { version: version.max(1), timestamp: timestamp.or(Some(record_timestamp)), earlier }
     }
 
     /// All versions, oldest first; `current` is the last.
     pub(super) fn versions(&self, current: &Config) -> Vec<ConfigVersion> {
         let timestamp = self.timestamp.unwrap_or_default();
         let current = ConfigVersion { version: self.version, timestamp, config: current.clone() };
-        self.history.iter().cloned().chain([current]).collect()
+        self.earlier.iter().cloned().chain([current]).collect()
     }
 }
 
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     /// Stores each value in turn, and reads only the last record each time, as after compaction.
-    fn stored(values: impl IntoIterator<Item = String>) -> Vec<(u64, i64, usize)> {
+    fn stored(values: impl IntoIterator<Item = String>) -> Vec<(i64, i64, usize)> {
         let mut versions = Vec::new();
         for (timestamp, value) in (100..).zip(values) {
             let config: Config = [("k".to_owned(), value)].into();

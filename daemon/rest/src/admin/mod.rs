@@ -6,7 +6,6 @@
 mod acls;
 mod assignment;
 mod cluster;
-mod config_history;
 mod dead_letters;
 mod error;
 mod groups;

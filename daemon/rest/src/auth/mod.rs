@@ -8,7 +8,7 @@ mod role;
 mod users;
 
 pub use redaction::holds_password;
-pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown};
+pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown, without_secrets};
 pub(crate) use role::Access;
 pub use role::Role;
 pub use users::{RestUsers, Secret, UsersFile, is_name, line_of, with_line};

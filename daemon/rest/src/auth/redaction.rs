@@ -32,13 +32,16 @@ pub fn holds_password(key: &str, value: &str) -> bool {
 }
 
 /// The configuration as it may be shown.
-pub(crate) fn shown(rest: &RestState, mut config: Config) -> Config {
-    if rest.users.is_some() {
-        let secrets = secret_keys(rest, &config);
-        for (key, value) in &mut config {
-            if (secrets.contains(key) && credentials::is_literal(value)) || holds_password(key, value) {
-                HIDDEN.clone_into(value);
-            }
+pub(crate) fn shown(rest: &RestState, config: Config) -> Config {
+    if rest.users.is_some() { without_secrets(rest, config) } else { config }
+}
+
+/// The configuration with its secrets hidden, whether or not authentication is on.
+pub(crate) fn without_secrets(rest: &RestState, mut config: Config) -> Config {
+    let secrets = secret_keys(rest, &config);
+    for (key, value) in &mut config {
+        if (secrets.contains(key) && credentials::is_literal(value)) || holds_password(key, value) {
+            HIDDEN.clone_into(value);
         }
     }
     config

@@ -4,8 +4,8 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    config_history, connectors, dead_letters, groups, health, monitoring, plugins, records, registry, snapshot, tasks,
-    topics, ui, users, v1::RouteEntry, worker,
+    config_history, connectors, dead_letters, definition, diagnostics, groups, health, monitoring, plugins, records,
+    registry, snapshot, tasks, topics, ui, users, v1::RouteEntry, worker,
 };
 use axum::Json;
 
@@ -54,6 +54,9 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/events" => worker::events, Read, Owner;
     GET    "/v1/connectors/{connector}/history" => config_history::list, Read, CatchUp;
     POST   "/v1/connectors/{connector}/rollback" => config_history::roll_back, Admin, Owner;
+    GET    "/v1/connectors/{connector}/definition" => definition::get, Read, CatchUp;
+    // It confirms a guessed password.
+    POST   "/v1/connectors/{connector}/compare" => definition::compare, Admin, CatchUp;
     // A snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;
@@ -76,6 +79,7 @@ pub(crate) static API: &[Route] = routes! {
     PATCH  "/v1/groups/{group}/offsets" => groups::move_offsets, Admin, Local;
     GET    "/v1/cluster" => groups::cluster, Read, Local;
     GET    "/v1/cluster/status" => groups::cluster_status, Read, Local;
+    GET    "/v1/diagnostics" => diagnostics::get, Admin, Local;
     GET    "/v1/users" => users::list, Admin, Local;
     GET    "/v1/role" => users::role, Read, Local;
     POST   "/v1/acls" => users::create_acl, Admin, Local;

@@ -69,12 +69,16 @@ pub struct ConfigHistory {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConfigVersion {
-    /// Its offset in the config topic.
+    /// Counts from 1 since the connector's creation.
     pub version: i64,
     /// When it was stored, in milliseconds since the epoch.
     pub timestamp: i64,
-    /// The configuration.
+    /// The configuration, without secrets.
     pub config: Config,
+    /// The keys that differ from the previous version, including secret ones.
+    pub changed: Vec<String>,
+    /// The keys that differ from the current version, including secret ones.
+    pub differs: Vec<String>,
 }
 
 /// `GET /v1/connectors/{connector}/health`.

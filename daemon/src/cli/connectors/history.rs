@@ -15,25 +15,12 @@ use crate::cli::{
 use jiff::Timestamp;
 use levada_connect::validate::RawConfig;
 use levada_connector_api::config::HIDDEN;
+use levada_rest::v1::ConfigVersion;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-/// A stored configuration. Its secrets are hidden.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Version {
-    version: u64,
-    timestamp: i64,
-    config: RawConfig,
-    /// The keys that differ from the previous version.
-    changed: Vec<String>,
-    /// The keys that differ from the current version.
-    differs: Vec<String>,
-}
-
 /// The versions, oldest first, as sent and decoded.
-async fn versions(rest: &Rest, name: &str) -> Result<(Json, Vec<Version>), CliError> {
+async fn versions(rest: &Rest, name: &str) -> Result<(Json, Vec<ConfigVersion>), CliError> {
     let data = rest.get(&["v1", "connectors", name, "history"]).await?["versions"].clone();
     let versions = decode(&data)?;
     Ok((data, versions))
@@ -62,7 +49,7 @@ pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<()
         let wanted = arguments.to.map_or_else(|| "earlier version".to_owned(), |number| format!("version {number}"));
         return Err(CliError::runtime(format!("{name} has no {wanted}; see `levada connectors history {name}`")));
     };
-    let deployed = Deployed { config: current.config.clone(), ..deployed::existing(rest, name).await? };
+    let deployed = Deployed { config: raw(current), ..deployed::existing(rest, name).await? };
     let plan = plan(name, &deployed, target);
     if plan.action == Action::Keep {
         say(&format!("{name} is unchanged"));
@@ -78,8 +65,12 @@ pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<()
     wait_for_all(rest, &[(plan.name, plan.state)], &arguments.waiting).await
 }
 
-fn plan(name: &str, deployed: &Deployed, target: &Version) -> Plan {
-    let (mut config, mut secrets) = (target.config.clone(), Secrets::default());
+fn raw(version: &ConfigVersion) -> RawConfig {
+    version.config.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect()
+}
+
+fn plan(name: &str, deployed: &Deployed, target: &ConfigVersion) -> Plan {
+    let (mut config, mut secrets) = (raw(target), Secrets::default());
     // Two different secrets both read `[hidden]`; any other text makes the plan see the change.
     for (key, value) in config.iter_mut().filter(|(key, _)| target.differs.contains(key)) {
         if value.as_deref() == Some(HIDDEN) {

@@ -187,7 +187,7 @@ pub(super) struct RollbackArgs {
 
     /// Version from `levada connectors history` [default: the previous one]
     #[arg(long, value_name = "VERSION")]
-    pub to: Option<u64>,
+    pub to: Option<i64>,
 
     #[command(flatten)]
     pub saving: Saving,

@@ -5,12 +5,12 @@ use crate::cli::{
     output::units,
     remote::{Rest, decode},
 };
-use levada_rest::v1::{ConnectorHealth, ConnectorSummary};
+use levada_rest::v1::{ConnectorHealth, ConnectorSummary, SnapshotProgress};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value as Json;
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 /// A connector as `levada connectors list` shows it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -34,33 +34,19 @@ pub(in crate::cli) struct Overview {
     pub(in crate::cli) unsent_dead_letters: Option<u64>,
     pub(in crate::cli) tasks: Vec<Task>,
     /// Present during a snapshot.
-    pub(in crate::cli) progress: Option<Snapshot>,
+    pub(in crate::cli) progress: Option<SnapshotProgress>,
 }
 
-/// The progress of a snapshot.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct Snapshot {
-    pub(in crate::cli) phase: String,
-    pub(in crate::cli) percent: Option<f64>,
-    pub(in crate::cli) eta_ms: Option<u64>,
-    pub(in crate::cli) rows_done: Option<u64>,
-    pub(in crate::cli) rows_total: Option<u64>,
-}
-
-impl fmt::Display for Snapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.phase)?;
-        if let Some(percent) = self.percent {
-            write!(f, " {}%", percent.floor())?;
-        }
-        match (self.rows_done, self.rows_total) {
-            (Some(done), Some(total)) => write!(f, " ({done} of about {total} rows)")?,
-            (Some(done), None) => write!(f, " ({done} rows)")?,
-            (None, _) => {}
-        }
-        self.eta_ms.map_or(Ok(()), |eta| write!(f, ", ETA {}", units::duration(eta)))
-    }
+/// A snapshot's progress in one line.
+pub(super) fn progress_text(snapshot: &SnapshotProgress) -> String {
+    let percent = snapshot.percent.map(|percent| format!(" {}%", percent.floor())).unwrap_or_default();
+    let rows = match (snapshot.rows_done, snapshot.rows_total) {
+        (Some(done), Some(total)) => format!(" ({done} of about {total} rows)"),
+        (Some(done), None) => format!(" ({done} rows)"),
+        (None, _) => String::new(),
+    };
+    let eta = snapshot.eta_ms.map(|eta| format!(", ETA {}", units::duration(eta))).unwrap_or_default();
+    format!("{}{percent}{rows}{eta}", snapshot.phase)
 }
 
 /// One of its tasks.
@@ -81,7 +67,7 @@ impl Overview {
 
     /// The first cause of a problem, or else the snapshot's progress.
     pub(in crate::cli) fn detail(&self) -> String {
-        self.causes.first().cloned().or_else(|| self.progress.as_ref().map(Snapshot::to_string)).unwrap_or_default()
+        self.causes.first().cloned().or_else(|| self.progress.as_ref().map(progress_text)).unwrap_or_default()
     }
 
     /// A line about dead letter records that have not been resent, if there are any.
@@ -101,8 +87,7 @@ pub(in crate::cli) async fn overview(rest: &Rest) -> Result<Vec<Overview>, CliEr
 
 /// Joins Connect's expanded list and Levada's list of healths.
 fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
-    let rows = health.unwrap_or_default();
-    let summaries: Vec<ConnectorSummary> = decode(&rows)?;
+    let summaries: Vec<ConnectorSummary> = decode(&health.unwrap_or_default())?;
     let mut health: BTreeMap<_, _> = summaries.into_iter().map(|summary| (summary.name.clone(), summary)).collect();
     let Json::Object(all) = all else {
         return Err(CliError::runtime("GET /connectors returned an unexpected response"));
@@ -117,11 +102,6 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
     // Connect's list leaves out the connectors that have no status yet, also those whose start hangs.
     all.extend(health.into_iter().map(|(name, health)| read(name, &Json::Null, &Json::Null, Some(health))));
     all.sort_by(|a, b| a.name.cmp(&b.name));
-    for row in rows.as_array().into_iter().flatten().filter(|row| row["progress"].is_object()) {
-        if let Some(one) = all.iter_mut().find(|one| row["name"] == one.name) {
-            one.progress = decode(&row["progress"])?;
-        }
-    }
     Ok(all)
 }
 
@@ -135,17 +115,17 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
     };
     let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let summary = health.as_ref().map(decode).transpose()?.map(
-        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, .. }| ConnectorSummary {
+        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, progress, .. }| ConnectorSummary {
             health,
             causes,
             findings,
             lag,
             unsent_dead_letters,
+            progress,
             ..ConnectorSummary::default()
         },
     );
-    let progress = decode(&health.unwrap_or_default()["progress"])?;
-    Ok(Overview { progress, ..read(name.to_owned(), &status, &info["config"], summary) })
+    Ok(read(name.to_owned(), &status, &info["config"], summary))
 }
 
 fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSummary>) -> Overview {
@@ -167,8 +147,17 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         health: derived(&state, &tasks).to_owned(),
         ..ConnectorSummary::default()
     });
-    let ConnectorSummary { health, since, causes, findings, records_per_second, lag, unsent_dead_letters, .. } =
-        summary;
+    let ConnectorSummary {
+        health,
+        since,
+        causes,
+        findings,
+        records_per_second,
+        lag,
+        unsent_dead_letters,
+        progress,
+        ..
+    } = summary;
     let (kind, lag) = (text(status, "type"), lag.map(|lag| lag as i64));
     let class = text(config, "connector.class");
     Overview {
@@ -184,7 +173,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         lag,
         unsent_dead_letters,
         tasks,
-        progress: None,
+        progress,
     }
 }
 

@@ -12,6 +12,7 @@ use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Map, Value as Json, json};
 use std::{
+    collections::HashMap,
     fmt::Write,
     path::{Path, PathBuf},
 };
@@ -150,7 +151,7 @@ fn leaves(record: &Json) -> Vec<(String, String)> {
 
 /// The leaves of `all` that `other` lacks. A header may be repeated, so each leaf of `other` matches once.
 fn without(all: &[(String, String)], other: &[(String, String)]) -> Vec<(String, String)> {
-    let mut unmatched = std::collections::HashMap::<_, usize>::new();
+    let mut unmatched = HashMap::<_, usize>::new();
     for leaf in other {
         *unmatched.entry(leaf).or_default() += 1;
     }

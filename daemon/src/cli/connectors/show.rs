@@ -1,6 +1,6 @@
 //! Lists connectors, and shows one.
 
-use super::{Overview, overview, overview_of};
+use super::{Overview, overview, overview::progress_text, overview_of};
 use crate::cli::{
     CliError,
     output::{Cell, Format, Output, Table, Tone, clean, painted},
@@ -76,7 +76,7 @@ fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> St
     let topics: Vec<&str> = topics.as_array().into_iter().flatten().filter_map(Json::as_str).collect();
     // Writing to a String cannot fail.
     let _ = writeln!(text, "Name:    {}\nType:    {}\nHealth:  {health}", clean(&found.name), found.kind);
-    let progress = found.progress.as_ref().map(ToString::to_string);
+    let progress = found.progress.as_ref().map(progress_text);
     for line in found.causes.iter().chain(&progress).chain(&found.findings).chain(&found.unsent_note()) {
         let _ = writeln!(text, "         {}", clean(line));
     }

@@ -1,6 +1,6 @@
 //! `--wait`: polls until a connector reaches the requested state.
 
-use super::{Overview, overview_of};
+use super::{Overview, overview::progress_text, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
 use levada_connect::store::TargetState;
@@ -76,7 +76,8 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         let status =
             found.map_or_else(|| "deleted".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
         if status != reported || (snapshot.is_some() && reported_at.elapsed() >= PROGRESS_INTERVAL) {
-            let progress = snapshot.as_ref().map(|snapshot| format!("; {snapshot}")).unwrap_or_default();
+            let progress =
+                snapshot.as_ref().map(|snapshot| format!("; {}", progress_text(snapshot))).unwrap_or_default();
             say(&format!("{name}: {status}{progress}"));
             (reported, reported_at) = (status, Instant::now());
         }
@@ -90,7 +91,7 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         }
         match snapshot.filter(|snapshot| snapshot.phase == "snapshot") {
             Some(snapshot) if seen > 0 && is_last_poll => {
-                say(&format!("{name} is running and continues its {snapshot}"));
+                say(&format!("{name} is running and continues its {}", progress_text(&snapshot)));
                 return Ok(());
             }
             None if seen >= DONE_POLLS || (seen > 0 && wanted != Wanted::Running) => return Ok(()),

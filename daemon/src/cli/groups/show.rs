@@ -184,7 +184,7 @@ async fn members(kafka: &Kafka, group: &str) -> Result<(String, Vec<Member>), Cl
     // Groups of the protocol of KIP-848 answer to a request of their own, which not every broker has.
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.to_owned()], include_authorized_operations: false };
-    let found = kafka.ask(request).await.ok().and_then(|answer| response.groups.into_iter().next());
+    let found = kafka.ask(request).await.ok().and_then(|response| response.groups.into_iter().next());
     let found = found.filter(|found| found.error_code == 0).ok_or_else(missing)?;
     let members = found.members.into_iter().map(|member| Member {
         id: member.member_id,

@@ -32,7 +32,7 @@ impl Filter {
         let view =
             RecordView { topic, partition: Some(partition), timestamp, key: &key, value: &value, headers: &headers };
         self.condition.matches(&view).unwrap_or_else(|error| {
-            // A tombstone has no fields, which is not worth a warning.
+            // A tombstone has no fields. In any other record, a missing one may be a typo.
             if record.value.is_some() {
                 if self.failures == 0 {
                     let hint = if value.is_string() { "; the value is not a JSON object, see --values-as" } else { "" };

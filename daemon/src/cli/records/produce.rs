@@ -136,7 +136,7 @@ async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError>
     }
     let finished = producer.finish().await;
     done.take(&mut producer);
-    let response = done.answer(&arguments.topic);
+    let response = done.output(&arguments.topic);
     if arguments.access.output != Format::Table {
         response.print(arguments.access.output)?;
     }
@@ -276,7 +276,7 @@ impl Done {
         }
     }
 
-    fn answer(&self, topic: &str) -> Output {
+    fn output(&self, topic: &str) -> Output {
         let mut names = Vec::new();
         let mut data = Vec::new();
         for ((topic, partition), (first, last)) in &self.partitions {

@@ -20,5 +20,5 @@ export async function configHistory(place, { at, name, own, life }) {
     h("header", {}, h("h2", {}, `Version ${entry.version}`), h("span.soft.grow", {}, time(entry.timestamp)),
       entry === current ? h("span.tag", {}, "current") : h("button.admin", { type: "button", onclick: () => rollBack(entry) }, "Roll back…")),
     h("div.pad", {}, changes(versions[index - 1]?.config ?? {}, entry.config)));
-  fill(place, versions.map(card).reverse(), h("p.soft.gap", {}, "Earlier versions are kept until the config topic is compacted."));
+  fill(place, versions.map(card).reverse(), h("p.soft.gap", {}, "Up to 10 earlier versions are kept."));
 }

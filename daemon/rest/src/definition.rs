@@ -1,0 +1,38 @@
+//! What `levada connectors apply` and `diff` need beyond Connect's API to compare a file with a connector.
+
+use crate::{
+    RestState,
+    connectors::not_found,
+    dto,
+    error::RestError,
+    extract::{JsonBody, Params},
+};
+use axum::{Json, extract::State};
+use levada_connect::store::TargetState;
+use serde_json::{Value, json};
+
+type Result<T, E = RestError> = std::result::Result<T, E>;
+
+/// `GET /v1/connectors/{connector}/definition`: what was requested, whatever the status says.
+pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Value>> {
+    let (name, view) = (params.get(0), rest.herder.view());
+    let (info, target) = view.describe(name).zip(view.target_state(name)).ok_or_else(|| not_found(name))?;
+    let info = rest.shown(info);
+    let given = info.config.get("connector.class").map_or("", |class| class.trim());
+    let class = view.registry().find(given).map_or(given, |plugin| plugin.info.class.as_str());
+    let state = if target == TargetState::Started { "RUNNING" } else { target.name() };
+    Ok(Json(json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config })))
+}
+
+/// `POST /v1/connectors/{connector}/compare`: which of the given values equal the stored ones. A client cannot tell that for secrets.
+pub(crate) async fn compare(
+    State(rest): State<RestState>,
+    params: Params,
+    JsonBody(body): JsonBody,
+) -> Result<Json<Value>> {
+    let name = params.get(0);
+    let stored = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?.config;
+    let given = dto::parse_config(body)?;
+    let equal = given.iter().filter(|(key, value)| stored.get(*key) == value.as_ref());
+    Ok(Json(json!({ "equal": equal.map(|(key, _)| key).collect::<Vec<_>>() })))
+}
