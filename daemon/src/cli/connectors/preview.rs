@@ -2,7 +2,8 @@
 
 use super::deployed;
 use crate::cli::{
-    CliError, config, connector_files,
+    CliError, config,
+    connector_files::{self, Definition},
     output::{Output, Tone, clean, painted, say},
     remote::{Access, Rest},
 };
@@ -44,26 +45,7 @@ pub(super) async fn run(rest: &Rest, arguments: &PreviewArgs, access: &Access) -
     if let (Some(input), Some(count)) = (&mut input, arguments.count) {
         input.truncate(count as usize);
     }
-    let data = match input {
-        Some(input) if !access.names_target() => {
-            let config = definition.config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-            levada_connect::preview::offline(&config, &input).map_err(|error| CliError::config(error.to_string()))?
-        }
-        input => {
-            let has_hidden = definition.config.values().any(|value| value.as_deref() == Some(HIDDEN));
-            let stored = if has_hidden { deployed::fetch(rest, &definition.name).await? } else { None };
-            let config = definition.with_stored_secrets(stored.as_ref().map(|stored| &stored.config))?;
-            let limit = input.as_ref().map_or(arguments.count.unwrap_or(10) as usize, Vec::len);
-            let mut body = json!({ "config": config, "limit": limit });
-            if !definition.name.is_empty() {
-                body["name"] = json!(definition.name);
-            }
-            if let Some(input) = input {
-                body["input"] = input.into();
-            }
-            rest.call(Method::POST, &["v1", "preview"], &[], Some(&body)).await?
-        }
-    };
+    let data = on_node(rest, &definition, arguments.count, input).await?;
     let failures =
         items(&data["records"]).iter().chain(items(&data["writes"])).filter(|one| !one["error"].is_null()).count();
     let names = items(&data["records"])
@@ -78,6 +60,26 @@ pub(super) async fn run(rest: &Rest, arguments: &PreviewArgs, access: &Access) -
         say("the preview reached a limit and is incomplete");
     }
     if failures == 0 { Ok(()) } else { Err(CliError::runtime(counted(failures, "error", "errors"))) }
+}
+
+async fn on_node(
+    rest: &Rest,
+    definition: &Definition,
+    count: Option<u32>,
+    input: Option<Vec<Json>>,
+) -> Result<Json, CliError> {
+    let has_hidden = definition.config.values().any(|value| value.as_deref() == Some(HIDDEN));
+    let stored = if has_hidden { deployed::fetch(rest, &definition.name).await? } else { None };
+    let config = definition.with_stored_secrets(stored.as_ref().map(|stored| &stored.config))?;
+    let limit = input.as_ref().map_or(count.unwrap_or(10) as usize, Vec::len);
+    let mut body = json!({ "config": config, "limit": limit });
+    if !definition.name.is_empty() {
+        body["name"] = json!(definition.name);
+    }
+    if let Some(input) = input {
+        body["input"] = input.into();
+    }
+    Ok(rest.call(Method::POST, &["v1", "preview"], &[], Some(&body)).await?)
 }
 
 fn items(list: &Json) -> &[Json] {
@@ -155,10 +157,14 @@ fn without(all: &[(String, String)], other: &[(String, String)]) -> Vec<(String,
     for leaf in other {
         *unmatched.entry(leaf).or_default() += 1;
     }
-    let is_new = |leaf: &&(String, String)| {
-        unmatched.get_mut(leaf).filter(|count| **count > 0).map(|count| *count -= 1).is_none()
-    };
-    all.iter().filter(is_new).cloned().collect()
+    let mut lacking = Vec::new();
+    for leaf in all {
+        match unmatched.get_mut(leaf) {
+            Some(count) if *count > 0 => *count -= 1,
+            _ => lacking.push(leaf.clone()),
+        }
+    }
+    lacking
 }
 
 struct Report {

@@ -25,7 +25,7 @@ fn health_exits_with_0_or_1() {
 fn bundle(cli: &Fixture) -> BTreeMap<String, String> {
     assert_eq!(cli.run("support-bundle --file bundle.zip", 0).out, "bundle.zip\n");
     let mut zip = zip::ZipArchive::new(File::open(cli.path("bundle.zip")).unwrap()).unwrap();
-    let names: Vec<String> = zip.file_names().map(str::to_owned).collect();
+    let names: Vec<String> = zip.file_names().map(|name| name.unwrap().into_owned()).collect();
     names.into_iter().map(|name| (name.clone(), read_to_string(zip.by_name(&name).unwrap()).unwrap())).collect()
 }
 
