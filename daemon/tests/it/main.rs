@@ -2,11 +2,13 @@
 
 mod bus;
 mod chain;
+mod cli;
 mod dead_letters;
 mod guards;
 mod health;
 mod http;
 mod log_admin;
+mod movable_tasks;
 mod node;
 mod plugins;
 #[cfg(feature = "postgres")]
