@@ -54,7 +54,8 @@ def idle(who, pids, what="idle", rest=5, **more):
     time.sleep(rest)
     before = cpu_seconds(*pids)
     time.sleep(IDLE_SECONDS)
-    figure("cold", who=who, what=what, rss_mb=memory_mb("VmRSS", *pids), cpu_percent=100 * (cpu_seconds(*pids) - before) / IDLE_SECONDS, **more)
+    figure("cold", who=who, what=what, rss_mb=memory_mb("VmRSS", *pids), private_mb=memory_mb("RssAnon", *pids),
+           cpu_percent=100 * (cpu_seconds(*pids) - before) / IDLE_SECONDS, **more)
 
 
 def empty_starts(runs):

@@ -2,8 +2,8 @@
 //!
 //! A connector is split the way Kafka Connect splits it: a [`SourceConnector`] or [`SinkConnector`]
 //! checks a configuration and divides the work into task configurations; a [`SourceTask`] or
-//! [`SinkTask`] moves records. All calls are blocking, each task has a thread of its own, and every
-//! call has a deadline that the runtime enforces (design: "Connect runtime").
+//! [`SinkTask`] moves records. All calls are blocking, a task receives one at a time, and every
+//! call has a deadline that the runtime enforces.
 //!
 //! Records cross every boundary in batches ([`SourceBatch`], `&[SinkRecord]`), and text and bytes
 //! are shared slices ([`Str`], [`bytes::Bytes`]), so that a line read from a file reaches the log

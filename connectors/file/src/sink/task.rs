@@ -16,6 +16,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 /// Bytes that are held back while the commit is awaited that changes the file.
@@ -139,6 +140,20 @@ impl SinkTask for FileSinkTask {
             );
         }
         Ok(())
+    }
+
+    fn commit_interval(&self) -> Option<Duration> {
+        Some(Duration::from_secs(1))
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
+    fn suspend(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.buffer.shrink_to_fit();
+        }
     }
 
     fn stop(&mut self) {

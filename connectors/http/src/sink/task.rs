@@ -81,6 +81,14 @@ impl SinkTask for HttpSinkTask {
         Ok(())
     }
 
+    fn commit_interval(&self) -> Option<Duration> {
+        Some(Duration::from_secs(1))
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
     fn stop(&mut self) {
         self.running = None;
     }

@@ -66,6 +66,10 @@ impl SourceTask for S3SourceTask {
         }
     }
 
+    fn is_movable(&self) -> bool {
+        true
+    }
+
     fn stop(&mut self) {
         self.running = None;
     }
