@@ -23,7 +23,7 @@ use crate::coordinator::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator
 use crate::log::{
     LogConfig, LogError, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition,
 };
-use crate::metrics::{BrokerMetrics, LogHealth};
+use crate::metrics::{BrokerMetrics, GroupLags, LogHealth, TopicMetrics};
 use crate::quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
 use crate::quorum::{
     METADATA_TOPIC, METADATA_TOPIC_ID, MetadataImage, MetadataQuorum, ProducerIdAllocator, QuorumHandle,
@@ -215,6 +215,16 @@ impl Broker {
         BrokerMetrics { request_memory_free, ..BrokerMetrics::of(&self.inner.services) }
     }
 
+    /// Traffic and effective settings of each topic, sorted by name.
+    pub fn topic_metrics(&self) -> Vec<TopicMetrics> {
+        TopicMetrics::all(&self.inner.services)
+    }
+
+    /// The lag of the groups that this node coordinates, in at most `max_partitions` partitions. Asks their leaders for the end offsets.
+    pub fn group_lags(&self, max_partitions: usize) -> levada_client::BoxFuture<'_, GroupLags> {
+        Box::pin(GroupLags::collect(&self.inner.services, max_partitions))
+    }
+
     /// What to tell the operator while this node is in a cluster and has no quorum.
     pub fn quorum_problem(&self) -> Option<String> {
         self.inner.services.cluster.quorum_problem()
@@ -357,6 +367,7 @@ pub(crate) async fn open(
         transactions,
         markers,
         peers,
+        lag_peers: Arc::new(Peers::new(cluster.clone())),
         answer_memory: ResponseMemory::new(config.fetch_memory_bytes),
         sessions: FetchSessionCache::new(env.clone(), config.fetch_session_slots),
         producer_ids,

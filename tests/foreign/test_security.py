@@ -144,7 +144,7 @@ def test_a_wrong_password_or_user_is_an_authentication_error_and_the_log_names_w
         assert confluent_kafka.KafkaError._AUTHENTICATION in errors, errors
     log = node.log_path.read_text()
     for user in ("alice", "nobody"):
-        assert re.search(rf'peer=127.0.0.1:\d+ reason=login of user "{user}" by {mechanism} failed', log), log
+        assert re.search(rf'peer=127.0.0.1:\d+ reason=authentication of user "{user}" with {mechanism} failed', log), log
     assert not any(secret in log for secret in ["wrong-secret", "bob-secret", *node.passwords.values()])
 
 

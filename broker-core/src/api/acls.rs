@@ -34,8 +34,7 @@ pub(super) fn admit(services: &Services, ctx: &RequestContext, operation: Operat
         return Err((code, code.message().to_owned()));
     }
     if !services.authorizer.has_acls() {
-        let text =
-            "there is no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        let text = "no authorizer is configured: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         return Err((ErrorCode::SecurityDisabled, text.to_owned()));
     }
     Ok(())
@@ -48,10 +47,10 @@ pub(super) fn binding(wanted: AclCreation) -> Result<AclBinding, Refusal> {
         return refuse(format!("resource type {} does not exist", wanted.resource_type));
     }
     if !matches!(wanted.resource_pattern_type, LITERAL | PREFIXED) {
-        return refuse("an ACL is about a whole name (LITERAL) or the beginning of one (PREFIXED)".to_owned());
+        return refuse("the pattern type of an ACL must be LITERAL or PREFIXED".to_owned());
     }
     if !(2..=LAST_OPERATION).contains(&wanted.operation) || !matches!(wanted.permission_type, 2 | 3) {
-        return refuse("an ACL allows or denies one operation, or all".to_owned());
+        return refuse("an ACL must allow or deny one operation, or ALL".to_owned());
     }
     if wanted.resource_name.is_empty() {
         return refuse("Resource name should not be empty".to_owned());

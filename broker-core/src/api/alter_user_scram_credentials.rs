@@ -24,7 +24,7 @@ type Refusal = (ErrorCode, String);
 
 /// A user's changes, in the order of the request.
 #[derive(Default)]
-struct Wish {
+struct CredentialChange {
     deletions: Vec<i8>,
     upsertions: Vec<ScramCredentialUpsertion>,
 }
@@ -34,7 +34,7 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let mut wishes: BTreeMap<String, Wish> = BTreeMap::new();
+    let mut wishes: BTreeMap<String, CredentialChange> = BTreeMap::new();
     for deletion in request.deletions {
         wishes.entry(deletion.name).or_default().deletions.push(deletion.mechanism);
     }
@@ -73,13 +73,13 @@ pub(super) async fn handle(
 }
 
 /// All changes of one user, or why there are none.
-fn decide(image: &MetadataImage, user: &str, wish: &Wish) -> Result<Vec<MetadataRecord>, Refusal> {
+fn decide(image: &MetadataImage, user: &str, wish: &CredentialChange) -> Result<Vec<MetadataRecord>, Refusal> {
     let unacceptable = |text: &str| (ErrorCode::UnacceptableCredential, text.to_owned());
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
     }
     if is_reserved(user) {
-        return Err(unacceptable("this name is Levada's own; choose another"));
+        return Err(unacceptable("this user name is reserved; choose another"));
     }
     let named = wish.deletions.iter().chain(wish.upsertions.iter().map(|upsertion| &upsertion.mechanism));
     let mut seen = BTreeSet::new();

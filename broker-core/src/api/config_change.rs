@@ -217,7 +217,7 @@ fn check(resource: &ConfigResource, key: &str, value: Option<&str>) -> Result<()
         },
         ConfigResource::Broker(_) if MOVE_THROTTLES.contains(&key) => match value {
             Some(_) => Err(ConfigChangeError::Request(format!(
-                "{key} is not available: each node copies moving partitions with at most its replica.catch.up.bytes.per.second. Leave out --throttle"
+                "{key} is not available: each node throttles reassignments to its replica.catch.up.bytes.per.second. Omit --throttle"
             ))),
             None => Ok(()),
         },

@@ -134,7 +134,7 @@ impl ImageListener for OffsetsListener {
         if new.brokers.len() > 1 && !removed.is_empty() {
             tokio::spawn(async move {
                 if let Err(error) = groups.topics_deleted(removed).await {
-                    tracing::warn!(%error, "committed offsets of deleted topics are kept");
+                    tracing::warn!(%error, "could not delete the committed offsets of deleted topics");
                 }
             });
         }

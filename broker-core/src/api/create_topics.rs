@@ -20,7 +20,7 @@ use crate::quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_in
 use crate::security::{Operation, QuotaKind, Resource};
 
 /// Why topics are refused that would bring more than [`topics::MAX_NEW_PARTITIONS`] by one request.
-const TOO_MANY: &str = "the request makes too many partitions; make the rest with another";
+const TOO_MANY: &str = "the request creates too many partitions; create the rest in another request";
 
 type Outcome = Result<Uuid, TopicChangeError>;
 
@@ -45,7 +45,7 @@ pub(super) async fn handle(
             let code = ErrorCode::TopicAuthorizationFailed;
             refused.push(failure(topic.name, code, code.message().to_owned()));
         } else if is_over_quota {
-            let text = "controller_mutation_rate is used up; try again later".to_owned();
+            let text = "the controller_mutation_rate quota is exceeded; retry later".to_owned();
             refused.push(failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, text));
         } else {
             wishes.push(to_domain(services, topic));
@@ -94,20 +94,21 @@ fn doubled_names(topics: &[CreatableTopic]) -> BTreeSet<String> {
 
 fn to_domain(services: &Services, topic: CreatableTopic) -> Result<NewTopic, (String, TopicChangeError)> {
     if is_internal_topic(&topic.name) {
-        let text = "this topic is the broker's own and cannot be created by clients".to_owned();
+        let text = "this topic is internal and cannot be created by clients".to_owned();
         return Err((topic.name, TopicChangeError::Request(text)));
     }
     let mut assignments = None;
     if !topic.assignments.is_empty() {
         if topic.num_partitions != -1 || topic.replication_factor != -1 {
-            let text = "give either an assignment or numbers of partitions and replicas, not both".to_owned();
+            let text =
+                "specify either a replica assignment or a partition count and replication factor, not both".to_owned();
             return Err((topic.name, TopicChangeError::Request(text)));
         }
         let count = topic.assignments.len();
         let map: BTreeMap<i32, Vec<i32>> =
             topic.assignments.into_iter().map(|a| (a.partition_index, a.broker_ids)).collect();
         if map.len() != count {
-            let text = "the assignment has a partition twice".to_owned();
+            let text = "the assignment lists a partition twice".to_owned();
             return Err((topic.name, TopicChangeError::Assignment(text)));
         }
         assignments = Some(map);
@@ -116,7 +117,7 @@ fn to_domain(services: &Services, topic: CreatableTopic) -> Result<NewTopic, (St
     for config in topic.configs {
         let key = config.name;
         if IGNORED_TOPIC_KEYS.contains(&key.as_str()) {
-            tracing::debug!(topic = topic.name, key, "topic config is gone in Kafka 4 and has no effect");
+            tracing::debug!(topic = topic.name, key, "topic config was removed in Kafka 4 and has no effect");
             continue;
         }
         match config.value {

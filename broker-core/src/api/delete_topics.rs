@@ -103,7 +103,7 @@ fn check(
     wish: &DeleteTopicState,
 ) -> Result<Arc<TopicImage>, Refusal> {
     if wish.name.is_some() != wish.topic_id.is_nil() {
-        return Err((ErrorCode::InvalidRequest, Some("give a name or an id, not both".to_owned())));
+        return Err((ErrorCode::InvalidRequest, Some("specify a topic name or a topic id, not both".to_owned())));
     }
     if !services.config.delete_topics {
         return Err((ErrorCode::TopicDeletionDisabled, Some("delete.topic.enable is false".to_owned())));
@@ -130,7 +130,7 @@ fn check(
         return Err((ErrorCode::PolicyViolation, Some(text.to_owned())));
     }
     if services.config.worker_topics.contains(&*topic.name) {
-        let text = "the Connect worker of this node keeps its connectors and their offsets in this topic; delete connectors through its REST interface";
+        let text = "the Connect worker of this node keeps its connectors and their offsets in this topic; delete connectors through its REST API";
         return Err((ErrorCode::PolicyViolation, Some(text.to_owned())));
     }
     Ok(topic.clone())
@@ -161,7 +161,7 @@ async fn empty_offsets(services: &Services, id: Uuid) -> Result<(), TopicChangeE
         if unreadable > 0 {
             tracing::error!(
                 unreadable,
-                "groups in partitions of __consumer_offsets that can't be read go with the topic"
+                "groups in unreadable partitions of __consumer_offsets are deleted with the topic"
             );
         }
         change(&*quorum, |image| Ok::<_, TopicChangeError>((replace(image, id, new.clone())?, ()))).await?;
@@ -180,7 +180,7 @@ async fn forget_offsets(services: &Services, topics: Vec<String>) {
     let count = topics.len();
     match timeout(FORGET_OFFSETS, services.groups.topics_deleted(topics)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(count, %error, "committed offsets of deleted topics are kept"),
-        Err(_) => tracing::debug!(count, "committed offsets of deleted topics go later"),
+        Ok(Err(error)) => tracing::warn!(count, %error, "could not delete the committed offsets of deleted topics"),
+        Err(_) => tracing::debug!(count, "the committed offsets of deleted topics will be deleted later"),
     }
 }

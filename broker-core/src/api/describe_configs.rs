@@ -64,7 +64,7 @@ pub(super) fn handle(
 
 fn too_much() -> (ErrorCode, String) {
     let text =
-        format!("the answer has more than {MAX_VALUES} values already; ask for this resource with another request");
+        format!("the response already has more than {MAX_VALUES} values; describe this resource in another request");
     (ErrorCode::PolicyViolation, text)
 }
 

@@ -7,6 +7,7 @@ use levada_wire::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use levada_wire::{ErrorCode, RequestKind, ResponseKind};
 
 use super::context::RequestContext;
+use super::metrics::RequestTimer;
 use super::response_memory::HeldMemory;
 use super::services::Services;
 use super::{
@@ -77,9 +78,9 @@ pub(crate) async fn begin(services: &Arc<Services>, ctx: &RequestContext, reques
 }
 
 async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request: RequestKind) -> Begun {
-    services.metrics.count_request(request.api_key());
+    let timer = services.metrics.start_request(request.api_key());
     if limits::names_too_much(&request) {
-        tracing::debug!(api = %request.api_key(), "request names too much");
+        tracing::debug!(api = %request.api_key(), "request lists too many resources");
         return Begun::Ready(Answer::Disconnect);
     }
     if !services.cluster.has_caught_up() && !may_come_early(ctx, &request) {
@@ -91,9 +92,9 @@ async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request
     let deadline = patience(&request).map(|patience| services.env.clock.now() + patience);
     let ctx = RequestContext { deadline, ..ctx.clone() };
     match request {
-        RequestKind::Produce(request) => produce::begin(services, &ctx, request).await,
-        RequestKind::Fetch(request) => fetch::begin(services, ctx, &request),
-        request => Begun::Pending(Box::pin(handle(services.clone(), ctx, request))),
+        RequestKind::Produce(request) => produce::begin(services, &ctx, request, timer).await,
+        RequestKind::Fetch(request) => fetch::begin(services, ctx, &request, timer),
+        request => Begun::Pending(Box::pin(handle(services.clone(), ctx, request, timer))),
     }
 }
 
@@ -125,7 +126,7 @@ fn patience(request: &RequestKind) -> Option<Duration> {
     }
 }
 
-async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKind) -> Answer {
+async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKind, timer: RequestTimer) -> Answer {
     let (services, ctx) = (&*services, &ctx);
     let response: ResponseKind = match request {
         RequestKind::ApiVersions(r) => api_versions::handle(services, ctx, r).into(),
@@ -181,10 +182,10 @@ async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKi
         other => match groups::handle(services, ctx, other).await {
             Ok(response) => response,
             Err(other) => {
-                tracing::warn!(api = %other.api_key(), "request of an API that is not served");
+                tracing::warn!(api = %other.api_key(), "request for an unsupported API");
                 return Answer::Disconnect;
             }
         },
     };
-    Answer::of(response)
+    services.metrics.finish_request(timer, Answer::of(response))
 }

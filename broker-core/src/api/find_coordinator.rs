@@ -60,7 +60,7 @@ async fn find(services: &Services, ctx: &RequestContext, key_type: i8, key: Stri
     if image.topic(topic).is_none() && image.brokers.len() > 1 {
         // Who coordinates is known only when the partitions have leaders.
         if let Err(error) = services.topics.ensure(topic).await {
-            tracing::warn!(topic, %error, "the topic can't be made, so that there is no coordinator");
+            tracing::warn!(topic, %error, "could not create the topic, so no coordinator is available");
             return refuse(key, ErrorCode::CoordinatorNotAvailable, &error.to_string());
         }
     }

@@ -6,7 +6,7 @@ use levada_wire::RequestKind;
 /// request and several times that in its answer, for as little as one byte on the wire (invariant 9).
 const MAX_NAMED: usize = 100_000;
 
-/// Whether a request names too much. Most versions of most answers have no place for such an error, so the connection is
+/// Whether a request lists too many resources. Most versions of most answers have no place for such an error, so the connection is
 /// closed.
 pub(super) fn names_too_much(request: &RequestKind) -> bool {
     named(request) > MAX_NAMED

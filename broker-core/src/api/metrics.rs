@@ -1,85 +1,157 @@
 //! Counters of the request path: relaxed atomics, read by `Broker::metrics`.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
 
-use levada_wire::ApiKey;
+use levada_env::Instant;
+use levada_env::time::Duration;
+use levada_wire::{ApiKey, ErrorCode};
 
-/// Keys below this have a counter each.
+use super::dispatch::Answer;
+use super::response_errors::for_each_error_code;
+use crate::metrics::RequestMetrics;
+use crate::replica::{Counter, Traffic};
+
+/// API keys below this are counted.
 const KEYS: usize = 128;
 
+/// Error codes from -1 up to this are counted.
+const ERROR_CODES: usize = 160;
+
+/// Upper bounds of the latency buckets, in microseconds.
+const BUCKETS_MICROS: [u64; 14] = [
+    250,
+    1_000,
+    2_500,
+    5_000,
+    10_000,
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
+    10_000_000,
+    u64::MAX,
+];
+
 /// Counters of one broker.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Metrics {
-    requests: [AtomicU64; KEYS],
+    apis: Apis,
     /// Bytes of requests read from sockets.
     pub bytes_received: Counter,
-    /// Bytes of answers written to sockets.
+    /// Bytes of responses written to sockets.
     pub bytes_sent: Counter,
-    /// Bytes of record batches produced.
-    pub produced_bytes: Counter,
+    /// The sum over all topics, including deleted and unknown ones.
+    pub traffic: Traffic<Counter>,
     /// Record batches produced.
     pub produced_batches: Counter,
-    /// Bytes of records fetched.
-    pub fetched_bytes: Counter,
-    /// Partitions read for fetches, those that gave nothing included.
+    /// Bytes of record batches returned to followers.
+    pub replicated_bytes: Counter,
+    /// Partitions read for fetches, including those without new records.
     pub fetch_reads: Counter,
-    /// Produce requests refused, per partition.
-    pub failed_produces: Counter,
-    /// Fetch requests refused, per partition.
-    pub failed_fetches: Counter,
     /// Connections accepted.
     pub connections_opened: Counter,
     /// Connections closed.
     pub connections_closed: Counter,
-    /// Connections closed because of what was sent on them.
+    /// Connections closed because of a malformed request.
     pub malformed_requests: Counter,
 }
 
-/// A number that only grows.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
+/// By API key. An API's counters are allocated at its first request.
+#[derive(Debug)]
+struct Apis([OnceLock<Box<ApiCounters>>; KEYS]);
 
-impl Counter {
-    /// Count `amount` more.
-    pub fn add(&self, amount: u64) {
-        self.0.fetch_add(amount, Ordering::Relaxed);
-    }
-
-    /// The number so far.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+impl Default for Apis {
+    fn default() -> Self {
+        Self([const { OnceLock::new() }; KEYS])
     }
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        Self {
-            requests: [const { AtomicU64::new(0) }; KEYS],
-            bytes_received: Counter::default(),
-            bytes_sent: Counter::default(),
-            produced_bytes: Counter::default(),
-            produced_batches: Counter::default(),
-            fetched_bytes: Counter::default(),
-            fetch_reads: Counter::default(),
-            failed_produces: Counter::default(),
-            failed_fetches: Counter::default(),
-            connections_opened: Counter::default(),
-            connections_closed: Counter::default(),
-            malformed_requests: Counter::default(),
-        }
-    }
+/// The histogram is made of atomics, because that of `prometheus-client` would take a lock for each request.
+#[derive(Debug)]
+struct ApiCounters {
+    requests: Counter,
+    total_micros: Counter,
+    buckets: [Counter; BUCKETS_MICROS.len()],
+    /// By error code plus 1.
+    errors: [Counter; ERROR_CODES],
+}
+
+/// A request that has been counted, and whose response has not.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RequestTimer {
+    api: ApiKey,
+    started: Instant,
 }
 
 impl Metrics {
-    pub(crate) fn count_request(&self, key: ApiKey) {
-        if let Some(counter) = self.requests.get(key.code() as usize) {
-            counter.fetch_add(1, Ordering::Relaxed);
+    fn api(&self, key: ApiKey) -> Option<&ApiCounters> {
+        let new = || {
+            Box::new(ApiCounters {
+                requests: Counter::default(),
+                total_micros: Counter::default(),
+                buckets: Default::default(),
+                errors: std::array::from_fn(|_| Counter::default()),
+            })
+        };
+        Some(self.apis.0.get(key.code() as usize)?.get_or_init(new))
+    }
+
+    /// Counts a request.
+    pub(super) fn start_request(&self, api: ApiKey) -> RequestTimer {
+        if let Some(counters) = self.api(api) {
+            counters.requests.add(1);
+        }
+        RequestTimer { api, started: Instant::now() }
+    }
+
+    /// Counts the duration of a request and the errors in its response, and passes the response on.
+    pub(super) fn finish_request(&self, timer: RequestTimer, answer: Answer) -> Answer {
+        let Some(counters) = self.api(timer.api) else { return answer };
+        counters.observe(timer.started.elapsed());
+        if let Answer::Response(response, _) = &answer {
+            for_each_error_code(response, |code| counters.count_error(code));
+        }
+        answer
+    }
+
+    /// The counters of each API that has had a request.
+    pub fn requests(&self) -> Vec<RequestMetrics> {
+        let read = |(code, counters): (i16, &OnceLock<Box<ApiCounters>>)| {
+            Some(counters.get()?.snapshot(ApiKey::from_code(code)?))
+        };
+        (0..).zip(&self.apis.0).filter_map(read).collect()
+    }
+}
+
+impl ApiCounters {
+    fn observe(&self, duration: Duration) {
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        self.total_micros.add(micros);
+        if let Some(bucket) = self.buckets.get(BUCKETS_MICROS.partition_point(|bound| *bound < micros)) {
+            bucket.add(1);
         }
     }
 
-    /// Requests served so far, for each API that had one.
-    pub fn requests(&self) -> Vec<(ApiKey, u64)> {
-        let counted = (0i16..).zip(&self.requests).map(|(code, counter)| (code, counter.load(Ordering::Relaxed)));
-        counted.filter(|(_, n)| *n > 0).filter_map(|(code, n)| Some((ApiKey::from_code(code)?, n))).collect()
+    fn count_error(&self, code: i16) {
+        if code != 0
+            && let Some(counter) = usize::try_from(i32::from(code) + 1).ok().and_then(|index| self.errors.get(index))
+        {
+            counter.add(1);
+        }
+    }
+
+    fn snapshot(&self, api: ApiKey) -> RequestMetrics {
+        let seconds = |micros: u64| if micros == u64::MAX { f64::INFINITY } else { micros as f64 / 1e6 };
+        let errors = (-1..).zip(&self.errors).map(|(code, count)| (code, count.get())).filter(|(_, count)| *count > 0);
+        RequestMetrics {
+            api,
+            count: self.requests.get(),
+            total_seconds: seconds(self.total_micros.get()),
+            buckets: BUCKETS_MICROS.into_iter().map(seconds).zip(self.buckets.iter().map(Counter::get)).collect(),
+            errors: errors.filter_map(|(code, count)| Some((ErrorCode::from_code(code)?, count))).collect(),
+        }
     }
 }

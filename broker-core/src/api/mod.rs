@@ -45,6 +45,7 @@ mod peers;
 mod permission_tests;
 mod produce;
 mod reassignments;
+mod response_errors;
 mod response_memory;
 mod services;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use levada_wire::records::BatchHeader;
 
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
+use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
 use super::transactions::admission::{self, Admitted};
@@ -56,7 +57,12 @@ struct Topic {
     slots: Vec<Slot>,
 }
 
-pub(super) async fn begin(services: &Arc<Services>, ctx: &RequestContext, request: ProduceRequest) -> Begun {
+pub(super) async fn begin(
+    services: &Arc<Services>,
+    ctx: &RequestContext,
+    request: ProduceRequest,
+    timer: RequestTimer,
+) -> Begun {
     let acks = request.acks;
     let mut bytes = 0;
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -71,21 +77,32 @@ pub(super) async fn begin(services: &Arc<Services>, ctx: &RequestContext, reques
         let by_id = ctx.api_version >= 13;
         let reference = if by_id { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(&topic.name) };
         let mut slots = Vec::with_capacity(topic.partition_data.len());
+        let (mut accepted_bytes, mut accepted_records) = (0, 0);
         for data in topic.partition_data {
-            let index = data.index;
-            bytes += data.records.as_ref().map_or(0, |records| records.len() as u64);
+            let (index, batches) = (data.index, data.records.as_deref().unwrap_or_default());
+            let size = batches.len() as u64;
+            let records: u64 = headers(batches).map(|header| header.records_count.max(0) as u64).sum();
+            bytes += size;
             let outcome = match blocked.map_or_else(|| admitted.take(at, index), Err) {
                 Err(code) => Err(Refusal::plain(code)),
                 Ok(guard) => append(services, ctx, reference, data, guard, acks, &mut frame).await,
             };
+            if outcome.is_ok() {
+                accepted_bytes += size;
+                accepted_records += records;
+            }
             slots.push((index, outcome));
         }
+        services.count_traffic(reference, |traffic| {
+            traffic.produces.add(slots.len() as u64);
+            traffic.bytes_in.add(accepted_bytes);
+            traffic.records_in.add(accepted_records);
+        });
         let answer = TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, ..Default::default() };
         topics.push(Topic { answer, slots });
     }
     let throttle = throttle::record_bytes(services, ctx, QuotaKind::Produce, bytes);
-    services.metrics.produced_bytes.add(bytes);
-    Begun::Pending(Box::pin(finish(services.clone(), ctx.clone(), topics, acks, throttle)))
+    Begun::Pending(Box::pin(finish(services.clone(), ctx.clone(), topics, acks, throttle, timer)))
 }
 
 /// A refusal of the whole request.
@@ -98,23 +115,25 @@ fn refuse_all(services: &Services, ctx: &RequestContext, request: &ProduceReques
         // Without the id nothing shows that the transaction is the caller's.
         None => {
             let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-            !partitions.filter_map(|data| data.records.as_deref()).any(has_transactional_batch)
+            !partitions
+                .filter_map(|data| data.records.as_deref())
+                .flat_map(headers)
+                .any(|header| header.is_transactional())
         }
     };
     (!is_allowed).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
 }
 
-/// Validation rejects what cannot be parsed here.
-fn has_transactional_batch(mut records: &[u8]) -> bool {
-    while !records.is_empty()
-        && let Ok(header) = BatchHeader::parse(records)
-    {
-        if header.is_transactional() {
-            return true;
+/// The header of each batch. Validation rejects what cannot be parsed here.
+fn headers(mut records: &[u8]) -> impl Iterator<Item = BatchHeader> {
+    std::iter::from_fn(move || {
+        if records.is_empty() {
+            return None;
         }
+        let header = BatchHeader::parse(records).ok()?;
         records = records.get(header.size()..).unwrap_or_default();
-    }
-    false
+        Some(header)
+    })
 }
 
 async fn append(
@@ -132,11 +151,11 @@ async fn append(
     }
     let partition = services.replicas.partition(topic, data.index).await?;
     if crate::quorum::is_internal_topic(partition.topic()) {
-        let text = "this topic is written by the broker alone";
+        let text = "only the broker writes to this internal topic";
         return Err(Refusal::told(ErrorCode::InvalidTopicException, text));
     }
     let Some(records) = data.records.filter(|records| !records.is_empty()) else {
-        return Err(Refusal::told(ErrorCode::InvalidRecord, "there is no record batch"));
+        return Err(Refusal::told(ErrorCode::InvalidRecord, "the request has no record batch for this partition"));
     };
     let min_insync_replicas =
         services.replicas.topic_config(topic).map_or(1, |config| config.min_insync_replicas.max(1) as usize);
@@ -160,6 +179,7 @@ async fn finish(
     topics: Vec<Topic>,
     acks: i16,
     throttle: Duration,
+    timer: RequestTimer,
 ) -> Answer {
     let mut responses = Vec::with_capacity(topics.len());
     let (mut failed, mut leaders) = (0, Vec::new());
@@ -172,11 +192,14 @@ async fn finish(
                 },
                 Err(refusal) => Err(refusal),
             };
-            failed += u64::from(outcome.is_err());
+            let topic =
+                if ctx.api_version >= 13 { TopicRef::Id(answer.topic_id) } else { TopicRef::Name(&answer.name) };
+            if outcome.is_err() {
+                failed += 1;
+                services.count_traffic(topic, |traffic| traffic.failed_produces.add(1));
+            }
             let mut response = partition_response(index, outcome);
             if ctx.api_version >= 10 {
-                let topic =
-                    if ctx.api_version >= 13 { TopicRef::Id(answer.topic_id) } else { TopicRef::Name(&answer.name) };
                 let code = ErrorCode::from_code_or_unknown(response.error_code);
                 if let Some((leader_id, leader_epoch)) = new_leader::named(&services, topic, index, code) {
                     response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -187,8 +210,7 @@ async fn finish(
         }
         responses.push(answer);
     }
-    services.metrics.failed_produces.add(failed);
-    match acks {
+    let answer = match acks {
         // Nobody reads an answer; a closed connection is how the producer learns that something is wrong.
         0 if failed > 0 => Answer::Disconnect,
         0 => Answer::Nothing,
@@ -199,7 +221,8 @@ async fn finish(
                 leaders.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack }).collect();
             Answer::of(ProduceResponse { responses, throttle_time_ms, node_endpoints })
         }
-    }
+    };
+    services.metrics.finish_request(timer, answer)
 }
 
 fn partition_response(index: i32, outcome: Result<AppendInfo, Refusal>) -> PartitionProduceResponse {

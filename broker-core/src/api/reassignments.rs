@@ -92,7 +92,7 @@ fn one(
     }
     if !may_change_factor {
         let text =
-            format!("the partition has {factor} replica(s), and {new_factor} would be another replication factor");
+            format!("the partition has {factor} replica(s), and {new_factor} would change the replication factor");
         return Err((ErrorCode::InvalidReplicationFactor, text));
     }
     // Somebody has chosen the number: the cluster does not change it by itself any more.

@@ -18,7 +18,7 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::transaction::TransactionCoordinator;
 use crate::log::LogManager;
 use crate::quorum::{MetadataQuorum, ProducerIdAllocator};
-use crate::replica::{ReplicaManager, TopicRef};
+use crate::replica::{Counter, ReplicaManager, TopicRef, Traffic};
 use crate::security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
 
 /// Everything below the APIs.
@@ -47,6 +47,8 @@ pub struct Services {
     pub markers: PartitionMarkers,
     /// Other nodes, for what concerns transactions.
     pub peers: Arc<Peers>,
+    /// Other nodes, for the lag metrics. These connections are separate, so that a scrape never delays a transaction.
+    pub lag_peers: Arc<Peers>,
     /// Checks who connects.
     pub logins: Logins,
     /// Asked per resource.
@@ -64,6 +66,12 @@ pub struct Services {
 }
 
 impl Services {
+    /// Applies `count` to the counters of all topics, and to those of `topic` if it exists.
+    pub(super) fn count_traffic(&self, topic: TopicRef<'_>, count: impl Fn(&Traffic<Counter>)) {
+        count(&self.metrics.traffic);
+        self.replicas.with_traffic(topic, count);
+    }
+
     /// Checks the permission for a topic. Call it before looking for a partition, whose errors would tell what exists and who leads it.
     pub(super) fn authorize_topic(
         &self,

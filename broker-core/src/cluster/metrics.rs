@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use super::node::Cluster;
 use super::status::QuorumMember;
 use crate::quorum::cluster::TopicRules;
-use crate::quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum};
+use crate::quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum, TopicImage};
 
-/// See the module.
+/// Replication and the metadata quorum, as one node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterMetrics {
     /// `OfflinePartitionsCount`: partitions of the whole cluster without a leader.
@@ -25,6 +25,16 @@ pub struct ClusterMetrics {
     pub fenced_brokers: usize,
     /// The voters on the metadata. Only the controller knows their log end offsets.
     pub voters: Vec<QuorumMember>,
+    /// `current-state`: this node's role in the quorum.
+    pub quorum_role: &'static str,
+    /// `current-leader`; -1 while there is none.
+    pub quorum_leader: i32,
+    /// `current-epoch`.
+    pub quorum_epoch: i32,
+    /// `high-watermark` of the metadata log.
+    pub quorum_high_watermark: i64,
+    /// `log-end-offset` of this node's metadata log.
+    pub quorum_end_offset: i64,
     /// The total behind `IsrShrinksPerSec`, in partitions that this node leads.
     pub isr_shrinks: u64,
     /// The total behind `IsrExpandsPerSec`, in partitions that this node leads.
@@ -67,10 +77,24 @@ impl ImageListener for ChangeCounters {
 }
 
 impl Cluster {
-    /// The numbers at this moment.
+    /// The effective `min.insync.replicas` of a topic.
+    pub(crate) fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> usize {
+        self.rules.min_insync_replicas(image, topic)
+    }
+
+    /// The current values.
     pub fn metrics(&self) -> ClusterMetrics {
         let (image, view, me) = (self.quorum.image(), self.quorum_view(), self.config.node_id);
+        let (quorum_role, quorum_end_offset) = match self.quorum.raft().map(|raft| raft.local_state()) {
+            Some((role, last_index)) => (role, last_index.map_or(0, |index| index as i64 + 1)),
+            None => ("leader", view.high_watermark),
+        };
         let mut metrics = ClusterMetrics {
+            quorum_role,
+            quorum_leader: view.leader,
+            quorum_epoch: view.epoch,
+            quorum_high_watermark: view.high_watermark,
+            quorum_end_offset,
             is_active_controller: view.leader == me && self.quorum_problem().is_none(),
             fenced_brokers: image.brokers.values().filter(|broker| broker.state == BrokerState::Fenced).count(),
             voters: view.members.into_iter().filter(|member| member.votes).collect(),

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::fetchers::Fetchers;
 use super::state::Limits;
+use super::traffic::{Counter, Traffic};
 use super::{ClusterLink, Partition, ReplicaContext, ReplicaError};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::log::{LogConfig, LogError, LogManager, PartitionLog, TopicPartition};
@@ -32,6 +33,7 @@ pub(super) struct Topic {
     id: Uuid,
     config: ArcSwap<TopicConfig>,
     pub(super) partitions: RwLock<Vec<Option<Arc<Partition>>>>,
+    traffic: Traffic<Counter>,
 }
 
 impl Topic {
@@ -175,6 +177,20 @@ impl ReplicaManager {
             TopicRef::Id(id) => tables.by_id.get(&id),
         }?;
         Some(topic.config.load_full())
+    }
+
+    /// Calls `use_counters` with the counters of a topic, if it exists. Takes no lock.
+    pub(crate) fn with_traffic<R>(
+        &self,
+        topic: TopicRef<'_>,
+        use_counters: impl FnOnce(&Traffic<Counter>) -> R,
+    ) -> Option<R> {
+        let tables = self.tables.load();
+        let topic = match topic {
+            TopicRef::Name(name) => tables.by_name.get(name),
+            TopicRef::Id(id) => tables.by_id.get(&id),
+        }?;
+        Some(use_counters(&topic.traffic))
     }
 
     /// Every loaded partition.
@@ -343,6 +359,7 @@ impl ReplicaManager {
                     id: topic_image.id,
                     config: ArcSwap::from_pointee(self.resolve(image, topic_image)),
                     partitions: RwLock::default(),
+                    traffic: Traffic::default(),
                 }),
             };
             topic.partitions.write().resize(topic_image.partitions.len(), None);

@@ -27,6 +27,7 @@ mod state_tests;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod traffic;
 mod waits;
 
 pub(crate) use cluster::{ClusterLink, LinkError};
@@ -38,3 +39,5 @@ pub(crate) use manager::{ReplicaManager, TopicRef};
 pub(crate) use partition::{AppendRules, Partition, PendingAppend, PendingDeletion, ReadOptions, Reader};
 pub(crate) use repair::{incomplete_replicas, log_positions};
 pub(crate) use roles::ReplicaContext;
+pub(crate) use traffic::Counter;
+pub use traffic::Traffic;

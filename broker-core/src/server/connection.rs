@@ -51,21 +51,21 @@ pub(super) enum Ended {
     Read(#[from] ReadError),
     #[error("cannot write: {0}")]
     Write(#[from] std::io::Error),
-    #[error("unreadable request: {0}")]
+    #[error("malformed request: {0}")]
     Malformed(String),
-    #[error("nothing was sent for too long")]
+    #[error("the connection was idle for too long")]
     Idle,
-    #[error("answers were not taken for too long")]
+    #[error("the client did not read its responses in time")]
     Stalled,
-    #[error("a request was refused by closing the connection")]
+    #[error("a request was rejected by closing the connection")]
     Refused,
     #[error(transparent)]
     Login(#[from] LoginFailure),
     #[error("{0}")]
     Tls(String),
-    #[error("a request came while its client was not logged in")]
+    #[error("the client sent a request before it authenticated")]
     NotLoggedIn,
-    #[error("the broker stops")]
+    #[error("the broker is shutting down")]
     Stopping,
 }
 

@@ -39,7 +39,7 @@ const WINDOW_BYTES: usize = 64 << 10;
 pub(super) enum ReadError {
     #[error("the client closed the connection")]
     Closed,
-    #[error("the client closed the connection inside a request")]
+    #[error("the client closed the connection in the middle of a request")]
     Torn,
     #[error("request claims {claimed} bytes, its limit is {limit}")]
     TooLarge { claimed: i64, limit: usize },

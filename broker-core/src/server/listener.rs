@@ -129,7 +129,7 @@ impl Server {
     pub async fn stopped(mut self) {
         let all = async { while self.acceptors.join_next().await.is_some() {} };
         if timeout(STOP_PATIENCE, all).await.is_err() {
-            tracing::warn!("connections did not finish in time and are cut");
+            tracing::warn!("connections did not finish in time and are closed");
         }
     }
 }
@@ -187,7 +187,7 @@ impl Acceptor {
                 let (total, by_files) = (census.total, self.descriptors);
                 tracing::warn!(
                     %peer, total, here, by_files, left_out,
-                    "connection refused: there are as many as max.connections, max.connections.per.ip or the limit of open files allow"
+                    "connection rejected: max.connections, max.connections.per.ip or the open file limit is reached"
                 );
             }
             return None;

@@ -117,7 +117,7 @@ impl Output {
         progress: &Progress,
     ) -> io::Result<()> {
         let Some(records) = external.handle::<FileRecords>() else {
-            return Err(io::Error::other("answer has external data of an unknown kind"));
+            return Err(io::Error::other("response has external data of an unknown kind"));
         };
         self.segments.pop_front();
         if external.len() < SENDFILE_FROM || records.range.file.descriptor().is_none() {

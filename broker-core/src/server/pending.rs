@@ -110,7 +110,7 @@ fn encode(response: &ResponseKind, memory: HeldMemory, api_version: i16, correla
     match encode_response(response, api_version, correlation_id) {
         Ok(encoded) => Outcome::Send(encoded, memory),
         Err(error) => {
-            tracing::error!(api = %response.api_key(), api_version, %error, "cannot encode answer");
+            tracing::error!(api = %response.api_key(), api_version, %error, "cannot encode response");
             Outcome::Disconnect
         }
     }

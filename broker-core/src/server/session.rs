@@ -52,7 +52,7 @@ pub(super) struct Reply {
 
 /// A failed login, for the log.
 #[derive(Debug, thiserror::Error)]
-#[error("login{} by {mechanism} failed: {reason}", by(user.as_ref()))]
+#[error("authentication{} with {mechanism} failed: {reason}", by(user.as_ref()))]
 pub(super) struct LoginFailure {
     user: Option<String>,
     mechanism: String,
@@ -116,7 +116,7 @@ impl Session {
         match request {
             RequestKind::SaslHandshake(request) => self.handshake(request, version),
             RequestKind::SaslAuthenticate(SaslAuthenticateRequest { auth_bytes }) => self.token(&auth_bytes).await,
-            other => unreachable!("{} is no part of a login", other.api_key()),
+            other => unreachable!("{} is not part of authentication", other.api_key()),
         }
     }
 
@@ -165,7 +165,8 @@ impl Session {
                 if let Some((_, before)) =
                     self.user.as_ref().filter(|before| *before != &(mechanism.clone(), principal.clone()))
                 {
-                    let reason = format!("the connection belongs to {before}, who logged in otherwise");
+                    let reason =
+                        format!("the connection belongs to {before}, who authenticated with other credentials");
                     let message = "Cannot change principals during re-authentication".to_owned();
                     return denied(mechanism, Denied { user: Some(principal.name.to_string()), reason, message });
                 }

@@ -45,12 +45,12 @@ impl TlsListener {
         let (disk, tls) = (self.disk.clone(), self.tls.clone());
         let renewed = run(&*self.disk, IoClass::Maintenance, move || tls.renew(&|path| read(&*disk, path))).await;
         match renewed {
-            Ok(Ok(true)) => tracing::info!(listener, "certificates were read again"),
+            Ok(Ok(true)) => tracing::info!(listener, "certificates were reloaded"),
             Ok(Err(error)) => {
                 tracing::error!(
                     listener,
                     error,
-                    "changed certificates cannot be used; the listener keeps those it has"
+                    "the changed certificates cannot be used; the listener keeps the previous ones"
                 );
             }
             _ => {}
@@ -61,15 +61,17 @@ impl TlsListener {
     pub(super) async fn accept(&self, socket: TcpStream) -> Result<(Stream, Option<Principal>), String> {
         let stream = match timeout(HANDSHAKE, TlsStream::accept(socket, self.tls.current())).await {
             Ok(stream) => stream.map_err(|error| format!("TLS: {error}"))?,
-            Err(_) => return Err("TLS: the client took too long".to_owned()),
+            Err(_) => return Err("TLS: the handshake timed out".to_owned()),
         };
         let principal = match stream.client_certificate() {
             Some(certificate) if !self.security.protocol.has_sasl() => {
                 let subject = subject_of(&certificate).ok_or("the client's certificate has no readable name")?;
                 let user = self.security.principal_rules.apply(&subject);
-                let user = user.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {subject:?}"))?;
+                let user = user.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules matches {subject:?}"))?;
                 if is_reserved(&user) {
-                    return Err(format!("the client's certificate has the name {user:?}, which is Levada's own"));
+                    return Err(format!(
+                        "the client's certificate has the name {user:?}, which is reserved for Levada"
+                    ));
                 }
                 Some(Principal::user(&user))
             }

@@ -79,7 +79,7 @@ pub struct RestState {
     /// What is wrong with the node's log.
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
-    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    pub metrics: Arc<dyn Fn() -> levada_client::BoxFuture<'static, String> + Send + Sync>,
     /// Version of the daemon.
     pub version: String,
     /// Commit it was built from.

@@ -111,7 +111,7 @@ impl Api {
             converters: Arc::new(FakeConverters),
             logs: LogControl::detached(Arc::new(RealClock)),
             log_health: Arc::new(move || shown.lock().clone()),
-            metrics: Arc::new(|| "up 1\n".to_owned()),
+            metrics: Arc::new(|| Box::pin(async { "up 1\n".to_owned() })),
             version: "4.3.1".into(),
             commit: "abc".into(),
             cluster_id: "cluster".into(),

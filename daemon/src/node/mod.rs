@@ -159,7 +159,7 @@ impl Node {
 
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.clone(), herder.clone());
-        let page = metrics::page(broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));
+        let page = metrics::page(&env, &settings, broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));
         let state = RestState {
             history: History::follow(herder.clone(), env.clock.clone()),
             lags: LagHistory::follow(admin.clone(), env.clock.clone()),

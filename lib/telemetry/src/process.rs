@@ -1,10 +1,28 @@
-//! The process's memory, processor time and open files.
+//! The process's memory, CPU time, open files and disk I/O.
 
-use super::prometheus::MetricsText;
+use super::prometheus::MetricsPage;
 use levada_env::{Disk, OpenOptions, RealDisk};
 use std::path::Path;
 
-/// What the system says of this process; what it does not say is 0.
+crate::metrics! {
+    pub PROCESS_METRICS;
+    /// Resident memory in bytes.
+    RESIDENT = Gauge "process_resident_memory_bytes" [];
+    /// User and system CPU time in seconds.
+    CPU = Counter "process_cpu_seconds_total" [];
+    /// Threads of the process.
+    THREADS = Gauge "process_threads" [];
+    /// Open file descriptors.
+    OPEN_FDS = Gauge "process_open_fds" [];
+    /// Limit of open file descriptors.
+    MAX_FDS = Gauge "process_max_fds" [];
+    /// Bytes that the process has read from storage since its start. Absent without `/proc/self/io`.
+    DISK_READ = Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" [];
+    /// Bytes that the process has written to storage since its start. Absent without `/proc/self/io`.
+    DISK_WRITTEN = Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" [];
+}
+
+/// What the operating system reports about this process; 0 where it reports nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessStats {
     /// Resident memory in bytes.
@@ -35,12 +53,8 @@ impl ProcessStats {
     }
 
     fn read() -> Option<Self> {
-        let file = RealDisk::new().open(Path::new("/proc/self/stat"), OpenOptions::READ).ok()?;
-        // The kernel makes the text while it is read; its length is told as 0 before.
-        let mut bytes = [0; 1024];
-        let length = file.read_at(&mut bytes, 0).ok()?;
-        let text = std::str::from_utf8(bytes.get(..length)?).ok()?;
-        Self::parse(text, rustix::param::page_size() as u64, rustix::param::clock_ticks_per_second())
+        let stat = read_proc("/proc/self/stat")?;
+        Self::parse(&stat, rustix::param::page_size() as u64, rustix::param::clock_ticks_per_second())
     }
 
     /// Descriptors that are open, and how many there may be.
@@ -49,16 +63,29 @@ impl ProcessStats {
         (open, levada_env::process::open_files_limit())
     }
 
-    /// Writes them under Prometheus' usual names.
-    pub fn write(&self, page: &mut MetricsText) {
-        page.gauge("process_resident_memory_bytes", "Resident memory in bytes.", &[], self.resident_bytes);
-        page.gauge("process_threads", "Threads of the process.", &[], self.threads);
+    /// Adds the process's metrics to `page`.
+    pub fn write(&self, page: &mut MetricsPage) {
+        page.add(&RESIDENT, [], self.resident_bytes);
+        page.add(&CPU, [], self.cpu_seconds);
+        page.add(&THREADS, [], self.threads);
         let (open, limit) = Self::descriptors();
-        page.gauge("process_open_fds", "Open file descriptors.", &[], open);
-        page.gauge("process_max_fds", "File descriptors that may be open.", &[], limit);
-        let help = "Processor seconds used, user and system.";
-        page.counter("process_cpu_seconds_total", help, &[], self.cpu_seconds);
+        page.add(&OPEN_FDS, [], open);
+        page.add(&MAX_FDS, [], limit);
+        let io = read_proc("/proc/self/io").unwrap_or_default();
+        for (metric, field) in [(&DISK_READ, "read_bytes: "), (&DISK_WRITTEN, "write_bytes: ")] {
+            if let Some(bytes) = io.lines().find_map(|line| line.strip_prefix(field)?.parse::<u64>().ok()) {
+                page.add(metric, [], bytes);
+            }
+        }
     }
+}
+
+/// A short file of `/proc`, whose reported length is 0.
+fn read_proc(path: &str) -> Option<String> {
+    let file = RealDisk::new().open(Path::new(path), OpenOptions::READ).ok()?;
+    let mut bytes = [0; 1024];
+    let length = file.read_at(&mut bytes, 0).ok()?;
+    String::from_utf8(bytes.get(..length)?.to_vec()).ok()
 }
 
 #[cfg(test)]

@@ -167,14 +167,16 @@ impl StreamThread {
             for (family, counts) in [(PROCESSED, graph.processed().collect::<Vec<_>>()), (LATE, graph.late().collect())]
             {
                 series.extend(
-                    counts.into_iter().map(|(node, count)| (family, format!("operator=\"{node}\""), count as i64)),
+                    counts
+                        .into_iter()
+                        .map(|(node, count)| (family, vec![("operator", node.to_string())], count as i64)),
                 );
             }
             series.extend(running.task.inputs().iter().filter_map(|input| {
                 let lag = self.consumer.lag_of(&input.topic, input.partition)?.max(0) + input.queue.len() as i64;
-                Some((LAG, format!("topic=\"{}\",partition=\"{}\"", input.topic, input.partition), lag))
+                Some((LAG, vec![("topic", input.topic.to_string()), ("partition", input.partition.to_string())], lag))
             }));
-            series.extend(running.watermarks.earliest().map(|time| (WATERMARK, format!("task=\"{id}\""), time)));
+            series.extend(running.watermarks.earliest().map(|time| (WATERMARK, vec![("task", id.to_string())], time)));
         }
         *metrics.series.lock() = series;
     }

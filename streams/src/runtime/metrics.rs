@@ -1,23 +1,67 @@
 //! Counters of an instance, written by its threads and read by anybody.
 
 use parking_lot::Mutex;
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, prometheus_text},
+    metrics::MetricType,
+    registry::Registry,
+};
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
+    fmt,
     sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
 };
 
-/// A metric with labels.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// A metric. Its full name is `levada_streams_NAME`, with `_total` for a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Family {
     name: &'static str,
-    kind: &'static str,
+    is_counter: bool,
+    help: &'static str,
 }
 
-pub(super) const PROCESSED: Family = Family { name: "processed_records_total", kind: "counter" };
-pub(super) const LATE: Family = Family { name: "late_records_total", kind: "counter" };
-pub(super) const WATERMARK: Family = Family { name: "watermark_ms", kind: "gauge" };
-pub(super) const LAG: Family = Family { name: "lag_records", kind: "gauge" };
+const fn counter(name: &'static str, help: &'static str) -> Family {
+    Family { name, is_counter: true, help }
+}
+
+const fn gauge(name: &'static str, help: &'static str) -> Family {
+    Family { name, is_counter: false, help }
+}
+
+pub(super) const PROCESSED: Family = counter("processed_records", "Records that the operator has processed.");
+pub(super) const LATE: Family =
+    counter("late_records", "Records that reached the operator after their window had closed.");
+pub(super) const WATERMARK: Family = gauge("watermark_ms", "The task's watermark in milliseconds since the epoch.");
+pub(super) const LAG: Family = gauge("lag_records", "Records of the partition that have not been processed.");
+const TASKS: Family = gauge("tasks", "Tasks of this instance.");
+const DROPPED: Family = counter("dropped_records", "Records that the tasks have dropped.");
+const RESTORED: Family = counter("restored_records", "Changelog records read to restore state stores.");
+const STANDBY: Family = counter("standby_records", "Changelog records read by standby replicas.");
+const TO_RESTORE: Family = gauge("restore_remaining_records", "Changelog records to read before the tasks start.");
+const COMMITS: Family = counter("commits", "Commits of this instance.");
+
+/// Label names and values.
+type Labels = Vec<(&'static str, String)>;
+
+/// The values of one call of [`Metrics::text`].
+#[derive(Debug, Default)]
+struct Snapshot(BTreeMap<Family, BTreeMap<Labels, i64>>);
+
+impl Collector for Snapshot {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        for (family, series) in &self.0 {
+            let name = format!("levada_streams_{}", family.name);
+            let kind = if family.is_counter { MetricType::Counter } else { MetricType::Gauge };
+            let mut encoder = encoder.encode_descriptor(&name, family.help, None, kind)?;
+            for (labels, value) in series {
+                // In the text format, the samples of counters and gauges differ only in their names, which the descriptor has set.
+                encoder.encode_family(labels)?.encode_gauge(value)?;
+            }
+        }
+        Ok(())
+    }
+}
 
 /// Counters of one thread.
 #[derive(Default)]
@@ -31,7 +75,7 @@ pub(super) struct ThreadMetrics {
     pub to_restore: AtomicI64,
     pub commits: AtomicU64,
     /// Labels and values, of the tasks that the thread runs now. Those with equal labels are added up.
-    pub series: Mutex<Vec<(Family, String, i64)>>,
+    pub series: Mutex<Vec<(Family, Labels, i64)>>,
 }
 
 /// Counters of all threads.
@@ -58,31 +102,54 @@ impl Metrics {
     /// Prometheus' text format.
     pub(super) fn text(&self, application: &str) -> String {
         let sum = |read: fn(&ThreadMetrics) -> u64| self.threads.iter().map(read).sum::<u64>();
-        let mut text = String::new();
-        for (name, kind, value) in [
-            ("tasks", "gauge", sum(|thread| thread.tasks.load(Relaxed))),
-            ("dropped_records_total", "counter", sum(|thread| thread.dropped.load(Relaxed))),
-            ("restored_records_total", "counter", sum(|thread| thread.restored.load(Relaxed))),
-            ("standby_records_total", "counter", self.standby_records.load(Relaxed)),
-            ("restore_remaining_records", "gauge", sum(|thread| thread.to_restore.load(Relaxed).max(0) as u64)),
-            ("commits_total", "counter", sum(|thread| thread.commits.load(Relaxed))),
+        let mut snapshot = Snapshot::default();
+        let mut add = |family, labels: &[(&'static str, String)], value: i64| {
+            let labels = [&[("application", application.to_owned())], labels].concat();
+            *snapshot.0.entry(family).or_default().entry(labels).or_default() += value;
+        };
+        for (family, value) in [
+            (TASKS, sum(|thread| thread.tasks.load(Relaxed))),
+            (DROPPED, sum(|thread| thread.dropped.load(Relaxed))),
+            (RESTORED, sum(|thread| thread.restored.load(Relaxed))),
+            (STANDBY, self.standby_records.load(Relaxed)),
+            (TO_RESTORE, sum(|thread| thread.to_restore.load(Relaxed).max(0) as u64)),
+            (COMMITS, sum(|thread| thread.commits.load(Relaxed))),
         ] {
-            let _ = writeln!(text, "# TYPE levada_streams_{name} {kind}");
-            let _ = writeln!(text, "levada_streams_{name}{{application=\"{application}\"}} {value}");
+            add(family, &[], value as i64);
         }
-        let mut all = BTreeMap::<(Family, String), i64>::new();
         for thread in &self.threads {
             for (family, labels, value) in &*thread.series.lock() {
-                *all.entry((*family, labels.clone())).or_default() += value;
+                add(*family, labels, *value);
             }
         }
-        for family in [PROCESSED, LATE, WATERMARK, LAG] {
-            let Family { name, kind } = family;
-            let _ = writeln!(text, "# TYPE levada_streams_{name} {kind}");
-            for ((_, labels), value) in all.iter().filter(|((of, _), _)| *of == family) {
-                let _ = writeln!(text, "levada_streams_{name}{{application=\"{application}\",{labels}}} {value}");
-            }
-        }
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(snapshot));
+        let mut text = String::new();
+        // Writing to a String cannot fail.
+        let _ = prometheus_text::encode(&mut text, &registry);
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_are_added_up_and_label_values_are_escaped() {
+        let metrics = Metrics::new(2);
+        for thread in &metrics.threads {
+            thread.commits.store(2, Relaxed);
+            thread.series.lock().push((LATE, vec![("operator", "a\"b".to_owned())], 3));
+        }
+        let text = metrics.text("words");
+        for expected in [
+            "# TYPE levada_streams_commits_total counter",
+            r#"levada_streams_commits_total{application="words"} 4"#,
+            r#"levada_streams_late_records_total{application="words",operator="a\"b"} 6"#,
+            "# TYPE levada_streams_tasks gauge",
+        ] {
+            assert!(text.lines().any(|line| line == expected), "{expected} is not in\n{text}");
+        }
     }
 }

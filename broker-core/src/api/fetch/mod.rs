@@ -20,6 +20,7 @@ use self::scan::Looked;
 use self::session_cache::FetchContext;
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
+use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
 use super::{Answer, Begun, new_leader};
@@ -50,16 +51,26 @@ struct Fetch {
     follower: Option<FollowerId>,
     /// Where the consumer is, as far as it says so.
     rack: String,
+    timer: RequestTimer,
 }
 
-pub(super) fn begin(services: &Arc<Services>, ctx: RequestContext, request: &FetchRequest) -> Begun {
+pub(super) fn begin(
+    services: &Arc<Services>,
+    ctx: RequestContext,
+    request: &FetchRequest,
+    timer: RequestTimer,
+) -> Begun {
+    let reject = |code: ErrorCode| {
+        let response = FetchResponse { error_code: code.code(), ..FetchResponse::default() };
+        Begun::Ready(services.metrics.finish_request(timer, Answer::of(response)))
+    };
     let follower = follower_of(request);
     if follower.is_some() && !ctx.is_node() {
-        return refuse(ErrorCode::ClusterAuthorizationFailed);
+        return reject(ErrorCode::ClusterAuthorizationFailed);
     }
     let session = match services.sessions.open(request, ctx.api_version) {
         Ok(session) => session,
-        Err(error) => return refuse(error.error_code()),
+        Err(error) => return reject(error.error_code()),
     };
     let max_bytes = usize::try_from(request.max_bytes.min(services.config.fetch_max_bytes)).unwrap_or(0);
     // Smaller answers keep the pauses of a consumer with a quota short.
@@ -76,6 +87,7 @@ pub(super) fn begin(services: &Arc<Services>, ctx: RequestContext, request: &Fet
         read_committed: request.isolation_level == 1,
         follower,
         rack: request.rack_id.clone(),
+        timer,
     };
     // Read when its turn to be answered has come: answers that wait behind others hold no memory.
     Begun::Pending(Box::pin(fetch.run()))
@@ -89,10 +101,6 @@ fn follower_of(request: &FetchRequest) -> Option<FollowerId> {
         old => (old, -1),
     };
     (broker >= 0).then_some(FollowerId { broker, broker_epoch })
-}
-
-fn refuse(code: ErrorCode) -> Begun {
-    Begun::Ready(Answer::of(FetchResponse { error_code: code.code(), ..FetchResponse::default() }))
 }
 
 impl Fetch {
@@ -126,11 +134,32 @@ impl Fetch {
         self.ctx.wait(signal.woken()).await
     }
 
+    /// Counts the final scan, once for each topic.
+    fn count_traffic(&self, looked: &Looked) {
+        for partitions in looked.partitions.chunk_by(|a, b| a.key.0 == b.key.0) {
+            let Some(first) = partitions.first() else { continue };
+            let bytes: usize = partitions.iter().filter_map(|at| at.data.records.as_ref()).map(|set| set.len()).sum();
+            let failed = partitions.iter().filter(|at| at.data.error_code != 0).count();
+            self.services.count_traffic(first.key.0.as_topic_ref(), |traffic| {
+                traffic.fetches.add(partitions.len() as u64);
+                if failed > 0 {
+                    traffic.failed_fetches.add(failed as u64);
+                }
+                if bytes > 0 && self.follower.is_none() {
+                    traffic.bytes_out.add(bytes as u64);
+                }
+            });
+        }
+    }
+
     fn finish(self, looked: Looked) -> Answer {
+        self.count_traffic(&looked);
         let answers = looked.partitions.into_iter().map(|at| (at.key, at.data)).collect();
         let (session_id, answers) = self.session.finish(&self.services.sessions, answers);
         let bytes: usize = answers.iter().filter_map(|(_, data)| data.records.as_ref()).map(|set| set.len()).sum();
-        self.services.metrics.fetched_bytes.add(bytes as u64);
+        if self.follower.is_some() {
+            self.services.metrics.replicated_bytes.add(bytes as u64);
+        }
         let throttle = throttle::record_bytes(&self.services, &self.ctx, QuotaKind::Fetch, bytes as u64);
         let leaders = answers.iter().map(|(_, data)| data.current_leader.leader_id);
         let node_endpoints = if self.ctx.api_version >= 16 {
@@ -146,7 +175,7 @@ impl Fetch {
             responses: by_topic(answers),
             ..FetchResponse::default()
         };
-        Answer::Response(response.into(), looked.memory)
+        self.services.metrics.finish_request(self.timer, Answer::Response(response.into(), looked.memory))
     }
 
     fn reader(&self) -> Reader {

@@ -100,7 +100,7 @@ impl Fetch {
         memory: &mut HeldMemory,
         first: bool,
     ) -> Result<(PartitionData, usize, Option<Watched>), ReplicaError> {
-        let topic = topic_ref(wanted);
+        let topic = wanted.key.0.as_topic_ref();
         let mut data = empty(wanted);
         if self.follower.is_none()
             && let Err(code) = self.services.authorize_topic(&self.ctx.principal, Operation::Read, topic)
@@ -174,7 +174,6 @@ impl Fetch {
     }
 
     fn failure(&self, wanted: &Wanted, error: &ReplicaError) -> PartitionData {
-        self.services.metrics.failed_fetches.add(1);
         let code = error.error_code();
         let mut data = PartitionData { error_code: code.code(), ..empty(wanted) };
         if let (Some(_), ReplicaError::Log(LogError::OffsetOutOfRange { log_start_offset, .. })) =
@@ -185,7 +184,7 @@ impl Fetch {
         }
         if self.ctx.api_version >= 12
             && let Some((leader_id, leader_epoch)) =
-                new_leader::named(&self.services, topic_ref(wanted), wanted.key.1, code)
+                new_leader::named(&self.services, wanted.key.0.as_topic_ref(), wanted.key.1, code)
         {
             data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
         }
@@ -193,10 +192,12 @@ impl Fetch {
     }
 }
 
-fn topic_ref(wanted: &Wanted) -> TopicRef<'_> {
-    match &wanted.key.0 {
-        TopicKey::Name(name) => TopicRef::Name(name),
-        TopicKey::Id(id) => TopicRef::Id(*id),
+impl TopicKey {
+    pub(super) fn as_topic_ref(&self) -> TopicRef<'_> {
+        match self {
+            Self::Name(name) => TopicRef::Name(name),
+            Self::Id(id) => TopicRef::Id(*id),
+        }
     }
 }
 

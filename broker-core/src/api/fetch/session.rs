@@ -54,7 +54,7 @@ pub(crate) enum SessionError {
     NotFound,
     #[error("fetch session is at epoch {expected}, the request at {got}")]
     Epoch { expected: i32, got: i32 },
-    #[error("fetch session was opened with the other way to name topics")]
+    #[error("fetch session mixes topic ids and topic names")]
     TopicIds,
 }
 

@@ -8,6 +8,7 @@
 //! - no lock is held across a wait.
 
 mod any_group;
+mod committed;
 mod consumer;
 mod coordinator;
 mod entry;
@@ -31,6 +32,7 @@ mod tests;
 mod transactional_writes;
 mod writes;
 
+pub(crate) use committed::CommittedOffsets;
 pub(crate) use consumer::ConsumerGroupOptions;
 pub(crate) use coordinator::{GroupCoordinator, WeakGroupCoordinator};
 pub(crate) use options::{Caller, GroupCoordinatorOptions, ProtectedGroups, TopicLookup};

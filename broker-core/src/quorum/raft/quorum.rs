@@ -250,6 +250,20 @@ impl RaftQuorum {
         self.raft.metrics().borrow().last_applied.map(|last| last.index)
     }
 
+    /// This node's role under Kafka's name for it, and the index of the last entry in its log.
+    pub(crate) fn local_state(&self) -> (&'static str, Option<u64>) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let role = match metrics.state {
+            ServerState::Leader => "leader",
+            ServerState::Follower => "follower",
+            ServerState::Candidate => "candidate",
+            ServerState::Learner => "observer",
+            ServerState::Shutdown => "unattached",
+        };
+        (role, metrics.last_log_index)
+    }
+
     /// The entries that this node knows to be committed.
     pub(crate) fn committed_history(&self) -> History {
         self.log.committed_index().map(|last| self.log.history(last)).unwrap_or_default()

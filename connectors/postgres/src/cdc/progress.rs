@@ -25,6 +25,11 @@ struct State {
     /// Whether everything that was asked for is read, and nothing is streamed.
     done: bool,
     snapshot: Option<Snapshot>,
+    /// The last snapshot that has ended.
+    last_snapshot: Option<Snapshot>,
+    /// Changes received from the stream.
+    changes: u64,
+    last_change_at: Option<Instant>,
     /// An incremental snapshot, when its table was first reported, and how many rows were read then.
     incremental: Option<(IncrementalProgress, Instant, u64)>,
     slot: Option<SlotState>,
@@ -93,7 +98,10 @@ impl ProgressTracker {
 
     /// The snapshot is over.
     pub(crate) fn end_snapshot(&self) {
-        self.state().snapshot = None;
+        let mut state = self.state();
+        if let Some(ended) = state.snapshot.take() {
+            state.last_snapshot = Some(ended);
+        }
     }
 
     /// All that was asked for is read, and nothing follows.
@@ -117,6 +125,15 @@ impl ProgressTracker {
     /// The last delivered change was committed so long ago; zero says that no change is waiting.
     pub(crate) fn set_lag(&self, age: Duration) {
         self.lag_ms.store(u64::try_from(age.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Counts the changes of one delivery.
+    pub(crate) fn add_changes(&self, count: u64) {
+        if count > 0 {
+            let mut state = self.state();
+            state.changes += count;
+            state.last_change_at = Some(Instant::now());
+        }
     }
 
     /// The slot as it was last seen.
@@ -143,7 +160,26 @@ impl ProgressTracker {
         }
         progress.lag_bytes = state.slot.as_ref().map(|slot| u64::try_from(slot.behind).unwrap_or(0));
         progress.gauges = state.slot.as_ref().map(|state| gauges(slot, state, limit)).unwrap_or_default();
+        progress.gauges.extend(state.gauges());
         progress
+    }
+}
+
+impl State {
+    /// The gauges of the stream and of the current or last snapshot.
+    fn gauges(&self) -> impl Iterator<Item = Gauge> {
+        let snapshot = self.snapshot.as_ref().or(self.last_snapshot.as_ref());
+        let tables = snapshot.and_then(|snapshot| snapshot.tables.total);
+        let values = [
+            ("changes", Some(self.changes)),
+            ("last_change_age_ms", self.last_change_at.map(|at| at.elapsed().as_millis() as u64)),
+            ("snapshot_tables", tables),
+            ("snapshot_remaining_tables", snapshot.zip(tables).map(|(of, all)| all.saturating_sub(of.tables.done))),
+            ("snapshot_rows", snapshot.map(Snapshot::rows_read)),
+        ];
+        values.into_iter().filter_map(|(name, value)| {
+            Some(Gauge { name: format!("postgres_{name}"), labels: Vec::new(), value: i64::try_from(value?).ok()? })
+        })
     }
 }
 
@@ -160,6 +196,10 @@ fn report_incremental(incremental: &IncrementalProgress, since: Instant, before:
 }
 
 impl Snapshot {
+    fn rows_read(&self) -> u64 {
+        self.read + self.current.iter().map(|table| table.rows.load(Ordering::Relaxed)).sum::<u64>()
+    }
+
     fn report(&self, progress: &mut Progress) {
         let items = self.current.iter().map(|table| {
             let done = table.rows.load(Ordering::Relaxed);

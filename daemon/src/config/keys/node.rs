@@ -19,6 +19,12 @@ keys! {
     /// Form of the node's own log, written to stderr.
     LOG_FORMAT: Text = "log.format", Kind::OneOf(&["text", "json"]), default "text";
 
+    /// Most series of one metric per topic, partition or consumer group in `/metrics`. 0 leaves these series out.
+    METRICS_PARTITION_SERIES_MAX: i64 = "metrics.partition.series.max", Kind::Integer(0, 10_000_000), default "10000";
+
+    /// Most series of one metric per task in `/metrics`. 0 leaves these series out.
+    METRICS_TASK_SERIES_MAX: i64 = "metrics.task.series.max", Kind::Integer(0, 10_000_000), default "10000";
+
     /// Refuse to start where the data directory has no data, instead of making a new cluster: a volume may not be
     /// mounted.
     REQUIRE_DATA: bool = "require.data", Kind::Boolean, default "false";

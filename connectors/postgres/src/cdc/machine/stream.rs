@@ -89,6 +89,8 @@ pub(crate) struct Stream {
     delivered_commit: u64,
     /// Age of the last delivered change; zero once the stream is idle.
     lag: Duration,
+    /// Changes received since [`Self::take_change_count`].
+    change_count: u64,
 }
 
 impl Stream {
@@ -123,6 +125,7 @@ impl Stream {
             wants_xmin: false,
             delivered_commit: resume.from,
             lag: Duration::ZERO,
+            change_count: 0,
             capture,
         }
     }
@@ -223,6 +226,7 @@ impl Stream {
 
     /// Moves the position to a change, and makes its events unless they are left out.
     fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
+        self.change_count += 1;
         let (table, capture) = (self.relations.table(oid)?, &mut self.capture);
         let (xid, commit) = self.transactions.open.as_ref().map(|open| (open.xid, open.commit)).unzip();
         if table.as_ref().zip(change.after()).is_some_and(|(table, row)| !table.labels.have(row))
@@ -493,6 +497,11 @@ impl Stream {
     /// Age of the last delivered change; zero once the stream is idle.
     pub(crate) fn lag(&self) -> Duration {
         self.lag
+    }
+
+    /// Changes received since the last call.
+    pub(crate) fn take_change_count(&mut self) -> u64 {
+        std::mem::take(&mut self.change_count)
     }
 
     /// How far the incremental snapshot is, if there is one.

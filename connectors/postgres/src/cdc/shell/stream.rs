@@ -107,6 +107,7 @@ impl Driver<'_> {
             Command::Deliver | Command::Checkpoint => {
                 let delivery = self.machine.take_delivery(&command, shared.published_numbers(), self.around.now());
                 shared.progress.set_lag(self.machine.lag());
+                shared.progress.add_changes(self.machine.take_change_count());
                 self.push(delivery).await?;
             }
             Command::DeliverAhead(delivery) => self.push(Some(*delivery)).await?,

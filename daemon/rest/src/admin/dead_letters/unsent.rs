@@ -8,7 +8,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_telemetry::prometheus::MetricsText;
+use levada_telemetry::prometheus::MetricsPage;
 use levada_wire::records::Record;
 use parking_lot::Mutex;
 use std::{
@@ -41,10 +41,9 @@ impl UnsentCounts {
     }
 
     /// Adds the counts to the metrics.
-    pub fn write(&self, page: &mut MetricsText) {
+    pub fn write(&self, page: &mut MetricsPage) {
         for (connector, count) in self.0.lock().iter() {
-            let help = "Records in a sink's dead letter queue that have not been resent.";
-            page.gauge("levada_connect_dead_letters_unsent_records", help, &[("connector", connector)], count);
+            levada_connect::metrics::write_unsent_dead_letters(connector, *count, page);
         }
     }
 }

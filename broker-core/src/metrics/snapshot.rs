@@ -1,13 +1,60 @@
-//! What the broker tells `/metrics`: a snapshot of counters and offsets.
+//! A snapshot of the broker's counters and offsets.
 
 use std::sync::Arc;
 
-use levada_wire::ApiKey;
+use levada_wire::{ApiKey, ErrorCode};
 
 use crate::api::Services;
 use crate::cluster::ClusterMetrics;
 use crate::config::AckDurability;
 use crate::log::{LogDir, Loss};
+use crate::quorum::TopicImage;
+use crate::replica::{TopicRef, Traffic};
+
+/// The requests of one API.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RequestMetrics {
+    /// The API.
+    pub api: ApiKey,
+    /// Requests received.
+    pub count: u64,
+    /// Sum of the durations of the finished ones.
+    pub total_seconds: f64,
+    /// Upper bound in seconds and finished requests of each bucket, not cumulative.
+    pub buckets: Vec<(f64, u64)>,
+    /// How often each error was returned.
+    pub errors: Vec<(ErrorCode, u64)>,
+}
+
+/// A topic's metadata, and its traffic on this broker.
+#[derive(Debug, Clone)]
+pub struct TopicMetrics {
+    /// Its name and partitions.
+    pub topic: Arc<TopicImage>,
+    /// By partition: how many replicas must be in sync for `acks=all`.
+    pub min_insync_replicas: Vec<usize>,
+    /// Produce and fetch counters.
+    pub traffic: Traffic,
+}
+
+impl TopicMetrics {
+    pub(crate) fn all(services: &Services) -> Vec<Self> {
+        let image = services.quorum.image();
+        let of_topic = |topic: &Arc<TopicImage>| {
+            let configured = services.cluster.min_insync_replicas(&image, topic);
+            Self {
+                topic: topic.clone(),
+                min_insync_replicas: topic
+                    .partitions
+                    .iter()
+                    .map(|partition| partition.min_insync(configured))
+                    .collect(),
+                traffic: services.replicas.with_traffic(TopicRef::Id(topic.id), Traffic::snapshot).unwrap_or_default(),
+            }
+        };
+        image.topics().map(of_topic).collect()
+    }
+}
 
 /// A partition's numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +71,8 @@ pub struct PartitionMetrics {
     pub durable_end_offset: i64,
     /// Exclusive; what is below consumers can see.
     pub high_watermark: i64,
+    /// Whether this broker is its leader.
+    pub is_leader: bool,
     /// Bytes on disk.
     pub size: u64,
     /// The epoch this broker leads it in.
@@ -41,9 +90,9 @@ pub struct LogDirMetrics {
     pub offline: bool,
     /// Bytes of batches that wait to be written.
     pub queued_bytes: usize,
-    /// Writes refused so far for lack of space.
+    /// Writes rejected so far for lack of space.
     pub refused_writes: u64,
-    /// Whether they are refused at the moment.
+    /// Whether they are rejected at the moment.
     pub refusing: bool,
 }
 
@@ -60,11 +109,11 @@ impl LogHealth {
     pub(crate) fn of(services: &Services) -> Self {
         let dirs: Vec<_> = services.logs.log_dirs().into_iter().map(|(dir, _)| dir).collect();
         let refusing = dirs.iter().find(|dir| dir.is_refusing()).map(|dir| {
-            format!("The disk of {} is full: records are refused until there is space. Enlarge the disk, delete a topic, or empty a topic \
+            format!("The disk of {} is full: records are rejected until there is space. Enlarge the disk, delete a topic, or empty a topic \
                  with retention.ms=0.", dir.path().display())
         });
         let offline = dirs.iter().find_map(|dir| dir.offline_cause());
-        Self { offline: offline.map(|cause| format!("The log takes no writes: {cause}")), refusing }
+        Self { offline: offline.map(|cause| format!("The log rejects writes: {cause}")), refusing }
     }
 }
 
@@ -72,23 +121,19 @@ impl LogHealth {
 #[derive(Debug, Clone, Default)]
 pub struct BrokerMetrics {
     /// Requests served, for each API that had one.
-    pub requests: Vec<(ApiKey, u64)>,
+    pub requests: Vec<RequestMetrics>,
     /// Bytes of requests read from sockets.
     pub bytes_received: u64,
-    /// Bytes of answers written to sockets.
+    /// Bytes of responses written to sockets.
     pub bytes_sent: u64,
-    /// Bytes of record batches produced.
-    pub produced_bytes: u64,
+    /// The sum over all topics.
+    pub traffic: Traffic,
     /// Record batches produced.
     pub produced_batches: u64,
-    /// Bytes of records fetched.
-    pub fetched_bytes: u64,
+    /// Bytes of record batches returned to followers.
+    pub replicated_bytes: u64,
     /// Partitions read for fetches, those that gave nothing included.
     pub fetch_reads: u64,
-    /// Partitions of produce requests that were refused.
-    pub failed_produces: u64,
-    /// Partitions of fetch requests that were refused.
-    pub failed_fetches: u64,
     /// Connections accepted so far.
     pub connections_opened: u64,
     /// Connections open now.
@@ -99,13 +144,13 @@ pub struct BrokerMetrics {
     pub request_memory_free: usize,
     /// Incremental fetch sessions kept.
     pub fetch_sessions: usize,
-    /// Bytes that answers hold until they are written.
+    /// Bytes that responses hold until they are written.
     pub answer_memory: usize,
     /// Topics.
     pub topics: usize,
     /// Segment files that are open.
     pub open_log_files: usize,
-    /// The start found no data and made a new cluster.
+    /// The start found no data and created a new cluster.
     pub new_cluster: bool,
     /// Records that the log should have and does not serve.
     pub losses: Vec<Loss>,
@@ -130,6 +175,7 @@ impl BrokerMetrics {
                 log_end_offset: log.log_end_offset(),
                 durable_end_offset: log.durable_end_offset(),
                 high_watermark: partition.high_watermark(),
+                is_leader: partition.leads(),
                 size: log.size(),
                 leader_epoch: partition.leader_epoch(),
                 ack_durability: log.config().ack_durability,
@@ -139,12 +185,10 @@ impl BrokerMetrics {
             requests: metrics.requests(),
             bytes_received: metrics.bytes_received.get(),
             bytes_sent: metrics.bytes_sent.get(),
-            produced_bytes: metrics.produced_bytes.get(),
+            traffic: metrics.traffic.snapshot(),
             produced_batches: metrics.produced_batches.get(),
-            fetched_bytes: metrics.fetched_bytes.get(),
+            replicated_bytes: metrics.replicated_bytes.get(),
             fetch_reads: metrics.fetch_reads.get(),
-            failed_produces: metrics.failed_produces.get(),
-            failed_fetches: metrics.failed_fetches.get(),
             connections_opened: opened,
             connections: opened.saturating_sub(closed),
             malformed_requests: metrics.malformed_requests.get(),

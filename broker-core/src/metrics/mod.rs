@@ -1,0 +1,8 @@
+//! What the broker reports to `/metrics`. Everything is read at scrape time; the daemon gives it names.
+
+mod group_lag;
+mod snapshot;
+
+pub use crate::replica::Traffic;
+pub use group_lag::{GroupLag, GroupLags, PartitionLag};
+pub use snapshot::{BrokerMetrics, LogDirMetrics, LogHealth, PartitionMetrics, RequestMetrics, TopicMetrics};

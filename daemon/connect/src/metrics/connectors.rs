@@ -1,0 +1,153 @@
+//! Metrics of the worker and its connectors: states, health and lag.
+
+use super::{cdc, progress, tasks};
+use crate::{
+    herder::{ConnectorStatus, SinkPositions, View, Workload},
+    store::State,
+    task::TaskHealth,
+};
+use levada_connector_api::TopicPartition;
+use levada_telemetry::prometheus::MetricsPage;
+
+levada_telemetry::metrics! {
+    pub CONNECTOR_METRICS;
+    /// Connectors of the worker's group.
+    ALL_CONNECTORS = Gauge "kafka_connect_worker_metrics_connector_count" [];
+    /// Tasks on this worker.
+    TASKS = Gauge "kafka_connect_worker_metrics_task_count" [];
+    /// Connectors that this worker owns.
+    OWN_CONNECTORS = Gauge "kafka_connect_worker_connector_count" [];
+    /// Tasks on this worker.
+    OWN_TASKS = Gauge "kafka_connect_worker_task_count" [];
+    /// Connectors that are assigned to this worker.
+    ASSIGNED_CONNECTORS = Gauge "kafka_connect_coordinator_assigned_connectors" [];
+    /// Tasks that are assigned to this worker.
+    ASSIGNED_TASKS = Gauge "kafka_connect_coordinator_assigned_tasks" [];
+    /// Threads abandoned in connector calls that never returned.
+    ABANDONED_THREADS = Gauge "levada_connect_abandoned_threads" [];
+    /// 1 for the connector's health. Every worker reports it, and sees a stall only in its own tasks.
+    HEALTH = Gauge "levada_connector_health" ["connector", "health"];
+    /// 1 for the connector's state, in upper case. Every worker reports it.
+    STATUS = Gauge "kafka_connect_connector_metrics_status" ["connector", "status", "type"];
+    /// 1 for the task's state, in upper case. Every worker reports it.
+    TASK_STATUS = Gauge "kafka_connect_connector_task_metrics_status" ["connector", "task", "status"] per Task;
+    /// 1 for the connector's state, in lower case. The connector's owner reports it.
+    OWN_STATUS = Gauge "kafka_connect_connector_status" ["connector", "status"];
+    /// 1 for the task's state, in lower case. The task's worker reports it.
+    OWN_TASK_STATUS = Gauge "kafka_connect_connector_task_status" ["connector", "task", "status"] per Task;
+    /// 1 for the connector's class. The connector's owner reports it.
+    CLASS = Gauge "kafka_connect_connector_connector_class" ["connector", "connector_class"];
+    /// 1 for `source` or `sink`. The connector's owner reports it.
+    TYPE = Gauge "kafka_connect_connector_connector_type" ["connector", "connector_type"];
+    /// 1 for the version of the connector's plugin. The connector's owner reports it.
+    VERSION = Gauge "kafka_connect_connector_connector_version" ["connector", "connector_version"];
+    /// Tasks of the connector. Its owner reports those of all workers.
+    TOTAL_TASKS = Gauge "kafka_connect_worker_connector_total_task_count" ["connector"];
+    /// Running tasks of the connector. Its owner reports those of all workers.
+    RUNNING_TASKS = Gauge "kafka_connect_worker_connector_running_task_count" ["connector"];
+    /// Paused tasks of the connector. Its owner reports those of all workers.
+    PAUSED_TASKS = Gauge "kafka_connect_worker_connector_paused_task_count" ["connector"];
+    /// Failed tasks of the connector. Its owner reports those of all workers.
+    FAILED_TASKS = Gauge "kafka_connect_worker_connector_failed_task_count" ["connector"];
+    /// Unassigned tasks of the connector. Its owner reports those of all workers.
+    UNASSIGNED_TASKS = Gauge "kafka_connect_worker_connector_unassigned_task_count" ["connector"];
+    /// Restarting tasks of the connector. Its owner reports those of all workers.
+    RESTARTING_TASKS = Gauge "kafka_connect_worker_connector_restarting_task_count" ["connector"];
+    /// Records that the sink has not committed, also while no task runs.
+    SINK_LAG = Gauge "levada_connect_sink_lag_records" ["connector", "topic", "partition"] per Partition;
+    /// Records of the task's partitions that the sink has not committed.
+    TASK_LAG = Gauge "kafka_connect_sink_task_metrics_sink_record_lag" ["connector", "task"] per Task;
+    /// Records in the sink's dead letter queue that have not been resent. Every worker reports it.
+    UNSENT = Gauge "levada_connect_dead_letters_unsent_records" ["connector"];
+}
+
+/// Adds the metrics of the worker, its connectors and its tasks to `page`.
+pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
+    let (names, running, workload) = (view.names(), view.running_tasks(), view.workload());
+    let (mut own_connectors, mut assigned_tasks) = (0_usize, 0_usize);
+    for name in &names {
+        let status = view.status(name);
+        let (tasks, health) = view.health(name, status.as_ref(), &running);
+        page.add(&HEALTH, [name, &health.state.name()], 1);
+        if let Some(positions) = view.positions(name) {
+            write_lag(name, &positions, &tasks, page);
+        }
+        // A connector's instance runs with its task 0.
+        let is_owner = is_assigned(&workload, name, 0);
+        own_connectors += usize::from(is_owner);
+        let task_count = view.describe(name).map_or(0, |connector| connector.tasks);
+        assigned_tasks += (0..task_count).filter(|task| is_assigned(&workload, name, *task)).count();
+        let Some(status) = status else { continue };
+        page.add(&STATUS, [name, &status.connector.state.name(), &status.kind], 1);
+        for (number, task) in &status.tasks {
+            page.add(&TASK_STATUS, [name, number, &task.state.name()], 1);
+            if is_assigned(&workload, name, *number) {
+                page.add(&OWN_TASK_STATUS, [name, number, &task.state.name().to_lowercase()], 1);
+            }
+        }
+        if is_owner {
+            write_owned(view, &status, page);
+        }
+    }
+    page.add(&ALL_CONNECTORS, [], names.len());
+    page.add(&OWN_CONNECTORS, [], own_connectors);
+    page.add(&ASSIGNED_CONNECTORS, [], own_connectors);
+    page.add(&TASKS, [], running.len());
+    page.add(&OWN_TASKS, [], running.len());
+    page.add(&ASSIGNED_TASKS, [], assigned_tasks);
+    page.add(&ABANDONED_THREADS, [], abandoned_threads);
+    for (id, task) in &running {
+        let (health, reported) = (task.health(), task.progress().map(|(_, progress)| progress));
+        progress::write(id, &health.problems, reported.as_ref(), page);
+        if let Some(metrics) = task.metrics() {
+            let kind = view.describe(&id.connector).map_or("unknown", |connector| connector.kind);
+            tasks::write(kind, id, &metrics, page);
+        }
+        if let Some((reported, prefix)) = reported.zip(view.setting(&id.connector, "topic.prefix")) {
+            cdc::write(&id.connector, prefix.trim(), &reported, &health, page);
+        }
+    }
+}
+
+/// Adds the number of a sink's dead letter records that have not been resent.
+pub fn write_unsent_dead_letters(connector: &str, records: u64, page: &mut MetricsPage) {
+    page.add(&UNSENT, [&connector], records);
+}
+
+fn is_assigned(workload: &Workload, connector: &str, task: usize) -> bool {
+    let own = workload.assignment().and_then(|own| own.plan.member(&own.member_id));
+    workload.is_alone() || own.is_some_and(|own| own.tasks.contains(&(connector.to_owned(), task)))
+}
+
+/// Series that exactly one worker reports, so that dashboards can sum and join them.
+fn write_owned(view: &View, status: &ConnectorStatus, page: &mut MetricsPage) {
+    let name = &status.name;
+    page.add(&OWN_STATUS, [name, &status.connector.state.name().to_lowercase()], 1);
+    page.add(&TYPE, [name, &status.kind], 1);
+    if let Some(plugin) = view.setting(name, "connector.class").and_then(|class| view.registry().find(class.trim())) {
+        page.add(&CLASS, [name, &plugin.info.class], 1);
+        page.add(&VERSION, [name, &plugin.info.version], 1);
+    }
+    page.add(&TOTAL_TASKS, [name], status.tasks.len());
+    for (metric, state) in [
+        (&RUNNING_TASKS, State::Running),
+        (&PAUSED_TASKS, State::Paused),
+        (&FAILED_TASKS, State::Failed),
+        (&UNASSIGNED_TASKS, State::Unassigned),
+        (&RESTARTING_TASKS, State::Restarting),
+    ] {
+        page.add(metric, [name], status.tasks.iter().filter(|(_, task)| task.state == state).count());
+    }
+}
+
+fn write_lag(connector: &str, positions: &SinkPositions, tasks: &[(usize, TaskHealth)], page: &mut MetricsPage) {
+    for position in &positions.partitions {
+        let TopicPartition { topic, partition } = &position.partition;
+        page.add(&SINK_LAG, [&connector, topic, partition], positions.lag_of(position));
+    }
+    for (number, _) in tasks {
+        if let Some(lag) = positions.lag_of_task(*number, tasks) {
+            page.add(&TASK_LAG, [&connector, number], lag);
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The `/metrics` page of a node: process, worker and broker.
+
+mod cluster;
+mod groups;
+mod log;
+mod page;
+#[cfg(test)]
+mod reference;
+mod requests;
+mod topics;
+
+pub(super) use page::page;
