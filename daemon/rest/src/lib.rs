@@ -6,10 +6,13 @@
 pub mod admin;
 pub mod auth;
 mod body;
+mod config_history;
 mod config_schema;
 mod connectors;
 mod csrf;
 mod dead_letters;
+mod definition;
+mod diagnostics;
 mod dto;
 mod error;
 mod extract;
@@ -80,6 +83,8 @@ pub struct RestState {
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
     pub metrics: Arc<dyn Fn() -> levada_client::BoxFuture<'static, String> + Send + Sync>,
+    /// The node's settings with their sources, without secrets.
+    pub settings: Arc<serde_json::Value>,
     /// Version of the daemon.
     pub version: String,
     /// Commit it was built from.
@@ -98,6 +103,6 @@ pub struct RestState {
     pub max_body_bytes: usize,
     /// Who may do what; `None` for everybody everything.
     pub users: Option<Arc<auth::RestUsers>>,
-    /// Headers added to every answer.
+    /// Headers added to every response.
     pub headers: Arc<Vec<(String, String)>>,
 }

@@ -8,7 +8,7 @@ mod role;
 mod users;
 
 pub use redaction::holds_password;
-pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown};
+pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown, without_secrets};
 pub(crate) use role::Access;
 pub use role::Role;
 pub use users::{RestUsers, Secret, UsersFile, is_name, line_of, with_line};
@@ -61,7 +61,7 @@ pub(crate) async fn guard<F: Future<Output = Response>>(
     let Some(user) = user else {
         if let Some(credentials) = credentials {
             let (user, peer) = (users::name_in(credentials), request.extensions().get::<Peer>().map(|peer| peer.0));
-            tracing::warn!(user, peer = ?peer, "a REST login failed: no such user, or another password or token");
+            tracing::warn!(user, peer = ?peer, "REST authentication failed: unknown user, or wrong password or token");
         }
         let mut response = RestError::new(StatusCode::UNAUTHORIZED, UNAUTHORIZED).into_response();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"levada\""));

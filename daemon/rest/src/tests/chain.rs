@@ -25,7 +25,7 @@ async fn transforms_and_predicates_are_validated_and_listed() {
     assert!(errors("transforms.a.replacement").contains("no group 2"), "{}", errors("transforms.a.replacement"));
     assert!(errors("transforms.b.type").contains("no.Such"));
     assert!(errors("transforms.b.predicate").contains("Invalid value q"));
-    assert!(errors("predicates.p.pattern").contains("no regular expression"));
+    assert!(errors("predicates.p.pattern").contains("not a valid regular expression"));
     assert_eq!(errors("transforms.a.type"), "[]");
     assert_eq!(body["error_count"], 4, "{}", reply.text);
     let groups = body["groups"].to_string();
@@ -130,7 +130,7 @@ async fn snapshots_are_asked_of_running_sources() {
         api.call("POST", path, body).await.is_error(400, text);
     }
     let refused = json!({ "data-collections": ["a.b"], "surrogate-key": "id" });
-    api.call("POST", path, refused).await.is_error(400, "can't follow this: it has no such keys");
+    api.call("POST", path, refused).await.is_error(400, "rejected the request: it has no such keys");
     api.source("deaf").await;
     api.call("POST", "/v1/connectors/deaf/snapshot", body.clone()).await.is_error(501, "takes no signals");
     assert_eq!(api.call("PUT", "/connectors/s/stop", Value::Null).await.status, 204);

@@ -2,9 +2,10 @@
 
 use crate::cli::{
     CliError,
-    remote::{Rest, RestFailure, decode},
+    output::units,
+    remote::{Rest, decode},
 };
-use levada_rest::v1::{ConnectorHealth, ConnectorSummary};
+use levada_rest::v1::{ConnectorHealth, ConnectorSummary, SnapshotProgress};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde::Serialize;
@@ -32,6 +33,20 @@ pub(in crate::cli) struct Overview {
     /// Records in its dead letter queue that have not been resent.
     pub(in crate::cli) unsent_dead_letters: Option<u64>,
     pub(in crate::cli) tasks: Vec<Task>,
+    /// Present during a snapshot.
+    pub(in crate::cli) progress: Option<SnapshotProgress>,
+}
+
+/// A snapshot's progress in one line.
+pub(super) fn progress_text(snapshot: &SnapshotProgress) -> String {
+    let percent = snapshot.percent.map(|percent| format!(" {}%", percent.floor())).unwrap_or_default();
+    let rows = match (snapshot.rows_done, snapshot.rows_total) {
+        (Some(done), Some(total)) => format!(" ({done} of about {total} rows)"),
+        (Some(done), None) => format!(" ({done} rows)"),
+        (None, _) => String::new(),
+    };
+    let eta = snapshot.eta_ms.map(|eta| format!(", ETA {}", units::duration(eta))).unwrap_or_default();
+    format!("{}{percent}{rows}{eta}", snapshot.phase)
 }
 
 /// One of its tasks.
@@ -50,6 +65,11 @@ impl Overview {
         self.tasks.iter().filter(|task| task.state == "RUNNING").count()
     }
 
+    /// The first cause of a problem, or else the snapshot's progress.
+    pub(in crate::cli) fn detail(&self) -> String {
+        self.causes.first().cloned().or_else(|| self.progress.as_ref().map(progress_text)).unwrap_or_default()
+    }
+
     /// A line about dead letter records that have not been resent, if there are any.
     pub(in crate::cli) fn unsent_note(&self) -> Option<String> {
         let count = self.unsent_dead_letters.filter(|count| *count > 0)?;
@@ -61,7 +81,7 @@ impl Overview {
 pub(in crate::cli) async fn overview(rest: &Rest) -> Result<Vec<Overview>, CliError> {
     let expand = [("expand", "status"), ("expand", "info")];
     let all = rest.call(Method::GET, &["connectors"], &expand, None).await?;
-    let health = health(rest, &["v1", "connectors"]).await?;
+    let health = rest.find(&["v1", "connectors"]).await?;
     joined(all, health)
 }
 
@@ -70,7 +90,7 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
     let summaries: Vec<ConnectorSummary> = decode(&health.unwrap_or_default())?;
     let mut health: BTreeMap<_, _> = summaries.into_iter().map(|summary| (summary.name.clone(), summary)).collect();
     let Json::Object(all) = all else {
-        return Err(CliError::runtime("GET /connectors was answered with something else"));
+        return Err(CliError::runtime("GET /connectors returned an unexpected response"));
     };
     let mut all: Vec<Overview> = all
         .into_iter()
@@ -88,31 +108,24 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
 /// One connector.
 pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overview, CliError> {
     let info = rest.get(&["connectors", name]).await?;
-    // One that was made a moment ago has no status yet.
+    // One that was created a moment ago has no status yet.
     let status = match rest.get(&["connectors", name, "status"]).await {
         Err(failure) if failure.is_not_found() => Json::Null,
-        answer => answer?,
+        response => response?,
     };
-    let health = health(rest, &["v1", "connectors", name, "health"]).await?;
+    let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let summary = health.as_ref().map(decode).transpose()?.map(
-        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, .. }| ConnectorSummary {
+        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, progress, .. }| ConnectorSummary {
             health,
             causes,
             findings,
             lag,
             unsent_dead_letters,
+            progress,
             ..ConnectorSummary::default()
         },
     );
     Ok(read(name.to_owned(), &status, &info["config"], summary))
-}
-
-/// Levada's health; `None` from a worker that has only Connect's calls.
-async fn health(rest: &Rest, path: &[&str]) -> Result<Option<Json>, CliError> {
-    match rest.get(path).await {
-        Err(failure @ RestFailure::Refused { .. }) if failure.is_not_found() => Ok(None),
-        answer => Ok(Some(answer?)),
-    }
 }
 
 fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSummary>) -> Overview {
@@ -134,8 +147,17 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         health: derived(&state, &tasks).to_owned(),
         ..ConnectorSummary::default()
     });
-    let ConnectorSummary { health, since, causes, findings, records_per_second, lag, unsent_dead_letters, .. } =
-        summary;
+    let ConnectorSummary {
+        health,
+        since,
+        causes,
+        findings,
+        records_per_second,
+        lag,
+        unsent_dead_letters,
+        progress,
+        ..
+    } = summary;
     let (kind, lag) = (text(status, "type"), lag.map(|lag| lag as i64));
     let class = text(config, "connector.class");
     Overview {
@@ -151,6 +173,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         lag,
         unsent_dead_letters,
         tasks,
+        progress,
     }
 }
 
@@ -192,6 +215,14 @@ mod tests {
         let all = joined(expanded, Some(health)).unwrap();
         let all: Vec<_> = all.iter().map(|one| (one.name.as_str(), one.health.as_str())).collect();
         assert_eq!(all, [("a", "STALLED"), ("b", "HEALTHY")]);
+    }
+
+    #[test]
+    fn a_snapshot_shows_its_progress_and_eta() {
+        let progress =
+            json!({"phase": "snapshot", "percent": 42.9, "eta_ms": 130_000, "rows_done": 429, "rows_total": 1000});
+        let all = joined(json!({}), Some(json!([{"name": "a", "health": "HEALTHY", "progress": progress}]))).unwrap();
+        assert_eq!(all[0].detail(), "snapshot 42% (429 of about 1000 rows), ETA 2m10s");
     }
 
     #[test]
