@@ -45,7 +45,7 @@ class Prometheus:
         command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={self.address}"]
         with (directory / "log").open("wb") as log:
             self.process = subprocess.Popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            preexec_fn=levada.die_with_parent)
+                                            preexec_fn=levada.die_with_parent)  # noqa: PLW1509 - it only makes two system calls
         levada.wait_for(self._is_ready, 60, lambda: f"Prometheus is ready\n{(directory / 'log').read_text()}")
 
     def _is_ready(self) -> bool:
