@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::calls::{NodeAnswer, NodeRequest};
 use super::node::Cluster;
+use super::seeds::Seeds;
 use crate::quorum::raft::{NodeId, RaftQuorum};
 
 /// Time between two rounds of announcements.
@@ -42,7 +43,7 @@ impl Cluster {
     /// Responds to the announcement of another node.
     pub(super) fn answer_announcement(&self, other: &Announcement) -> NodeAnswer {
         let Some((node, raft)) = self.quorum.raft().and_then(|raft| Some((self.announcement(&raft)?, raft))) else {
-            return NodeAnswer::refused("this node is in no cluster");
+            return NodeAnswer::refused("this node is not in a cluster");
         };
         self.redirect(&raft, other);
         NodeAnswer::Announced { node, others: self.links.addresses().into_values().collect() }
@@ -92,7 +93,7 @@ async fn announce_once(
     }
     known.remove(&me.broker_id);
     let mut targets = hearsay;
-    targets.extend(known.into_values().chain(cluster.config.join.clone()));
+    targets.extend(known.into_values().chain(Seeds::resolve(&cluster.config).await.addresses));
     targets.remove(&me.address);
     let mut calls = JoinSet::new();
     for address in targets {

@@ -236,9 +236,17 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "HOST:PORT")]
     pub rest_listen: Option<String>,
 
-    /// Join the cluster of the node with this Kafka address; the same command starts the node again later
+    /// Kafka addresses or DNS names of the cluster to join, comma-separated; they may include this node
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<String>,
+
+    /// Create the cluster once this many of the nodes at --join are empty; with it, all nodes can have the same command line
+    #[arg(long, value_name = "N")]
+    pub initial_nodes: Option<String>,
+
+    /// Directory of connector files to create or update at startup
+    #[arg(long, value_name = "DIR")]
+    pub connectors: Option<String>,
 
     /// The cluster's join secret, from `levada cluster secret`; prefer LEVADA_NODE_JOIN_SECRET, which the process list does not show
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
@@ -260,6 +268,7 @@ pub(super) struct Inputs {
   levada serve --data-dir ./d1 --kafka-listen 127.0.0.1:19092 --rest-listen 127.0.0.1:18083
   LEVADA_BROKER_LOG_SEGMENT_BYTES=16777216 levada serve --config levada.toml
   levada serve --config server.properties --config connect-distributed.properties
+  levada serve --join a:9092,b:9092,c:9092 --initial-nodes 3 --connectors ./connectors
   levada serve --print-config")]
 pub(super) struct ServeArgs {
     /// Configuration.
