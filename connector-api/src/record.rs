@@ -31,16 +31,19 @@ impl Headers {
     }
 
     /// The headers for a change.
+    #[inline]
     pub fn to_mut(&mut self) -> &mut Vec<Header> {
         Arc::make_mut(self.0.get_or_insert_default())
     }
 
     /// Whether others have the same ones in memory.
+    #[inline]
     pub fn is_shared(&self) -> bool {
         self.0.as_ref().is_some_and(|headers| Arc::strong_count(headers) > 1)
     }
 
     /// Whether both are the same in memory, and so surely equal.
+    #[inline]
     pub fn is_shared_with(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
@@ -52,6 +55,7 @@ impl Headers {
 impl Deref for Headers {
     type Target = [Header];
 
+    #[inline]
     fn deref(&self) -> &[Header] {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }
@@ -170,6 +174,7 @@ pub struct SinkRecord {
 
 impl SinkRecord {
     /// The topic that `partition` and `offset` belong to: the one it was read from, whatever transforms made of its name.
+    #[inline]
     pub fn original_topic(&self) -> &Arc<str> {
         self.original_topic.as_ref().unwrap_or(&self.topic)
     }

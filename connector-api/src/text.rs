@@ -14,31 +14,35 @@ impl Str {
     }
 
     /// Text over `bytes`, checked to be UTF-8; gives the bytes back when they are not.
+    #[inline]
     pub fn from_utf8(bytes: Bytes) -> Result<Self, Bytes> {
-        match simdutf8::basic::from_utf8(&bytes) {
-            Ok(_) => Ok(Self(bytes)),
-            Err(_) => Err(bytes),
-        }
+        // Below 64 bytes, `simdutf8` calls the standard library's slower check.
+        let is_valid = (bytes.len() < 64 && bytes.is_ascii()) || simdutf8::basic::from_utf8(&bytes).is_ok();
+        if is_valid { Ok(Self(bytes)) } else { Err(bytes) }
     }
 
     /// The slice `start..end` of this text. `None` unless both lie on character boundaries.
+    #[inline]
     pub fn slice(&self, start: usize, end: usize) -> Option<Self> {
         self.get(start..end)?;
         Some(Self(self.0.slice(start..end)))
     }
 
     /// The text.
+    #[inline]
     pub fn as_str(&self) -> &str {
         // SAFETY: every constructor checks that the bytes are UTF-8, and `Bytes` is immutable.
         unsafe { std::str::from_utf8_unchecked(&self.0) }
     }
 
     /// The bytes behind the text, shared.
+    #[inline]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
     /// The bytes behind the text.
+    #[inline]
     pub fn into_bytes(self) -> Bytes {
         self.0
     }
@@ -46,12 +50,14 @@ impl Str {
 
 impl Deref for Str {
     type Target = str;
+    #[inline]
     fn deref(&self) -> &str {
         self.as_str()
     }
 }
 
 impl Borrow<str> for Str {
+    #[inline]
     fn borrow(&self) -> &str {
         self
     }
@@ -76,24 +82,28 @@ impl fmt::Display for Str {
 }
 
 impl From<String> for Str {
+    #[inline]
     fn from(text: String) -> Self {
         Self(Bytes::from(text.into_bytes()))
     }
 }
 
 impl From<&str> for Str {
+    #[inline]
     fn from(text: &str) -> Self {
         Self(Bytes::copy_from_slice(text.as_bytes()))
     }
 }
 
 impl PartialEq<str> for Str {
+    #[inline]
     fn eq(&self, other: &str) -> bool {
         self.as_str() == other
     }
 }
 
 impl PartialEq<&str> for Str {
+    #[inline]
     fn eq(&self, other: &&str) -> bool {
         self.as_str() == *other
     }

@@ -9,6 +9,9 @@ use std::sync::Arc;
 /// Logical types are held by their base type and told by the schema's name: a Decimal is `Bytes`
 /// (unscaled, big-endian two's complement), a Date and a Time are `Int32`, a Timestamp is `Int64`.
 #[derive(Clone, Debug, Default, PartialEq)]
+// A word-sized tag costs no space and aligns every payload. With a one-byte tag, each move through a `Result` is a
+// misaligned copy that stalls on the stores before it.
+#[repr(u64)]
 pub enum Value {
     /// No value.
     #[default]
@@ -55,11 +58,13 @@ impl Value {
     }
 
     /// Struct value; as many values as the schema has fields.
+    #[inline]
     pub fn structure(schema: Arc<Schema>, values: Vec<Self>) -> Self {
         Self::Struct(Arc::new(Struct { schema, values }))
     }
 
     /// Whether this is null.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }

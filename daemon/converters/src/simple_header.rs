@@ -25,6 +25,9 @@ impl HeaderConverter for SimpleHeaderConverter {
             Value::Null => return Ok(None),
             // As it is, without a copy.
             Value::String(text) => return Ok(Some(text.as_bytes().clone())),
+            Value::Int64(number) if header.schema.as_ref().is_none_or(|schema| schema.name.is_none()) => {
+                return Ok(Some(number.to_string().into()));
+            }
             _ => {}
         }
         let mut text = String::new();

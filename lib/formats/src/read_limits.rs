@@ -68,11 +68,20 @@ pub struct ValueSize {
     pub values: usize,
 }
 
+impl std::ops::Add for ValueSize {
+    type Output = Self;
+
+    #[inline]
+    fn add(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, values: self.values + other.values }
+    }
+}
+
 impl ValueSize {
     /// Measures a value.
     pub fn of(value: &Value) -> Self {
         let mut size = Self::default();
-        size.add(value);
+        size.count(value);
         size
     }
 
@@ -82,17 +91,17 @@ impl ValueSize {
         self.bytes + self.values * size_of::<Value>()
     }
 
-    fn add(&mut self, value: &Value) {
+    fn count(&mut self, value: &Value) {
         self.values += 1;
         match value {
             Value::String(text) => self.bytes += text.len(),
             Value::Bytes(bytes) => self.bytes += bytes.len(),
-            Value::Array(items) => items.iter().for_each(|item| self.add(item)),
-            Value::Struct(fields) => fields.values.iter().for_each(|field| self.add(field)),
+            Value::Array(items) => items.iter().for_each(|item| self.count(item)),
+            Value::Struct(fields) => fields.values.iter().for_each(|field| self.count(field)),
             Value::Map(entries) => {
                 for (key, value) in entries {
-                    self.add(key);
-                    self.add(value);
+                    self.count(key);
+                    self.count(value);
                 }
             }
             _ => {}

@@ -58,6 +58,9 @@ fn scalar(text: &str) -> Option<SchemaAndValue> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '.')) {
         return None;
     }
+    if let Ok(value) = text.parse() {
+        return Some(integer(value));
+    }
     if let Some(days) = calendar::parse_date(text) {
         return Some(named(SchemaType::Int32, logical::DATE, Value::Int32(i32::try_from(days).ok()?)));
     }
@@ -70,21 +73,25 @@ fn scalar(text: &str) -> Option<SchemaAndValue> {
     number(text)
 }
 
+fn integer(value: i64) -> SchemaAndValue {
+    if let Ok(small) = i8::try_from(value) {
+        with(SchemaType::Int8, Value::Int8(small))
+    } else if let Ok(small) = i16::try_from(value) {
+        with(SchemaType::Int16, Value::Int16(small))
+    } else if let Ok(small) = i32::try_from(value) {
+        with(SchemaType::Int32, Value::Int32(small))
+    } else {
+        with(SchemaType::Int64, Value::Int64(value))
+    }
+}
+
 /// The smallest type that holds the number.
 fn number(text: &str) -> Option<SchemaAndValue> {
     let (unscaled, scale) = decimal::parse(text)?;
     if let Some(whole) = decimal::rescale(unscaled.clone(), scale, 0)
         && let Some(value) = java_text::integer(&whole).and_then(|text| text.parse::<i64>().ok())
     {
-        return Some(if let Ok(small) = i8::try_from(value) {
-            with(SchemaType::Int8, Value::Int8(small))
-        } else if let Ok(small) = i16::try_from(value) {
-            with(SchemaType::Int16, Value::Int16(small))
-        } else if let Ok(small) = i32::try_from(value) {
-            with(SchemaType::Int32, Value::Int32(small))
-        } else {
-            with(SchemaType::Int64, Value::Int64(value))
-        });
+        return Some(integer(value));
     }
     if scale != 0 {
         let single: f32 = text.parse().ok()?;

@@ -5,7 +5,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{Schema, SchemaType, Value, logical};
 use levada_java::decimal;
 use serde_json::Value as Json;
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 /// Milliseconds of a day.
 const DAY: i64 = 86_400_000;
@@ -42,11 +42,9 @@ impl Parsing {
             _ => {}
         }
         match schema.kind {
-            SchemaType::Boolean => match trimmed.to_ascii_lowercase().as_str() {
-                "true" => Ok(Value::Boolean(true)),
-                "false" => Ok(Value::Boolean(false)),
-                _ => Err("it is neither true nor false".to_owned()),
-            },
+            SchemaType::Boolean if trimmed.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
+            SchemaType::Boolean if trimmed.eq_ignore_ascii_case("false") => Ok(Value::Boolean(false)),
+            SchemaType::Boolean => Err("it is neither true nor false".to_owned()),
             SchemaType::Int8 => whole(&self.number(trimmed)?).map(Value::Int8),
             SchemaType::Int16 => whole(&self.number(trimmed)?).map(Value::Int16),
             SchemaType::Int32 => whole(&self.number(trimmed)?).map(Value::Int32),
@@ -64,7 +62,20 @@ impl Parsing {
     }
 
     /// A number with a point before its fraction and nothing between its digits.
-    fn number(&self, text: &str) -> Result<String, String> {
+    #[inline]
+    fn number<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, String> {
+        let unsigned = text.as_bytes().strip_prefix(b"-").unwrap_or(text.as_bytes());
+        let is_plain = match &unsigned[unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count()..] {
+            [] => true,
+            [b'.', fraction @ ..] => {
+                !self.decimal_comma && !fraction.is_empty() && fraction.iter().all(u8::is_ascii_digit)
+            }
+            _ => false,
+        };
+        if is_plain { Ok(text.into()) } else { self.without_separators(text).map(Cow::Owned) }
+    }
+
+    fn without_separators(&self, text: &str) -> Result<String, String> {
         // As word processors write it.
         let text = &text.replace('\u{2212}', "-");
         let (fraction, thousands) = if self.decimal_comma { (',', '.') } else { ('.', ',') };
@@ -99,7 +110,7 @@ impl Parsing {
     }
 
     /// The value of a JSON document or a part of one.
-    pub(super) fn json(&self, schema: &Schema, json: &Json) -> Result<Value, String> {
+    pub(super) fn json(&self, schema: &Arc<Schema>, json: &Json) -> Result<Value, String> {
         match (json, schema.kind) {
             (Json::Null, _) => null(schema),
             (Json::String(text), SchemaType::String) => Ok(Value::string(text.as_str())),
@@ -117,12 +128,12 @@ impl Parsing {
                 plain.value(if unnamed { &base } else { schema }, &number.to_string())
             }
             (Json::Array(items), SchemaType::Array) => {
-                let item = schema.value_schema.as_deref().ok_or("the schema of the list has no `valueSchema`")?;
+                let item = schema.value_schema.as_ref().ok_or("the schema of the list has no `valueSchema`")?;
                 items.iter().map(|json| self.json(item, json)).collect::<Result<_, _>>().map(Value::Array)
             }
             (Json::Object(fields), SchemaType::Map) => {
                 let key = schema.key_schema.as_deref().ok_or("the schema of the map has no `keySchema`")?;
-                let value = schema.value_schema.as_deref().ok_or("the schema of the map has no `valueSchema`")?;
+                let value = schema.value_schema.as_ref().ok_or("the schema of the map has no `valueSchema`")?;
                 let entry = |(name, json): (&String, &Json)| Ok((self.value(key, name)?, self.json(value, json)?));
                 fields.iter().map(entry).collect::<Result<_, String>>().map(Value::Map)
             }
@@ -132,7 +143,7 @@ impl Parsing {
                     self.json(&field.schema, json).map_err(|reason| format!("field {}: {reason}", field.name))
                 };
                 let values = schema.fields.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-                Ok(Value::structure(Arc::new(schema.clone()), values))
+                Ok(Value::structure(Arc::clone(schema), values))
             }
             _ => Err(format!("it is no {:?}", schema.kind)),
         }

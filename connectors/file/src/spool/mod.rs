@@ -9,6 +9,7 @@ mod convert;
 mod dates;
 mod directory;
 mod excel;
+mod headers;
 mod input;
 mod json;
 mod reader;

@@ -10,6 +10,7 @@ use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use levada_formats::{
     Compression, FormatError, MAX_COLUMNS, ParquetReader, ReadFormat, ReadLimits, RecordReader, Result, Unsigned64,
+    ValueSize,
     csv_read::{CsvReadOptions, CsvReader},
     json_read,
     text::{Binary, NotText, TextReader},
@@ -59,10 +60,22 @@ pub(super) struct Item {
     pub timestamp: Option<i64>,
 }
 
+impl Item {
+    /// The size of its key and value.
+    pub(super) fn size(&self) -> ValueSize {
+        ValueSize::of(&self.value) + self.key.as_ref().map(|(_, key)| ValueSize::of(key)).unwrap_or_default()
+    }
+}
+
 /// Gives the records of one file in order. Errors name the line, what is wrong, and the key to set.
 pub(super) trait FileReader: Send {
     /// The next record; `None` at the end.
     fn next(&mut self) -> Result<Option<Item>>;
+
+    /// Validates the next record and returns its size, with the errors of [`Self::next`]. A reader may skip building the record.
+    fn check_next(&mut self) -> Result<Option<ValueSize>> {
+        Ok(self.next()?.map(|item| item.size()))
+    }
 
     /// The place behind the last record: lines for texts, records for others.
     fn offset(&self) -> u64;
@@ -144,10 +157,11 @@ struct Rows {
 
 impl FileReader for Rows {
     fn next(&mut self) -> Result<Option<Item>> {
-        match self.reader.next_row()? {
-            Some(row) => self.table.row(&row, self.nulls).map(Some),
-            None => Ok(None),
-        }
+        self.reader.next_row()?.map(|row| self.table.row(row, self.nulls)).transpose()
+    }
+
+    fn check_next(&mut self) -> Result<Option<ValueSize>> {
+        self.reader.next_row()?.map(|row| self.table.check_row(row, self.nulls)).transpose()
     }
 
     fn offset(&self) -> u64 {

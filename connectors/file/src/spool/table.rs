@@ -3,8 +3,8 @@
 use super::{convert::Parsing, reader::Item};
 use levada_connector_api::{ConfigEnum, Field, Schema, SchemaType, Value, logical};
 use levada_formats::{
-    FormatError, Result,
-    csv_read::{CsvField, Row},
+    FormatError, Result, ValueSize,
+    csv_read::{Cell, Row},
 };
 use serde_json::Value as Json;
 use std::{collections::HashMap, sync::Arc};
@@ -27,7 +27,7 @@ pub(super) enum NullFields {
 }
 
 impl NullFields {
-    fn is_null(self, field: &CsvField) -> bool {
+    fn is_null(self, field: Cell) -> bool {
         field.text.is_empty()
             && match self {
                 Self::Neither => false,
@@ -68,6 +68,8 @@ pub(super) struct Table {
     columns: Vec<Option<usize>>,
     /// For each field of the key the value's field.
     key_places: Vec<usize>,
+    /// The key of all records, if it has no fields.
+    empty_key: Option<Value>,
     timestamp: Option<usize>,
     field_names: Names,
 }
@@ -95,6 +97,12 @@ impl Names {
     fn find(&self, name: &str) -> Option<usize> {
         self.exact.get(name).or_else(|| self.lowercase.get(&name.to_lowercase())).copied()
     }
+}
+
+/// `None` for a null, and for a field without a column.
+#[inline]
+fn cell_text(row: Row<'_>, column: Option<usize>, nulls: NullFields) -> Option<&str> {
+    row.get(column?).filter(|cell| !nulls.is_null(*cell)).map(|cell| cell.text)
 }
 
 /// The first names of a list, for errors.
@@ -158,8 +166,9 @@ impl Table {
         };
         let places = value.fields.iter().map(of_field).collect::<Result<_>>()?;
         let timestamp = timestamp.transpose()?;
-        let table =
-            Self { columns: places, key_places, settings: settings.clone(), key, value, timestamp, field_names };
+        let empty_key = key_places.is_empty().then(|| Value::structure(Arc::clone(&key), Vec::new()));
+        let settings = settings.clone();
+        let table = Self { columns: places, key_places, empty_key, settings, key, value, timestamp, field_names };
         if !columns.is_empty() && !table.columns.is_empty() && table.columns.iter().all(Option::is_none) {
             return Err(table.no_match(columns));
         }
@@ -187,25 +196,42 @@ impl Table {
 
     /// The record whose fields `value` makes, given the index of each field's column.
     pub(super) fn record(&self, value: impl Fn(&Field, Option<usize>, &Parsing) -> Result<Value>) -> Result<Item> {
-        let fields = self.value.fields.iter().zip(&self.columns);
-        let values = fields.map(|(field, column)| value(field, *column, &self.settings.parsing));
-        Ok(self.item(values.collect::<Result<_>>()?))
+        let mut values = Vec::with_capacity(self.columns.len());
+        for (field, column) in self.value.fields.iter().zip(&self.columns) {
+            values.push(value(field, *column, &self.settings.parsing)?);
+        }
+        Ok(self.item(values))
     }
 
     /// The record of a row.
-    pub(super) fn row(&self, row: &Row, nulls: NullFields) -> Result<Item> {
-        self.record(|field, column, parsing| {
-            let text = column.and_then(|column| row.fields.get(column)).filter(|text| !nulls.is_null(text));
-            let value = match text {
-                Some(text) => parsing.value(&field.schema, &text.text),
-                // Null, or no column.
-                None => parsing.json(&field.schema, &Json::Null),
-            };
-            value.map_err(|reason| {
-                let shown: String = text.map(|text| text.text.chars().take(40).collect()).unwrap_or_default();
-                let (line, name) = (row.line, &field.name);
-                FormatError::record(format!("line {line}: {shown:?} in the column {name:?} can't be read: {reason}"))
-            })
+    pub(super) fn row(&self, row: Row, nulls: NullFields) -> Result<Item> {
+        self.record(|field, column, _| self.parse_cell(field, cell_text(row, column, nulls), row.line))
+    }
+
+    /// The size of the record of a row, or its error. Builds no record and copies no string.
+    pub(super) fn check_row(&self, row: Row, nulls: NullFields) -> Result<ValueSize> {
+        // The structs of the key and the value.
+        let mut size = ValueSize { bytes: 0, values: 2 };
+        for at in (0..self.columns.len()).chain(self.key_places.iter().copied()) {
+            let field = &self.value.fields[at];
+            size = size
+                + match cell_text(row, self.columns[at], nulls) {
+                    Some(text) if field.schema.kind == SchemaType::String => ValueSize { bytes: text.len(), values: 1 },
+                    text => ValueSize::of(&self.parse_cell(field, text, row.line)?),
+                };
+        }
+        Ok(size)
+    }
+
+    #[inline]
+    fn parse_cell(&self, field: &Field, text: Option<&str>, line: u64) -> Result<Value> {
+        let value = match text {
+            Some(text) => self.settings.parsing.value(&field.schema, text),
+            None => self.settings.parsing.json(&field.schema, &Json::Null),
+        };
+        value.map_err(|reason| {
+            let (shown, name) = (text.unwrap_or_default().chars().take(40).collect::<String>(), &field.name);
+            FormatError::record(format!("line {line}: {shown:?} in the column {name:?} can't be read: {reason}"))
         })
     }
 
@@ -218,13 +244,16 @@ impl Table {
     }
 
     fn item(&self, values: Vec<Value>) -> Item {
-        let key = self.key_places.iter().map(|at| values.get(*at).cloned().unwrap_or_default()).collect();
+        let key = self.empty_key.clone().unwrap_or_else(|| {
+            let parts = self.key_places.iter().map(|at| values.get(*at).cloned().unwrap_or_default());
+            Value::structure(Arc::clone(&self.key), parts.collect())
+        });
         let timestamp = self.timestamp.and_then(|at| match values.get(at) {
             Some(Value::Int64(millis)) => Some(*millis),
             _ => None,
         });
         Item {
-            key: Some((Arc::clone(&self.key), Value::structure(Arc::clone(&self.key), key))),
+            key: Some((Arc::clone(&self.key), key)),
             schema: Some(Arc::clone(&self.value)),
             value: Value::structure(Arc::clone(&self.value), values),
             timestamp,

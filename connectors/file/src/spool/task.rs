@@ -7,11 +7,12 @@
 use super::{
     config::TaskSettings,
     directory::{Cleanup, InputFile},
+    headers::FileHeaders,
     reader::{FileReader, Item},
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Header, Headers, Problem, Result, Schema, SchemaType, SourceBatch,
-    SourceOffset, SourcePartition, SourceRecord, SourceTask, SourceTaskContext, Str, Value, logical,
+    Checkpoint, Config, ConnectorError, Problem, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
+    SourceTask, SourceTaskContext, Value,
 };
 use levada_formats::{FormatError, ValueSize};
 use serde_json::json;
@@ -20,14 +21,12 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fs,
     path::PathBuf,
-    sync::{Arc, LazyLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 
-/// Schema of the one header that each record has for itself.
-static OFFSET: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::Int64)));
 /// Records that are read between two looks whether the poll is over.
 const STRIDE: usize = 256;
 /// Memory of records after which a batch ends (invariant 9).
@@ -82,7 +81,7 @@ struct Current {
     is_partly_sent: bool,
     /// The topic's `max.message.bytes`, looked up on demand.
     topic_limit: OnceCell<Option<usize>>,
-    headers: Vec<Header>,
+    headers: FileHeaders,
 }
 
 impl SpoolTask {
@@ -214,7 +213,7 @@ impl Running {
             match self.settings.kind.open(&file.path, self.settings.limits) {
                 Ok(reader) => {
                     self.settings.directory.create_marker(&file);
-                    let headers = headers(&file);
+                    let headers = FileHeaders::new(&file);
                     let partition = Arc::new(partition);
                     self.current = Some(Current {
                         file,
@@ -240,7 +239,7 @@ impl Running {
     fn check(&self, current: &mut Current, deadline: Instant) -> levada_formats::Result<Stage> {
         let mut work = 0;
         loop {
-            let Some(item) = current.reader.next()? else {
+            let Some(size) = current.reader.check_next()? else {
                 if !current.file.is_unchanged() {
                     return Ok(Stage::Growing);
                 }
@@ -248,7 +247,6 @@ impl Running {
                 current.checking = false;
                 return Ok(Stage::More);
             };
-            let size = size_of_item(&item);
             self.check_size(current, size)?;
             work += size.memory() + RECORD_OVERHEAD_BYTES;
             if work >= STRIDE * RECORD_OVERHEAD_BYTES {
@@ -286,7 +284,7 @@ impl Running {
                 break;
             };
             // Records that are skipped after a restart count too, so that the poll returns.
-            bytes += size_of_item(&item).memory() + RECORD_OVERHEAD_BYTES;
+            bytes += item.size().memory() + RECORD_OVERHEAD_BYTES;
             let place = current.reader.offset();
             if place > current.from {
                 batch.records.push(self.record(current, item, place));
@@ -299,13 +297,7 @@ impl Running {
         Ok(if done { Stage::Done } else { Stage::More })
     }
 
-    fn record(&self, current: &Current, item: Item, place: u64) -> SourceRecord {
-        let mut headers = current.headers.clone();
-        headers.push(Header {
-            key: Str::from_static("file.offset"),
-            schema: Some(Arc::clone(&OFFSET)),
-            value: Value::Int64(place as i64),
-        });
+    fn record(&self, current: &mut Current, item: Item, place: u64) -> SourceRecord {
         let (key_schema, key) = item.key.map_or((None, Value::Null), |(schema, key)| (Some(schema), key));
         SourceRecord {
             topic: Arc::clone(&self.settings.topic),
@@ -315,7 +307,7 @@ impl Running {
             value_schema: item.schema,
             value: item.value,
             timestamp: item.timestamp.or(self.settings.file_time.then_some(current.file.modified)),
-            headers: Headers::from(headers),
+            headers: current.headers.at(place),
         }
     }
 
@@ -389,37 +381,4 @@ impl Running {
         self.problems.insert(file.path.clone(), Problem::note(text));
         self.context.set_problems(self.problems.values().cloned().collect());
     }
-}
-
-fn size_of_item(item: &Item) -> ValueSize {
-    let (value, key) =
-        (ValueSize::of(&item.value), item.key.as_ref().map(|(_, key)| ValueSize::of(key)).unwrap_or_default());
-    ValueSize { bytes: value.bytes + key.bytes, values: value.values + key.values }
-}
-
-fn header(name: &'static str, kind: SchemaType, value: Value) -> Header {
-    Header { key: Str::from_static(name), schema: Some(Arc::new(Schema::new(kind))), value }
-}
-
-/// What each record says of its file.
-fn headers(file: &InputFile) -> Vec<Header> {
-    let text = |name, text: String| header(name, SchemaType::String, Value::string(text));
-    let absolute = std::path::absolute(&file.path).unwrap_or_else(|_| file.path.clone());
-    let stem = file.path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    let parent = absolute.parent().and_then(|parent| parent.file_name());
-    let mut modified = Schema::new(SchemaType::Int64).named(logical::TIMESTAMP);
-    modified.version = Some(1);
-    vec![
-        text("file.name", file.name.clone()),
-        text("file.name.without.extension", stem),
-        text("file.path", absolute.to_string_lossy().into_owned()),
-        text("file.parent.dir.name", parent.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()),
-        text("file.relative.path", file.relative.to_string_lossy().into_owned()),
-        header("file.length", SchemaType::Int64, Value::Int64(file.length as i64)),
-        Header {
-            key: Str::from_static("file.last.modified"),
-            schema: Some(Arc::new(modified)),
-            value: Value::Int64(file.modified),
-        },
-    ]
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 /// Puts records into encoded partitions: the part of a path between the topic and the file's name.
 #[derive(Clone, Debug)]
 pub enum Partitioner {
-    /// `partition=N`.
-    Topic,
+    /// `partition=N`, with the number and the path of the previous record.
+    Topic(Option<(i32, Arc<str>)>),
     /// `field=value`, for each of some fields.
     Fields(FieldRule),
     /// By time.
@@ -73,7 +73,12 @@ impl Partitioner {
     /// The encoded partition of a record; `now` is what the clock says, in milliseconds since the epoch.
     pub fn partition(&mut self, record: &SinkRecord, now: i64) -> Result<Partitioned> {
         let (path, time) = match self {
-            Self::Topic => (format!("partition={}", record.partition).into(), None),
+            Self::Topic(last) => {
+                last.take_if(|(number, _)| *number != record.partition);
+                let (_, path) =
+                    last.get_or_insert_with(|| (record.partition, format!("partition={}", record.partition).into()));
+                (Arc::clone(path), None)
+            }
             Self::Fields(rule) => {
                 let parts = rule.fields.iter().map(|field| rule.encoded(field, record)).collect::<Result<Vec<_>>>()?;
                 (parts.join(&rule.delimiter).into(), None)
@@ -178,7 +183,7 @@ mod tests {
         ]);
         let record = record(1_709_208_000_123, value);
         let path = |mut partitioner: Partitioner| partitioner.partition(&record, 0).map(|found| found.path.to_string());
-        assert_eq!(path(Partitioner::Topic).unwrap(), "partition=3");
+        assert_eq!(path(Partitioner::Topic(Some((2, "partition=2".into())))).unwrap(), "partition=3");
         let fields = |names: &[&str]| by_fields(names, false);
         assert_eq!(path(fields(&["country", "order.paid"])).unwrap(), "country=FR/order.paid=true");
         assert!(path(fields(&["city"])).unwrap_err().to_string().contains("partition.field.name"));

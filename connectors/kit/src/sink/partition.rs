@@ -100,6 +100,8 @@ pub(super) struct Partition {
 #[derive(Debug, Default)]
 struct Open {
     files: HashMap<(Arc<str>, u32), OpenFile>,
+    /// The key in `files` of each file's number.
+    keys: HashMap<u64, (Arc<str>, u32)>,
     /// Generation of the files of each path: one more for each schema that did not fit inside of a planned boundary.
     generations: HashMap<Arc<str>, u32>,
     records: u64,
@@ -148,8 +150,10 @@ impl Partition {
 
     /// The file of that number, unless it is on its way.
     pub(super) fn file(&mut self, id: u64) -> Option<&mut OpenFile> {
-        let closed = self.closed.iter_mut().flat_map(|closed| &mut closed.files);
-        self.open.files.values_mut().chain(closed).find(|file| file.id == id)
+        match self.open.keys.get(&id) {
+            Some(key) => self.open.files.get_mut(key),
+            None => self.closed.iter_mut().flat_map(|closed| &mut closed.files).find(|file| file.id == id),
+        }
     }
 
     /// Files that are closed and not on their way yet.
@@ -238,6 +242,7 @@ impl Partition {
         let (layout, start) = (&self.layout, open.start);
         let file = open.files.entry((Arc::clone(&placed.path), generation)).or_insert_with(|| {
             *id += 1;
+            open.keys.insert(*id, (Arc::clone(&placed.path), generation));
             // Templates name the offset at which the files of the partition begin, unless each key has its own.
             let start = if generation == 0 && layout.names_partition_start() { start } else { offset };
             OpenFile {
@@ -280,8 +285,8 @@ impl Partition {
             return false;
         }
         let changed = open.path.as_ref() != Some(&placed.path);
-        let new = !open.files.contains_key(&(Arc::clone(&placed.path), 0));
-        let full = rotation.max_open.is_some_and(|most| new && open.files.len() >= most);
+        let is_new = || !open.files.contains_key(&(Arc::clone(&placed.path), 0));
+        let full = rotation.max_open.is_some_and(|most| open.files.len() >= most && is_new());
         let clocks = changed && self.layout.uses_clock() && open.clock.len() >= MOST_CLOCKS;
         let by_time = match (rotation.interval_ms, placed.time, open.first_time) {
             (Some(interval), Some(time), Some(first)) => {

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::Stream as _;
-use std::{future::poll_fn, io, pin::pin, time::Duration};
+use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow, Statement};
 
@@ -132,7 +132,13 @@ impl Sql {
         let stream = self.patiently(action, self.client.copy_out(sql)).await?;
         let stream = stream.map_err(|error| Error::sql(action, &error))?;
         let mut stream = pin!(stream);
-        while let Some(row) = self.patiently(action, poll_fn(|cx| stream.as_mut().poll_next(cx))).await? {
+        loop {
+            // Most rows are already buffered, and need no timer.
+            let next = match poll_fn(|cx| Poll::Ready(stream.as_mut().poll_next(cx))).await {
+                Poll::Ready(next) => next,
+                Poll::Pending => self.patiently(action, poll_fn(|cx| stream.as_mut().poll_next(cx))).await?,
+            };
+            let Some(row) = next else { break };
             let row = row.map_err(|error| Error::sql(action, &error))?;
             let end = row.len() - usize::from(row.last() == Some(&b'\n'));
             each(row.slice(..end)).await?;

@@ -1,13 +1,16 @@
 //! Fetched records as sink records: converters and transforms. Errors meet `errors.*` here.
 
+mod headers;
+
 use super::{
     SinkTaskSpec,
     dead_letters::{DeadLetters, Failed as FailedAt},
 };
 use crate::task::{FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
 use bytes::Bytes;
+use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
-use levada_connector_api::{ConnectorError, Header, RawHeader, SinkRecord, TopicPartition};
+use levada_connector_api::{ConnectorError, RawHeader, SinkRecord, TopicPartition};
 use levada_converters::{ConvertError, Converter, SchemaAndValue};
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
@@ -26,10 +29,13 @@ pub(super) fn convert(
 ) -> Result<bool, TaskFailure> {
     out.reserve(fetched.records.len());
     let queued = spec.options.dead_letters.is_some();
+    let mut headers = HeaderReader::default();
     for record in fetched.records {
         // Its bytes are shared, not copied.
         let original = queued.then(|| record.clone());
-        if let (Some(original), Some(letters)) = (&original, &mut *dead_letters.lock()) {
+        if let Some(original) = &original
+            && let Some(letters) = &mut *dead_letters.lock()
+        {
             letters.keep(&fetched.partition, original);
         }
         let place = Place {
@@ -39,7 +45,7 @@ pub(super) fn convert(
             original: original.as_ref(),
             dead_letters,
         };
-        let converted = match sink_record(shared, spec, &fetched.partition, record) {
+        let converted = match sink_record(shared, spec, &fetched.partition, record, &mut headers) {
             None => return Ok(false),
             Some(Ok(converted)) => converted,
             Some(Err((stage, class, error))) => {
@@ -77,7 +83,7 @@ fn value_of(
     (stage, converter): (Stage, &dyn Converter),
     (topic, headers, bytes): (&str, &[RawHeader], Option<Bytes>),
 ) -> Option<Result<SchemaAndValue, Failed>> {
-    let read = if converter.may_wait() {
+    let read = if bytes.is_some() && converter.may_wait() {
         // The bytes are shared, not copied.
         let read = || converter.to_connect_with(topic, headers, bytes.clone());
         converted(shared, &spec.options.errors, true, read)?
@@ -93,30 +99,27 @@ fn sink_record(
     spec: &SinkTaskSpec,
     partition: &TopicPartition,
     mut record: ConsumedRecord,
+    reader: &mut HeaderReader,
 ) -> Option<Result<SinkRecord, Failed>> {
     let bytes = (record.key.take(), record.value.take());
     let (topic, headers) = (&*partition.topic, &*record.headers);
     let key = value_of(shared, spec, (Stage::KeyConverter, &*spec.key_converter), (topic, headers, bytes.0))?;
     let value = value_of(shared, spec, (Stage::ValueConverter, &*spec.value_converter), (topic, headers, bytes.1))?;
-    Some(key.and_then(|key| with_headers(spec, partition, record, key, value?)))
+    Some(key.and_then(|key| with_headers(spec, partition, record, reader, key, value?)))
 }
 
 fn with_headers(
     spec: &SinkTaskSpec,
     partition: &TopicPartition,
     record: ConsumedRecord,
+    reader: &mut HeaderReader,
     key: SchemaAndValue,
     value: SchemaAndValue,
 ) -> Result<SinkRecord, Failed> {
     let topic = &partition.topic;
-    let mut headers = Vec::with_capacity(record.headers.len());
-    for header in record.headers {
-        let SchemaAndValue { schema, value } = spec
-            .header_converter
-            .to_connect_header(topic, &header.key, header.value)
-            .map_err(|error| (Stage::HeaderConverter, spec.header_converter.class().to_owned(), error))?;
-        headers.push(Header { key: header.key, schema, value });
-    }
+    let headers = reader
+        .read(&*spec.header_converter, topic, record.headers)
+        .map_err(|error| (Stage::HeaderConverter, spec.header_converter.class().to_owned(), error))?;
     Ok(SinkRecord {
         topic: topic.clone(),
         partition: partition.partition,
@@ -127,7 +130,7 @@ fn with_headers(
         value: value.value,
         timestamp: record.timestamp,
         timestamp_type: record.timestamp_type,
-        headers: headers.into(),
+        headers,
         original_topic: None,
     })
 }

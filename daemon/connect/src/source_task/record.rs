@@ -1,11 +1,14 @@
 //! One source record on its way: transforms, converters, append. Errors meet `errors.*` here.
 
+mod headers;
+
 use super::{SourceTaskSpec, topics};
 use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
 use crate::validate::reserved_topic_text;
+use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
-use levada_connector_api::{ConnectorError, Headers, RawHeader, Schema, SourceRecord, Value};
-use levada_converters::{ConvertError, Converter, HeaderConverter};
+use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value};
+use levada_converters::{ConvertError, Converter};
 use std::sync::Arc;
 
 /// Bytes of a key that an error's text shows.
@@ -20,38 +23,6 @@ pub(super) enum Sent {
     Skipped,
     /// The task shall stop, and the record was not handed over.
     Stopping,
-}
-
-/// Headers as bytes, and what they were made of: a source that gives all its records the same pays for them once.
-#[derive(Default)]
-struct Converted {
-    headers: Vec<RawHeader>,
-    of: Option<(Headers, Arc<str>)>,
-}
-
-impl Converted {
-    /// The headers of a record of `topic`.
-    fn of(
-        &mut self,
-        converter: &dyn HeaderConverter,
-        topic: &Arc<str>,
-        headers: &Headers,
-    ) -> Result<&[RawHeader], ConvertError> {
-        let known = |(known, of): &(Headers, Arc<str>)| known.is_shared_with(headers) && of == topic;
-        if self.of.as_ref().is_some_and(known) {
-            return Ok(&self.headers);
-        }
-        self.of = None;
-        self.headers.clear();
-        for header in headers {
-            let value = converter.from_connect_header(topic, header)?;
-            self.headers.push(RawHeader { key: header.key.clone(), value });
-        }
-        if headers.is_shared() {
-            self.of = Some((headers.clone(), Arc::clone(topic)));
-        }
-        Ok(&self.headers)
-    }
 }
 
 /// Turns records into bytes; keeps the buffers for it.
@@ -272,53 +243,6 @@ fn give_up(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
-    use levada_connector_api::Header;
-    use levada_converters::SchemaAndValue;
-
-    /// Writes the topic's name and counts; refuses texts.
-    #[derive(Default)]
-    struct Topics(std::sync::atomic::AtomicU32);
-
-    impl HeaderConverter for Topics {
-        fn class(&self) -> &'static str {
-            "Topics"
-        }
-
-        fn from_connect_header(&self, topic: &str, header: &Header) -> Result<Option<Bytes>, ConvertError> {
-            self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            if matches!(header.value, Value::String(_)) {
-                return Err(ConvertError::new("a text"));
-            }
-            Ok(Some(Bytes::copy_from_slice(topic.as_bytes())))
-        }
-
-        fn to_connect_header(&self, _: &str, _: &str, _: Option<Bytes>) -> Result<SchemaAndValue, ConvertError> {
-            Ok(SchemaAndValue::default())
-        }
-    }
-
-    #[test]
-    fn shared_headers_are_converted_once_for_each_topic() {
-        let (converter, mut converted) = (Topics::default(), Converted::default());
-        let one = |value: Value| Headers::from(vec![Header { key: "h".into(), schema: None, value }]);
-        let topics: [Arc<str>; 2] = ["a".into(), "b".into()];
-        let (shared, bad) = (one(Value::Int8(1)), one(Value::string("x")));
-        let kept = (shared.clone(), bad.clone());
-        let mut asked = |topic: &Arc<str>, headers: &Headers| {
-            let headers = converted.of(&converter, topic, headers).map(<[_]>::to_vec);
-            let value = headers.ok().map(|headers| headers.first().and_then(|header| header.value.clone()));
-            (value, converter.0.swap(0, std::sync::atomic::Ordering::Relaxed))
-        };
-        let written = |text: &'static str| Some(Some(Bytes::from_static(text.as_bytes())));
-        assert_eq!(asked(&topics[0], &shared), (written("a"), 1));
-        assert_eq!(asked(&topics[0], &kept.0), (written("a"), 0));
-        assert_eq!(asked(&topics[1], &shared), (written("b"), 1));
-        assert_eq!(asked(&topics[1], &bad), (None, 1));
-        assert_eq!(asked(&topics[1], &bad), (None, 1), "what failed is tried again");
-        assert_eq!(asked(&topics[1], &Headers::new()), (Some(None), 0));
-        assert_eq!(asked(&topics[1], &shared), (written("b"), 1));
-    }
 
     #[test]
     fn a_key_is_shown_by_its_begin_as_text() {

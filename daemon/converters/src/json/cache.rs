@@ -4,14 +4,14 @@ use super::{plan::Plan, tree::Json};
 use crate::ConvertError;
 use levada_connector_api::Schema;
 use parking_lot::Mutex;
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Entries looked through; a topic rarely has more schemas at a time, and a longer search costs
 /// more than the conversion it saves.
 const MOST: usize = 64;
 
-/// Longest head of an envelope that is kept, bytes.
-const LONGEST_HEAD: usize = 64 << 10;
+/// Bytes of all kept heads together. The head of a change event with 1,600 columns has about 300 KB.
+const HEADS_BYTES: usize = 4 << 20;
 
 /// How often a schema comes before a plan is made for it: that costs about as much as writing so many structs.
 const SIGHTS: u32 = 8;
@@ -35,7 +35,7 @@ type Head = (Box<[u8]>, Arc<Schema>);
 pub(super) struct SchemaCache {
     size: usize,
     written: Mutex<Vec<Written>>,
-    plans: Mutex<HashMap<usize, Sight>>,
+    plans: Mutex<BTreeMap<usize, Sight>>,
     most_plans: usize,
     read: Mutex<Vec<(Json, Arc<Schema>)>>,
     heads: Mutex<Vec<Head>>,
@@ -122,16 +122,21 @@ impl SchemaCache {
 
     /// The length of the head that `input` begins with, and the schema in it, when that is known.
     pub(super) fn head(&self, input: &[u8]) -> Option<(usize, Arc<Schema>)> {
-        let heads = self.heads.lock();
-        let (head, schema) = heads.iter().find(|(head, _)| input.starts_with(head))?;
-        Some((head.len(), Arc::clone(schema)))
+        let mut heads = self.heads.lock();
+        let found = heads.iter().rposition(|(head, _)| input.starts_with(head))?;
+        // The most recently used head comes last, where the next search starts.
+        heads[found..].rotate_left(1);
+        heads.last().map(|(head, schema)| (head.len(), Arc::clone(schema)))
     }
 
     /// Keeps the head of an envelope with this schema.
     pub(super) fn keep_head(&self, head: &[u8], schema: &Arc<Schema>) {
-        if head.len() <= LONGEST_HEAD {
-            put(&mut self.heads.lock(), self.size, (head.into(), Arc::clone(schema)));
+        let Some(room) = HEADS_BYTES.checked_sub(head.len()) else { return };
+        let mut heads = self.heads.lock();
+        while heads.iter().map(|(head, _)| head.len()).sum::<usize>() > room {
+            heads.remove(0);
         }
+        put(&mut heads, self.size, (head.into(), Arc::clone(schema)));
     }
 }
 
@@ -167,6 +172,18 @@ mod tests {
         assert!(sights(&cache, &schema, SIGHTS).is_none());
         let plan = sights(&cache, &schema, 1).unwrap();
         assert!(Arc::ptr_eq(&plan, &sights(&cache, &schema, 1).unwrap()));
+    }
+
+    #[test]
+    fn the_least_recently_used_heads_make_room() {
+        let cache = SchemaCache::new(10);
+        let [one, two, three] = [1, 2, 3].map(|byte| vec![byte; HEADS_BYTES / 2]);
+        cache.keep_head(&one, &schema());
+        cache.keep_head(&two, &schema());
+        assert!(cache.head(&one).is_some());
+        cache.keep_head(&three, &schema());
+        cache.keep_head(&vec![4; HEADS_BYTES + 1], &schema());
+        assert_eq!([one, two, three].map(|head| cache.head(&head).is_some()), [true, false, true]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! pays for it once.
 
 mod cache;
+pub(super) mod direct;
 mod envelope;
 mod plan;
 pub(super) mod read;
@@ -16,6 +17,7 @@ use super::{ConvertError, Converter, HeaderConverter, SchemaAndValue, schema::lo
 use bytes::Bytes;
 use cache::SchemaCache;
 use levada_connector_api::{Config, Header, Schema, SchemaType, Value};
+use levada_formats::limits::ValueCount;
 use plan::Plan;
 use std::sync::Arc;
 use tree::Json;
@@ -74,6 +76,8 @@ impl Default for JsonConverterOptions {
 pub struct JsonConverter {
     options: JsonConverterOptions,
     cache: SchemaCache,
+    /// Whether [`direct`] can read values of `schema.content`.
+    is_content_direct: bool,
 }
 
 impl JsonConverter {
@@ -82,7 +86,8 @@ impl JsonConverter {
 
     /// A converter with these options.
     pub fn new(options: JsonConverterOptions) -> Self {
-        Self { cache: SchemaCache::new(options.schemas_cache_size), options }
+        let is_content_direct = options.schema_content.as_deref().is_some_and(direct::supports);
+        Self { cache: SchemaCache::new(options.schemas_cache_size), options, is_content_direct }
     }
 
     /// Reads the converter's own keys.
@@ -122,33 +127,54 @@ impl JsonConverter {
         if value.is_null() && schema.is_none() {
             return Ok(false);
         }
-        if !self.options.schemas_enable {
-            self.payload(schema, value, out)?;
-            return Ok(true);
+        let style = self.style();
+        let plan = match (schema, value) {
+            (Some(schema), Value::Struct(value)) if schema.kind == SchemaType::Struct => {
+                self.cache.plan(schema, || Plan::of(schema, style)).map(|plan| (plan, value))
+            }
+            _ => None,
+        };
+        if self.options.schemas_enable {
+            out.extend_from_slice(b"{\"schema\":");
+            match (&plan, schema) {
+                (Some((plan, _)), _) => out.extend_from_slice(plan.schema_json()?),
+                (None, Some(schema)) => self.cache.write(schema, out, |out| schema::write(schema, None, style, out))?,
+                (None, None) => out.extend_from_slice(b"null"),
+            }
+            out.extend_from_slice(b",\"payload\":");
         }
-        out.extend_from_slice(b"{\"schema\":");
-        match schema {
-            None => out.extend_from_slice(b"null"),
-            Some(schema) => self.cache.write(schema, out, |out| schema::write(schema, None, self.style(), out))?,
+        match plan {
+            Some((plan, value)) => plan.write(value, out)?,
+            None => style.value(value, schema.map(AsRef::as_ref), out)?,
         }
-        out.extend_from_slice(b",\"payload\":");
-        self.payload(schema, value, out)?;
-        out.push(b'}');
+        if self.options.schemas_enable {
+            out.push(b'}');
+        }
         Ok(true)
     }
 
-    fn payload(&self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
-        if let (Some(schema), Value::Struct(value)) = (schema, value)
-            && schema.kind == SchemaType::Struct
-            && let Some(plan) = self.cache.plan(schema, || Plan::of(schema, self.style()))
-        {
-            return plan.write(value, out);
+    /// The fast path of [`Self::read`].
+    fn read_direct(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
+        if !self.options.schemas_enable {
+            let value = direct::document(bytes.clone(), |parser| parser.schemaless())?;
+            return Some(SchemaAndValue { schema: None, value });
         }
-        self.style().value(value, schema.map(AsRef::as_ref), out)
+        let (head, schema) = match &self.options.schema_content {
+            Some(schema) => self.is_content_direct.then(|| (0, Arc::clone(schema)))?,
+            None => self.cache.head(bytes)?,
+        };
+        let value = direct::document(bytes.slice(head..), |parser| {
+            let value = parser.typed(&schema, self.options.replace_null_with_default, &ValueCount::default(), 0)?;
+            (head == 0 || parser.end_object().is_some()).then_some(value)
+        })?;
+        Some(SchemaAndValue { schema: Some(schema), value })
     }
 
     fn read(&self, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError> {
         let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(SchemaAndValue::default()) };
+        if let Some(read) = self.read_direct(&bytes) {
+            return Ok(read);
+        }
         let with_schema = |schema: Arc<Schema>, payload: &Json| {
             let value = read::with_schema(payload, &schema, self.options.replace_null_with_default)?;
             Ok(SchemaAndValue { schema: Some(schema), value })
@@ -176,7 +202,7 @@ impl JsonConverter {
         }
         match self.cache.read(schema, schema::read)? {
             Some(schema) => {
-                if let Some(head) = envelope::head(&bytes) {
+                if let Some(head) = envelope::head(&bytes).filter(|_| direct::supports(&schema)) {
                     self.cache.keep_head(head, &schema);
                 }
                 with_schema(schema, payload)

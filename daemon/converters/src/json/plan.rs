@@ -2,10 +2,10 @@
 //! is found to fit. Without a plan most of the time goes into escaping the same names and asking the same schemas.
 
 use super::write::{Style, fits, text};
-use crate::ConvertError;
+use crate::{ConvertError, DecimalFormat};
 use levada_connector_api::{Schema, SchemaType, Struct, Value, schema::logical};
 use parking_lot::Mutex;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Fields of a plan with those within them; what is nested beyond is looked at as it comes.
 const MOST_FIELDS: usize = 4096;
@@ -33,6 +33,7 @@ pub(super) struct Plan {
     style: Style,
     fields: Box<[Field]>,
     shared: Mutex<Shared>,
+    schema_json: OnceLock<Result<Vec<u8>, ConvertError>>,
 }
 
 #[derive(Debug)]
@@ -74,12 +75,27 @@ impl Plan {
             }
         };
         let fields = schema.fields.iter().enumerate().map(field).collect();
-        Arc::new(Self { schema: Arc::clone(schema), style, fields, shared: Mutex::default() })
+        Arc::new(Self {
+            schema: Arc::clone(schema),
+            style,
+            fields,
+            shared: Mutex::default(),
+            schema_json: OnceLock::new(),
+        })
     }
 
     /// Whether nobody else has its schema any more.
     pub(super) fn is_left_over(&self) -> bool {
         Arc::strong_count(&self.schema) == 1
+    }
+
+    /// The schema as an envelope has it.
+    pub(super) fn schema_json(&self) -> Result<&[u8], ConvertError> {
+        let json = self.schema_json.get_or_init(|| {
+            let mut json = Vec::new();
+            super::schema::write(&self.schema, None, self.style, &mut json).map(|()| json)
+        });
+        json.as_deref().map_err(Clone::clone)
     }
 
     /// Appends a struct.
@@ -93,6 +109,10 @@ impl Plan {
             let written = match (&field.form, value) {
                 (_, Value::Null) if field.nullable => {
                     out.extend_from_slice(b"null");
+                    Ok(())
+                }
+                (Form::Plain(SchemaType::String), Value::String(value)) => {
+                    text(value, out);
                     Ok(())
                 }
                 (Form::Plain(kind), value) if fits(*kind, value) => self.style.schemaless(value, out),
@@ -141,6 +161,9 @@ impl Form {
                 None => Self::Other,
             },
             SchemaType::Array | SchemaType::Map => Self::Other,
+            SchemaType::Bytes if style.decimal_format == DecimalFormat::Base64 && schema.scale().is_some() => {
+                Self::Plain(SchemaType::Bytes)
+            }
             _ if schema.name.as_deref() == Some(logical::DECIMAL) => Self::Other,
             kind => Self::Plain(kind),
         }
@@ -152,7 +175,7 @@ mod tests {
     use super::*;
     use levada_connector_api::Bytes;
 
-    const STYLE: Style = Style { decimal_format: crate::json::DecimalFormat::Base64, replace_null_with_default: true };
+    const STYLE: Style = Style { decimal_format: DecimalFormat::Base64, replace_null_with_default: true };
 
     fn schema() -> Arc<Schema> {
         let mut decimal = Schema::new(SchemaType::Bytes).named(logical::DECIMAL).optional();

@@ -26,7 +26,7 @@ pub(crate) fn counted(
     count: &ValueCount,
 ) -> Result<Value, ConvertError> {
     let read = |json: &Json, schema: &Arc<Schema>| counted(json, schema, replace_null_with_default, count);
-    if *json == Json::Null {
+    if matches!(json, Json::Null) {
         return match &schema.default {
             Some(default) if replace_null_with_default => Ok(count.clone_of(default)?),
             _ if schema.optional => Ok(Value::Null),
@@ -48,9 +48,7 @@ pub(crate) fn counted(
         (SchemaType::Float32, json) => float(json).and_then(narrowed).map(Value::Float32),
         (SchemaType::Float64, json) => float(json).map(Value::Float64),
         (SchemaType::String, Json::Text(text)) => Some(Value::String(text.clone())),
-        (SchemaType::Bytes, Json::Text(text)) => {
-            STANDARD.decode(text.as_bytes()).ok().map(|bytes| Value::Bytes(Bytes::from(bytes)))
-        }
+        (SchemaType::Bytes, Json::Text(text)) => base64(text).map(Value::Bytes),
         (SchemaType::Array, Json::Array(items)) => {
             let element = schema.value_schema.as_ref().ok_or_else(|| incomplete("array"))?;
             let item = |(index, item)| read(item, element).map_err(|error| error.within(&format!("[{index}]")));
@@ -59,9 +57,9 @@ pub(crate) fn counted(
         (SchemaType::Map, json) => read_map(json, schema, read)?,
         (SchemaType::Struct, Json::Object(_)) => {
             count.add_struct(schema.fields.len())?;
-            let mut values = Vec::with_capacity(schema.fields.len());
+            let (mut values, get) = (Vec::with_capacity(schema.fields.len()), json.lookup());
             for field in &schema.fields {
-                let value = read(json.get(&field.name).unwrap_or(&Json::Null), &field.schema);
+                let value = read(get(&field.name).unwrap_or(&Json::Null), &field.schema);
                 values.push(value.map_err(|error| error.within(&field.name))?);
             }
             Some(Value::structure(schema.clone(), values))
@@ -111,6 +109,16 @@ fn read_map(
     Ok(Some(Value::Map(entries)))
 }
 
+/// A short value, such as a Decimal, takes one allocation.
+fn base64(text: &str) -> Option<Bytes> {
+    let mut short = [0; 48];
+    if text.len() > short.len() {
+        return STANDARD.decode(text).ok().map(Bytes::from);
+    }
+    let length = STANDARD.decode_slice(text, &mut short).ok()?;
+    Some(Bytes::copy_from_slice(&short[..length]))
+}
+
 fn incomplete(kind: &str) -> ConvertError {
     ConvertError::new(format!("the {kind} schema does not say what it holds"))
 }
@@ -118,16 +126,16 @@ fn incomplete(kind: &str) -> ConvertError {
 /// A Decimal comes as base64 of its unscaled bytes, or as a number.
 fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     let bytes = match json {
-        Json::Text(text) => STANDARD.decode(text.as_bytes()).ok(),
+        Json::Text(text) => base64(text),
         Json::Number(text) => {
             let scale = schema
                 .scale()
                 .ok_or_else(|| ConvertError::new("a Decimal schema needs a scale parameter that is a whole number"))?;
-            decimal::parse(text).and_then(|(unscaled, found)| decimal::rescale(unscaled, found, scale))
+            decimal::parse(text).and_then(|(unscaled, found)| decimal::rescale(unscaled, found, scale)).map(Bytes::from)
         }
         _ => None,
     };
-    bytes.map(|bytes| Value::Bytes(Bytes::from(bytes))).ok_or_else(|| {
+    bytes.map(Value::Bytes).ok_or_else(|| {
         let found = kind_of(json);
         ConvertError::new(format!("the payload has {found} that is no Decimal of the schema's scale"))
     })
@@ -220,6 +228,15 @@ mod tests {
         }
         let error = schemaless(&parse(r#"{"id": 18446744073709551615}"#)).unwrap_err().to_string();
         assert!(error.starts_with("field id: ") && error.contains("int64"), "{error}");
+    }
+
+    #[test]
+    fn a_wide_object_is_read_in_any_order_and_the_last_duplicate_counts() {
+        let field = Arc::new(Schema::new(SchemaType::Int8));
+        let schema = Arc::new(Schema::structure((0..100).map(|at| (format!("f{at}"), Arc::clone(&field)))));
+        let members: Vec<_> = (0..100).rev().map(|at| format!("\"f{at}\":{at}")).collect();
+        let read = with_schema(&parse(&format!("{{\"f5\":-1,{}}}", members.join(","))), &schema, true).unwrap();
+        assert_eq!(read, Value::structure(schema, (0..100).map(Value::Int8).collect()));
     }
 
     #[test]

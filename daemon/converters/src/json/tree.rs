@@ -6,9 +6,14 @@
 use crate::ConvertError;
 use bytes::Bytes;
 use levada_connector_api::Str;
+use levada_formats::json_value::unescaped_len;
+use std::collections::HashMap;
 
 /// Nesting beyond which a document is refused, as in the Java parser.
 const MAX_DEPTH: usize = 1000;
+
+/// Objects with more members are indexed before their names are looked up.
+const MAX_SEARCHED: usize = 32;
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +35,7 @@ impl Json {
         let Ok(text) = Str::from_utf8(input.clone()) else {
             return Err(ConvertError::new("the bytes are no JSON: they are not UTF-8"));
         };
-        let mut parser = Parser { text, input, at: 0 };
+        let mut parser = Parser::new(&text);
         parser.white_space();
         if parser.at == input.len() {
             return Ok(None);
@@ -43,7 +48,8 @@ impl Json {
 
     /// Parses the value at the start of `input`, and gives what is behind it.
     pub(super) fn parse_first(input: &Bytes) -> Option<(Self, Bytes)> {
-        let mut parser = Parser { text: Str::from_utf8(input.clone()).ok()?, input, at: 0 };
+        let text = Str::from_utf8(input.clone()).ok()?;
+        let mut parser = Parser::new(&text);
         parser.white_space();
         let value = parser.value(0)?;
         Some((value, input.slice(parser.at..)))
@@ -55,6 +61,17 @@ impl Json {
             Self::Object(entries) => entries.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value),
             _ => None,
         }
+    }
+
+    /// [`Self::get`] for many names, in time that is linear in the object's size.
+    pub(crate) fn lookup<'a>(&'a self) -> impl Fn(&str) -> Option<&'a Self> {
+        let index: Option<HashMap<_, _>> = match self {
+            Self::Object(entries) if entries.len() > MAX_SEARCHED => {
+                Some(entries.iter().map(|(name, value)| (name.as_str(), value)).collect())
+            }
+            _ => None,
+        };
+        move |name| index.as_ref().map_or_else(|| self.get(name), |index| index.get(name).copied())
     }
 
     /// The same value with texts of its own.
@@ -81,35 +98,44 @@ impl Json {
     }
 }
 
-struct Parser<'a> {
-    text: Str,
-    input: &'a Bytes,
-    at: usize,
+/// A position in a document. Its methods return `None` for invalid JSON.
+pub(crate) struct Parser<'a> {
+    text: &'a Str,
+    pub(super) input: &'a [u8],
+    pub(super) at: usize,
 }
 
-impl Parser<'_> {
-    fn peek(&self) -> Option<u8> {
+impl<'a> Parser<'a> {
+    pub(super) fn new(text: &'a Str) -> Self {
+        Self { text, input: text.as_bytes(), at: 0 }
+    }
+
+    #[inline]
+    pub(crate) fn peek(&self) -> Option<u8> {
         self.input.get(self.at).copied()
     }
 
-    fn white_space(&mut self) {
+    #[inline]
+    pub(super) fn white_space(&mut self) {
         while self.peek().is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
     }
 
-    fn take(&mut self, byte: u8) -> Option<()> {
+    #[inline]
+    pub(super) fn take(&mut self, byte: u8) -> Option<()> {
         (self.peek() == Some(byte)).then(|| self.at += 1)
     }
 
-    fn word(&mut self, word: &str, value: Json) -> Option<Json> {
+    #[inline]
+    pub(super) fn word<T>(&mut self, word: &str, value: T) -> Option<T> {
         let end = self.at + word.len();
         let found = self.input.get(self.at..end)? == word.as_bytes();
         found.then(|| self.at = end)?;
         Some(value)
     }
 
-    fn value(&mut self, depth: usize) -> Option<Json> {
+    pub(crate) fn value(&mut self, depth: usize) -> Option<Json> {
         if depth > MAX_DEPTH {
             return None;
         }
@@ -125,43 +151,51 @@ impl Parser<'_> {
     }
 
     fn object(&mut self, depth: usize) -> Option<Json> {
-        self.take(b'{')?;
         let mut entries = Vec::new();
-        self.white_space();
-        if self.take(b'}').is_some() {
-            return Some(Json::Object(entries));
-        }
-        loop {
-            self.white_space();
-            let name = self.text()?;
-            self.white_space();
-            self.take(b':')?;
-            self.white_space();
-            entries.push((name, self.value(depth + 1)?));
-            self.white_space();
-            if self.take(b',').is_none() {
-                self.take(b'}')?;
-                return Some(Json::Object(entries));
-            }
-        }
+        self.each(*b"{}", |parser| {
+            let name = parser.text()?;
+            parser.colon()?;
+            entries.push((name, parser.value(depth + 1)?));
+            Some(())
+        })?;
+        Some(Json::Object(entries))
     }
 
     fn array(&mut self, depth: usize) -> Option<Json> {
-        self.take(b'[')?;
         let mut items = Vec::new();
+        self.each(*b"[]", |parser| parser.value(depth + 1).map(|item| items.push(item)))?;
+        Some(Json::Array(items))
+    }
+
+    /// Calls `member` at the first byte of each member between two brackets.
+    #[inline]
+    pub(super) fn each(
+        &mut self,
+        [open, close]: [u8; 2],
+        mut member: impl FnMut(&mut Self) -> Option<()>,
+    ) -> Option<()> {
+        self.take(open)?;
         self.white_space();
-        if self.take(b']').is_some() {
-            return Some(Json::Array(items));
+        if self.take(close).is_some() {
+            return Some(());
         }
         loop {
-            self.white_space();
-            items.push(self.value(depth + 1)?);
+            member(self)?;
             self.white_space();
             if self.take(b',').is_none() {
-                self.take(b']')?;
-                return Some(Json::Array(items));
+                return self.take(close);
             }
+            self.white_space();
         }
+    }
+
+    /// Moves from the end of a name to its value.
+    #[inline]
+    pub(super) fn colon(&mut self) -> Option<()> {
+        self.white_space();
+        self.take(b':')?;
+        self.white_space();
+        Some(())
     }
 
     fn number(&mut self) -> Option<Json> {
@@ -189,39 +223,38 @@ impl Parser<'_> {
         (self.at > start).then_some(())
     }
 
-    fn text(&mut self) -> Option<Str> {
+    #[inline]
+    pub(super) fn text(&mut self) -> Option<Str> {
         self.take(b'"')?;
-        let start = self.at;
-        loop {
-            match self.peek()? {
-                b'"' => {
-                    let text = self.text.slice(start, self.at)?;
-                    self.at += 1;
-                    return Some(text);
-                }
-                b'\\' => return self.escaped(start),
-                byte if byte < 0x20 => return None,
-                _ => self.at += 1,
-            }
+        let (start, plain) = (self.at, self.unescaped()?);
+        match self.take(b'"') {
+            Some(()) => self.text.slice(start, start + plain.len()),
+            None => self.escaped(plain),
         }
     }
 
-    /// A text with escapes, which has to be copied. `start` is its first byte.
-    fn escaped(&mut self, start: usize) -> Option<Str> {
-        let mut text = self.input.get(start..self.at)?.to_vec();
-        loop {
-            let byte = self.peek()?;
-            self.at += 1;
-            match byte {
-                b'"' => return Str::from_utf8(Bytes::from(text)).ok(),
-                b'\\' => {
-                    let c = self.escape()?;
-                    text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
-                }
-                byte if byte < 0x20 => return None,
-                byte => text.push(byte),
+    /// Takes the bytes before the next quote, backslash or control character.
+    #[inline]
+    pub(super) fn unescaped(&mut self) -> Option<&'a [u8]> {
+        let rest = self.input.get(self.at..)?;
+        let plain = rest.get(..unescaped_len(rest))?;
+        self.at += plain.len();
+        Some(plain)
+    }
+
+    /// The rest of a string with escapes, which has to be copied.
+    fn escaped(&mut self, start: &[u8]) -> Option<Str> {
+        let mut text = Vec::with_capacity(start.len() + 64);
+        text.extend_from_slice(start);
+        while self.take(b'\\').is_some() {
+            match self.escape()? {
+                ascii if ascii.is_ascii() => text.push(ascii as u8),
+                other => text.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes()),
             }
+            text.extend_from_slice(self.unescaped()?);
         }
+        self.take(b'"')?;
+        Str::from_utf8(Bytes::from(text)).ok()
     }
 
     fn escape(&mut self) -> Option<char> {

@@ -3,11 +3,11 @@
 use levada_connector_api::Schema;
 use levada_env::Instant;
 use parking_lot::Mutex;
-use std::{collections::HashMap, hash::Hash, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Things by a key and a topic. When there are too many, all are made anew: that costs a question to the registry each.
 pub(super) struct Cache<K, V> {
-    entries: Mutex<HashMap<K, Vec<Entry<V>>>>,
+    entries: Mutex<BTreeMap<K, Vec<Entry<V>>>>,
     size: usize,
 }
 
@@ -25,7 +25,7 @@ impl<V> Entry<V> {
     }
 }
 
-impl<K: Hash + Eq, V> Cache<K, V> {
+impl<K: Ord, V> Cache<K, V> {
     pub(super) fn new(size: usize) -> Self {
         Self { entries: Mutex::default(), size: size.max(1) }
     }

@@ -2,7 +2,7 @@
 
 use super::registry::Known;
 use crate::ConvertError;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use levada_connector_api::RawHeader;
 
 /// First byte of an id.
@@ -13,7 +13,7 @@ const KEY_HEADER: &str = "__key_schema_id";
 const VALUE_HEADER: &str = "__value_schema_id";
 
 /// What names a schema.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Id {
     /// By its id in the registry.
     Number(i32),
@@ -51,13 +51,17 @@ pub(super) fn header(is_key: bool, known: &Known, behind_id: &[u8]) -> Result<Ra
 }
 
 /// The schema of a record and the value's own bytes.
-pub(super) fn split(is_key: bool, headers: &[RawHeader], bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
+pub(super) fn split(is_key: bool, headers: &[RawHeader], mut bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
     let name = if is_key { KEY_HEADER } else { VALUE_HEADER };
     let header = headers.iter().rev().find(|header| header.key.as_str() == name).and_then(|it| it.value.clone());
     if let Some((id, rest)) = header.and_then(read) {
         // Indexes of a Protobuf message stand behind the guid.
         let body = if rest.is_empty() { bytes } else { [&rest[..], &bytes[..]].concat().into() };
         return Ok((id, body));
+    }
+    if let Some(&[NUMBER, id @ ..]) = bytes.first_chunk::<5>() {
+        bytes.advance(5);
+        return Ok((Id::Number(i32::from_be_bytes(id)), bytes));
     }
     read(bytes.clone()).ok_or_else(|| {
         let looks = looks_like(&bytes);

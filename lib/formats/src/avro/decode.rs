@@ -20,6 +20,7 @@ pub(super) struct Cursor {
     values: usize,
 }
 
+#[cold]
 fn cut() -> FormatError {
     FormatError::file("the Avro data is damaged: a value is cut off")
 }
@@ -60,6 +61,7 @@ impl Cursor {
     }
 
     /// The next byte.
+    #[inline]
     fn byte(&mut self) -> Result<u8> {
         let byte = self.bytes.get(self.at).copied().ok_or_else(cut)?;
         self.at += 1;
@@ -67,6 +69,7 @@ impl Cursor {
     }
 
     /// An `int` or `long`.
+    #[inline]
     pub(super) fn long(&mut self) -> Result<i64> {
         let mut number = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -95,6 +98,7 @@ impl Cursor {
     }
 
     /// An index below `count`, into the branches of a union or the symbols of an enum.
+    #[inline]
     pub(super) fn index(&mut self, count: usize, of: &str) -> Result<usize> {
         let index = usize::try_from(self.long()?).ok().filter(|index| *index < count);
         index.ok_or_else(|| {
@@ -103,6 +107,7 @@ impl Cursor {
     }
 
     /// The next `length` bytes, shared.
+    #[inline]
     pub(super) fn take(&mut self, length: usize) -> Result<Bytes> {
         let end = self.at.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or_else(cut)?;
         let bytes = self.bytes.slice(self.at..end);
@@ -112,16 +117,20 @@ impl Cursor {
 
     /// The next bytes as an array.
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        self.take(N)?.as_ref().try_into().map_err(|_| cut())
+        let array = *self.bytes.get(self.at..).and_then(<[u8]>::first_chunk).ok_or_else(cut)?;
+        self.at += N;
+        Ok(array)
     }
 
     /// Length and bytes.
+    #[inline]
     pub(super) fn bytes(&mut self) -> Result<Bytes> {
         let length = usize::try_from(self.long()?).map_err(|_| cut())?;
         self.take(length)
     }
 
     /// Length and text.
+    #[inline]
     pub(super) fn text(&mut self) -> Result<Str> {
         Str::from_utf8(self.bytes()?).map_err(|_| FormatError::file("the Avro data is damaged: a text is no UTF-8"))
     }

@@ -1,6 +1,7 @@
 //! The parts of Avro's binary form.
 
 /// An `int` or `long`: zigzag, seven bits a byte, the least first.
+#[inline]
 pub(super) fn long(number: i64, out: &mut Vec<u8>) {
     let mut rest = ((number << 1) ^ (number >> 63)) as u64;
     while rest >= 0x80 {
@@ -11,6 +12,7 @@ pub(super) fn long(number: i64, out: &mut Vec<u8>) {
 }
 
 /// Length and bytes.
+#[inline]
 pub(super) fn bytes(bytes: &[u8], out: &mut Vec<u8>) {
     long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);

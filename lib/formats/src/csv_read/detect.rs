@@ -26,13 +26,15 @@ pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec
     }
     for (number, line) in (1..).zip(lines) {
         match parser.line(line.strip_suffix('\r').unwrap_or(line).as_bytes(), b"\n", number, dialect) {
-            Ok(Some(row)) => {
-                if row.iter().any(|field| !field.text.trim().is_empty()) {
-                    rows.push((first, row));
+            Ok(true) => {
+                let row = parser.row(first);
+                if !row.is_blank() {
+                    let owned = row.cells().map(|cell| CsvField { text: cell.text.to_owned() });
+                    rows.push((first, owned.collect()));
                 }
                 first = number + 1;
             }
-            Ok(None) => {}
+            Ok(false) => {}
             // The reader will say it with its line.
             Err(_) => break,
         }

@@ -9,10 +9,12 @@ mod parser;
 #[cfg(test)]
 mod properties;
 mod records;
+mod row;
 mod title;
 
-pub use parser::{CsvField, Dialect};
+pub use parser::Dialect;
 pub(crate) use records::CsvRecords;
+pub use row::{Cell, Row};
 
 use crate::{
     FormatError, ReadLimits, Result,
@@ -75,17 +77,8 @@ pub struct CsvReader {
     line: Vec<u8>,
     /// What was cut off the end of `line`.
     ending: &'static [u8],
-    /// The first row of a file without header, read to count its columns.
-    first: Option<Row>,
-}
-
-/// A row: as many fields as there are columns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
-    /// Its first line.
-    pub line: u64,
-    /// Its fields.
-    pub fields: Vec<CsvField>,
+    /// The line of the first row of a file without header, which the parser still holds after its columns were counted.
+    first: Option<u64>,
 }
 
 impl CsvReader {
@@ -147,16 +140,13 @@ impl CsvReader {
         self.lines
     }
 
-    /// The next row that is not blank; `None` at the end.
-    pub fn next_row(&mut self) -> Result<Option<Row>> {
-        let row = match self.first.take() {
-            Some(row) => row,
-            None => match self.any_row()? {
-                Some(row) => row,
-                None => return Ok(None),
-            },
+    /// The next row that is not blank, with as many fields as there are columns; `None` at the end.
+    pub fn next_row(&mut self) -> Result<Option<Row<'_>>> {
+        let line = match self.first.take() {
+            None => self.any_row()?,
+            first => first,
         };
-        self.fit(row).map(Some)
+        line.map(|line| self.fit(self.parser.row(line))).transpose()
     }
 
     fn read_columns(&mut self, options: &CsvReadOptions) -> Result<()> {
@@ -164,13 +154,14 @@ impl CsvReader {
             self.columns.clone_from(columns);
             return Ok(());
         }
-        let Some(row) = self.any_row()? else { return Ok(()) };
+        let Some(line) = self.any_row()? else { return Ok(()) };
+        let row = self.parser.row(line);
         if !options.header {
-            self.columns = (1..=row.fields.len()).map(|number| format!("column{number:02}")).collect();
-            self.first = Some(row);
+            self.columns = (1..=row.cells().len()).map(|number| format!("column{number:02}")).collect();
+            self.first = Some(line);
             return Ok(());
         }
-        let mut names: Vec<String> = row.fields.iter().map(|field| field.text.trim().to_owned()).collect();
+        let mut names: Vec<String> = row.cells().map(|field| field.text.trim().to_owned()).collect();
         // A separator at the end of each line makes no column.
         while names.last().is_some_and(String::is_empty) {
             names.pop();
@@ -199,10 +190,12 @@ impl CsvReader {
     }
 
     /// Gives a row as many fields as there are columns, if what it has more is empty.
-    fn fit(&self, mut row: Row) -> Result<Row> {
-        let (found, expected) = (row.fields.len(), self.columns.len());
-        let extra = row.fields.get(expected..).unwrap_or_default();
-        if found < expected || extra.iter().any(|field| !field.text.trim().is_empty()) {
+    fn fit<'a>(&self, row: Row<'a>) -> Result<Row<'a>> {
+        let (found, expected) = (row.spans.len(), self.columns.len());
+        if found == expected {
+            return Ok(row);
+        }
+        if found < expected || row.cells().skip(expected).any(|field| !field.text.trim().is_empty()) {
             let separator = char::from(self.dialect.separator);
             return Err(FormatError::record(format!(
                 "line {} has {found} fields, but there are {expected} columns; put quotes around fields that hold a \
@@ -210,25 +203,25 @@ impl CsvReader {
                 row.line
             )));
         }
-        row.fields.truncate(expected);
-        Ok(row)
+        Ok(Row { spans: &row.spans[..expected], ..row })
     }
 
-    fn any_row(&mut self) -> Result<Option<Row>> {
+    /// Parses the next row that is not blank, and returns its first line.
+    fn any_row(&mut self) -> Result<Option<u64>> {
         loop {
             let first = self.lines + 1;
-            let fields = loop {
+            loop {
                 if !self.next_line()? {
                     self.parser.end(self.dialect)?;
                     return Ok(None);
                 }
                 let ending: &[u8] = if self.normalize_line_ends { b"\n" } else { self.ending };
-                if let Some(fields) = self.parser.line(&self.line, ending, self.lines, self.dialect)? {
-                    break fields;
+                if self.parser.line(&self.line, ending, self.lines, self.dialect)? {
+                    break;
                 }
-            };
-            if fields.iter().any(|field| !field.text.trim().is_empty()) {
-                return Ok(Some(Row { line: first, fields }));
+            }
+            if !self.parser.row(first).is_blank() {
+                return Ok(Some(first));
             }
         }
     }
@@ -309,7 +302,7 @@ mod tests {
         let mut reader = CsvReader::new(Box::new(Cursor::new(bytes.to_vec())), options)?;
         let mut rows = Vec::new();
         while let Some(row) = reader.next_row()? {
-            rows.push(row.fields.into_iter().map(|field| field.text).collect());
+            rows.push(row.cells().map(|field| field.text.to_owned()).collect());
         }
         Ok((reader.columns().to_vec(), rows))
     }

@@ -3,6 +3,7 @@
 //! The `csv` crate keeps neither which fields had quotes, which tells an empty text from none, nor the line that a row began
 //! in, and so can't say what this must; it is the oracle in the tests.
 
+use super::row::{Row, Span};
 use crate::{FormatError, MAX_COLUMNS, ReadLimits, Result};
 use memchr::{memchr, memchr2};
 
@@ -27,13 +28,11 @@ impl Default for Dialect {
     }
 }
 
-/// A field of a row.
+/// A field that outlives its row, for detecting the layout of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CsvField {
+pub(super) struct CsvField {
     /// Its text.
     pub text: String,
-    /// Whether it had quotes.
-    pub quoted: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,8 +48,12 @@ enum Place {
 /// Puts lines together to a row.
 #[derive(Debug, Default)]
 pub(super) struct RowParser {
-    fields: Vec<CsvField>,
-    field: Vec<u8>,
+    /// The fields so far of the row in progress, without quotes and escapes.
+    bytes: Vec<u8>,
+    /// Of the row in progress, or else of the last complete row.
+    spans: Vec<Span>,
+    /// The fields of the last complete row.
+    text: String,
     quoted: bool,
     place: Place,
     size: usize,
@@ -64,15 +67,12 @@ impl RowParser {
         Self { limits, ..Self::default() }
     }
 
-    /// Takes the next line; `line_end` is what it adds to a quoted field, and `number` is for errors. Returns the row once it
-    /// is complete.
-    pub(super) fn line(
-        &mut self,
-        line: &[u8],
-        line_end: &[u8],
-        number: u64,
-        dialect: Dialect,
-    ) -> Result<Option<Vec<CsvField>>> {
+    /// Takes the next line; `line_end` is what it adds to a quoted field, and `number` is for errors. Returns whether
+    /// [`Self::row`] is complete.
+    pub(super) fn line(&mut self, line: &[u8], line_end: &[u8], number: u64, dialect: Dialect) -> Result<bool> {
+        if self.place != Place::Quoted {
+            self.spans.clear();
+        }
         let mut rest = line;
         self.size += line.len();
         if self.size > self.limits.record_bytes() {
@@ -89,7 +89,7 @@ impl RowParser {
                 Place::Plain => {
                     let end = memchr(dialect.separator, rest).unwrap_or(rest.len());
                     let (text, behind) = rest.split_at(end);
-                    self.field.extend_from_slice(text);
+                    self.bytes.extend_from_slice(text);
                     behind
                 }
                 Place::Quoted => self.quoted(rest, dialect),
@@ -106,29 +106,35 @@ impl RowParser {
                 if !rest.is_empty() {
                     continue;
                 }
-                self.field.extend_from_slice(line_end);
+                self.bytes.extend_from_slice(line_end);
                 self.size += line_end.len();
-                return Ok(None);
+                return Ok(false);
             }
             match rest.split_first() {
                 Some((byte, behind)) if *byte == dialect.separator && self.place != Place::Start => {
                     self.end_field(dialect);
                     rest = behind;
-                    if self.fields.len() >= MAX_COLUMNS {
+                    if self.spans.len() >= MAX_COLUMNS {
                         return Err(FormatError::record(format!("line {number} has more than {MAX_COLUMNS} fields")));
                     }
                     if rest.is_empty() {
                         self.end_field(dialect);
-                        return Ok(Some(self.end_row()));
+                        return self.end_row(number);
                     }
                 }
                 Some(_) => {}
                 None => {
                     self.end_field(dialect);
-                    return Ok(Some(self.end_row()));
+                    return self.end_row(number);
                 }
             }
         }
+    }
+
+    /// The last complete row, which began in `line`.
+    #[inline]
+    pub(super) fn row(&self, line: u64) -> Row<'_> {
+        Row { line, text: &self.text, spans: &self.spans }
     }
 
     /// An error if the last row goes on behind the end of the file.
@@ -157,11 +163,11 @@ impl RowParser {
         let escape = dialect.escape.unwrap_or(quote);
         loop {
             let Some(at) = memchr2(quote, escape, rest) else {
-                self.field.extend_from_slice(rest);
+                self.bytes.extend_from_slice(rest);
                 return &[];
             };
             let (text, behind) = rest.split_at(at);
-            self.field.extend_from_slice(text);
+            self.bytes.extend_from_slice(text);
             let (byte, next) = (behind.first().copied(), behind.get(1).copied());
             let after = behind.get(1..).unwrap_or_default();
             if byte == Some(quote) {
@@ -169,38 +175,40 @@ impl RowParser {
                     self.place = Place::Behind;
                     return after;
                 }
-                self.field.push(quote);
+                self.bytes.push(quote);
                 rest = after.get(1..).unwrap_or_default();
                 continue;
             }
             // An escape. Right before the quote that ends the field it is text: `"C:\"`.
             let ends = next == Some(quote) && behind.get(2).is_none_or(|byte| *byte == dialect.separator);
             if (next == Some(quote) && !ends) || next == Some(escape) {
-                self.field.extend(next);
+                self.bytes.extend(next);
                 rest = after.get(1..).unwrap_or_default();
             } else {
-                self.field.push(escape);
+                self.bytes.push(escape);
                 rest = after;
             }
         }
     }
 
+    #[inline]
     fn end_field(&mut self, dialect: Dialect) {
-        let mut bytes = std::mem::take(&mut self.field);
+        let start = self.spans.last().map_or(0, |span| span.end);
         if dialect.strict_quotes && !self.quoted {
-            bytes.clear();
+            self.bytes.truncate(start);
         }
-        // What comes in is UTF-8 and is cut at ASCII bytes only.
-        let text =
-            String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-        self.fields.push(CsvField { text, quoted: std::mem::take(&mut self.quoted) });
+        self.spans.push(Span { start, end: self.bytes.len(), quoted: std::mem::take(&mut self.quoted) });
         self.place = Place::Start;
     }
 
-    fn end_row(&mut self) -> Vec<CsvField> {
+    /// Swaps the two buffers. Lines are UTF-8 and are cut at ASCII bytes only.
+    fn end_row(&mut self, number: u64) -> Result<bool> {
         self.size = 0;
-        let next = Vec::with_capacity(self.fields.len());
-        std::mem::replace(&mut self.fields, next)
+        self.text.clear();
+        let row = std::mem::replace(&mut self.bytes, std::mem::take(&mut self.text).into_bytes());
+        self.text = String::from_utf8(row)
+            .map_err(|_| FormatError::record(format!("line {number} has a separator or quote that is not ASCII")))?;
+        Ok(true)
     }
 
     fn unclosed(&self, dialect: Dialect) -> FormatError {
@@ -227,8 +235,8 @@ mod tests {
     fn rows(text: &str, dialect: Dialect) -> Result<Vec<Vec<String>>> {
         let (mut parser, mut rows) = (RowParser::default(), Vec::new());
         for (number, line) in text.lines().enumerate() {
-            if let Some(row) = parser.line(line.as_bytes(), b"\n", number as u64 + 1, dialect)? {
-                rows.push(row.into_iter().map(|field| field.text).collect());
+            if parser.line(line.as_bytes(), b"\n", number as u64 + 1, dialect)? {
+                rows.push(parser.row(0).cells().map(|field| field.text.to_owned()).collect());
             }
         }
         parser.end(dialect).map(|()| rows)

@@ -5,10 +5,10 @@ use proptest::{prelude::*, test_runner::RngSeed};
 
 fn rows(bytes: Vec<u8>, options: &CsvReadOptions) -> Result<Vec<Vec<String>>> {
     let mut reader = CsvReader::new(Box::new(Cursor::new(bytes)), options)?;
-    let mut rows = Vec::new();
+    let (mut rows, columns) = (Vec::new(), reader.columns().len());
     while let Some(row) = reader.next_row()? {
-        assert_eq!(row.fields.len(), reader.columns().len());
-        rows.push(row.fields.into_iter().map(|field| field.text).collect());
+        assert_eq!(row.cells().len(), columns);
+        rows.push(row.cells().map(|field| field.text.to_owned()).collect());
     }
     Ok(rows)
 }

@@ -1,6 +1,6 @@
 //! The rows of a CSV file with a header, as structs of texts.
 
-use super::{CsvField, CsvReadOptions, CsvReader};
+use super::{Cell, CsvReadOptions, CsvReader};
 use crate::{Datum, ReadLimits, Result, read::RecordReader};
 use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
@@ -34,10 +34,10 @@ impl CsvRecords {
 impl RecordReader for CsvRecords {
     fn next(&mut self) -> Result<Option<Datum>> {
         let Some(row) = self.rows.next_row()? else { return Ok(None) };
-        let value = |field: CsvField| {
+        let value = |field: Cell| {
             if field.text.is_empty() && !field.quoted { Value::Null } else { Value::string(field.text) }
         };
-        let values = row.fields.into_iter().map(value).collect();
+        let values = row.cells().map(value).collect();
         Ok(Some((Some(Arc::clone(&self.schema)), Value::structure(Arc::clone(&self.schema), values))))
     }
 }

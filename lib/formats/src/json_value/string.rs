@@ -1,4 +1,4 @@
-//! JSON strings as Kafka's JsonConverter escapes them, scanned eight bytes at a time.
+//! JSON strings: finds the bytes that need an escape, and escapes them as Kafka's JsonConverter does.
 
 use std::io::Write as _;
 
@@ -8,53 +8,75 @@ pub fn write_jackson_string(value: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = value.as_bytes();
     loop {
-        // Word for word, and of a word with something special in it what comes before that.
-        let plain = if let Some(word) = rest.first_chunk::<WORD>() {
-            let special = special(u64::from_le_bytes(*word));
-            out.extend_from_slice(word);
-            if special == 0 {
-                rest = rest.get(WORD..).unwrap_or_default();
-                continue;
+        let plain;
+        (plain, rest) = rest.split_at(plain_len::<true>(rest));
+        out.extend_from_slice(plain);
+        rest = match rest {
+            [] => break,
+            [byte, behind @ ..] if byte.is_ascii() => {
+                escape(char::from(*byte), out);
+                behind
             }
-            let plain = special.trailing_zeros() as usize / 8;
-            out.truncate(out.len() - (WORD - plain));
-            plain
-        } else {
-            let mut word = [b' '; WORD];
-            for (place, byte) in word.iter_mut().zip(rest) {
-                *place = *byte;
+            // Beyond ASCII, only characters of four bytes are escaped.
+            _ => {
+                let (character, behind) = rest.split_at_checked(4).unwrap_or((rest, &[]));
+                std::str::from_utf8(character).unwrap_or_default().chars().for_each(|c| escape(c, out));
+                behind
             }
-            // Behind the end there is nothing special.
-            let plain = rest.len().min(special(u64::from_le_bytes(word)).trailing_zeros() as usize / 8);
-            out.extend_from_slice(rest.get(..plain).unwrap_or_default());
-            plain
         };
-        rest = rest.get(plain..).unwrap_or_default();
-        let Some(first) = rest.first() else { break };
-        // Only characters of four bytes are special beyond ASCII.
-        let length = if first.is_ascii() { 1 } else { 4 };
-        let (character, behind) = rest.split_at_checked(length).unwrap_or((rest, &[]));
-        std::str::from_utf8(character).unwrap_or_default().chars().for_each(|c| escape(c, out));
-        rest = behind;
     }
     out.push(b'"');
 }
 
-/// Bytes that are looked at together.
-const WORD: usize = 8;
-
-/// The highest bit of each byte that does not stand for itself: quotes, backslashes, control characters, first bytes of characters
-/// beyond the first plane. Bytes above such a one may be told wrongly.
-fn special(word: u64) -> u64 {
-    const ONES: u64 = u64::MAX / 255;
-    const HIGH: u64 = ONES << 7;
-    let (quote, backslash) = (word ^ (ONES * u64::from(b'"')), word ^ (ONES * u64::from(b'\\')));
-    let zero = |word: u64| word.wrapping_sub(ONES) & !word;
-    let control = word.wrapping_sub(ONES * 0x20) & !word;
-    let beyond = word & (word << 1) & (word << 2) & (word << 3);
-    (zero(quote) | zero(backslash) | control | beyond) & HIGH
+/// The number of bytes before the first quote, backslash or control character.
+#[inline]
+pub fn unescaped_len(bytes: &[u8]) -> usize {
+    plain_len::<false>(bytes)
 }
 
+/// Bytes that are tested as one integer.
+const WORD: usize = 8;
+/// Bytes of a long string that are tested together, in a loop that the compiler vectorizes.
+const BLOCK: usize = 32;
+
+/// As [`unescaped_len`]; with `ASTRAL`, a character beyond U+FFFF ends the run too.
+#[inline]
+#[expect(clippy::needless_bitwise_bool, reason = "branches would prevent vectorization")]
+fn plain_len<const ASTRAL: bool>(bytes: &[u8]) -> usize {
+    let is_special = |byte: u8| (byte < 0x20) | (byte == b'"') | (byte == b'\\') | (ASTRAL & (byte >= 0xf0));
+    let mut rest = bytes;
+    while let Some((word, behind)) = rest.split_first_chunk::<WORD>() {
+        let plain = plain_in_word::<ASTRAL>(*word);
+        if plain < WORD {
+            return bytes.len() - rest.len() + plain;
+        }
+        rest = behind;
+        if bytes.len() - rest.len() == 2 * WORD {
+            while let Some((block, behind)) = rest.split_first_chunk::<BLOCK>()
+                && block.iter().fold(0, |found, byte| found | u8::from(is_special(*byte))) == 0
+            {
+                rest = behind;
+            }
+        }
+    }
+    match bytes.last_chunk::<WORD>() {
+        Some(last) => bytes.len() - WORD + plain_in_word::<ASTRAL>(*last),
+        None => bytes.iter().position(|byte| is_special(*byte)).unwrap_or(bytes.len()),
+    }
+}
+
+/// The index of the first special byte, or [`WORD`]. A borrow can only mark bytes after that one wrongly.
+#[inline]
+fn plain_in_word<const ASTRAL: bool>(word: [u8; WORD]) -> usize {
+    const ONES: u64 = u64::MAX / 255;
+    let word = u64::from_le_bytes(word);
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
+    let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let astral = if ASTRAL { word & (word << 1) & (word << 2) & (word << 3) } else { 0 };
+    ((equal(b'"') | equal(b'\\') | below(word, 0x20) | astral) & (ONES << 7)).trailing_zeros() as usize / 8
+}
+
+#[inline]
 fn escape(c: char, out: &mut Vec<u8>) {
     match c {
         '"' => out.extend_from_slice(b"\\\""),
@@ -89,6 +111,20 @@ mod tests {
         }
         out.push(b'"');
         out
+    }
+
+    #[test]
+    fn finds_a_special_byte_anywhere_in_a_long_string() {
+        for length in 0..120 {
+            assert_eq!(unescaped_len(&vec![b'a'; length]), length);
+            for (place, special) in (0..length).flat_map(|place| ["\"", "\\", "\n", "😀"].map(|text| (place, text))) {
+                let value = format!("{}{special}{}", "a".repeat(place), "b".repeat(length - place - 1));
+                assert_eq!(unescaped_len(value.as_bytes()), if special.is_ascii() { place } else { value.len() });
+                let mut out = Vec::new();
+                write_jackson_string(&value, &mut out);
+                assert_eq!(out, slowly(&value), "{value:?}");
+            }
+        }
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Walks a value and appends its JSON to a buffer.
 
-use super::{Decimals, JsonStyle, Maps, Notation, validate, write_jackson_string};
+use super::{Decimals, JsonStyle, Maps, Notation, float, unescaped_len, validate, write_jackson_string};
 use crate::native_type::{is_json, is_nested_json};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{
     Schema, SchemaType, Struct, Value,
-    java_text::{self, Double, Float},
+    java_text::{self, Double},
     logical,
 };
 use std::{collections::HashMap, fmt::Display, io::Write as _};
@@ -180,12 +180,21 @@ fn members(
 impl Notation {
     #[inline]
     fn string(self, text: &str, out: &mut Vec<u8>) {
-        if self == Self::Jackson { write_jackson_string(text, out) } else { serialize(text, out) }
+        if self == Self::Jackson {
+            write_jackson_string(text, out);
+        } else if unescaped_len(text.as_bytes()) == text.len() {
+            out.reserve(text.len() + 2);
+            out.push(b'"');
+            out.extend_from_slice(text.as_bytes());
+            out.push(b'"');
+        } else {
+            serialize(text, out);
+        }
     }
 
     fn float(self, number: f32, out: &mut Vec<u8>) {
         match self {
-            Self::Jackson if number.is_finite() => display(Float(number), out),
+            Self::Jackson if number.is_finite() => float::write_float(number, out),
             Self::Shortest if number.is_finite() => serialize(&number, out),
             _ => self.double(number.into(), out),
         }
@@ -193,7 +202,7 @@ impl Notation {
 
     fn double(self, number: f64, out: &mut Vec<u8>) {
         match (self, number.is_finite()) {
-            (Self::Jackson, true) => display(Double(number), out),
+            (Self::Jackson, true) => float::write_double(number, out),
             (_, true) => serialize(&number, out),
             (Self::Widened, false) => display(format_args!("\"{number}\""), out),
             (_, false) => display(format_args!("\"{}\"", Double(number)), out),

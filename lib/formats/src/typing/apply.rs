@@ -1,6 +1,6 @@
 //! Plain values as those of a schema.
 
-use super::{Form, Node, Object};
+use super::{Form, Node, Object, infer::position_from};
 use crate::{FormatError, Result, embedded_json, json_value::type_name, limits::ValueCount};
 use jiff::{Timestamp, civil::Date};
 use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
@@ -89,14 +89,13 @@ pub(super) fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
 }
 
 fn structure(schema: &Arc<Schema>, entries: &[(Value, Value)]) -> Result<Value> {
-    let mut values = vec![Value::Null; schema.fields.len()];
+    let (mut values, mut next) = (vec![Value::Null; schema.fields.len()], 0);
     for (name, value) in entries {
         let name = name_of(name)?;
-        match schema.field(name) {
-            Some((place, field)) => {
-                if let Some(slot) = values.get_mut(place) {
-                    *slot = typed(&field.schema, value).map_err(|error| inside(name, error))?;
-                }
+        match position_from(&schema.fields, next, |field| field.name == name) {
+            Some(place) => {
+                values[place] = typed(&schema.fields[place].schema, value).map_err(|error| inside(name, error))?;
+                next = place + 1;
             }
             None if value.is_null() || is_empty(value) => {}
             None => return Err(FormatError::record(format!("field {name:?} is not in the schema"))),

@@ -103,16 +103,20 @@ fn grow_all(kind: &mut Kind, items: &[Value], depth: u32) -> Result<bool> {
     Ok(changed)
 }
 
+/// Searches from `start` and wraps around. Records mostly have their fields in the same order, so a search that starts after
+/// the previous field keeps a record's cost linear in its fields.
+pub(super) fn position_from<T>(items: &[T], start: usize, wanted: impl Fn(&T) -> bool) -> Option<usize> {
+    let (before, after) = items.split_at(start.min(items.len()));
+    after.iter().position(&wanted).map(|at| before.len() + at).or_else(|| before.iter().position(&wanted))
+}
+
 fn grow_fields(fields: &mut Vec<(String, Kind)>, entries: &[(Value, Value)], depth: u32) -> Result<bool> {
-    let mut changed = false;
-    for (index, (name, value)) in entries.iter().enumerate() {
+    let (mut changed, mut next) = (false, 0);
+    for (name, value) in entries {
         let Value::String(name) = name else {
             return Err(FormatError::record("a schema is inferred for plain JSON only"));
         };
-        // Records mostly have their fields in the same order.
-        let same = |(known, _): &(String, Kind)| known == name.as_str();
-        let place = if fields.get(index).is_some_and(same) { Some(index) } else { fields.iter().position(same) };
-        let place = match place {
+        let place = match position_from(fields, next, |(known, _)| known == name.as_str()) {
             Some(place) => place,
             None if fields.len() >= MAX_FIELDS => {
                 let text = format!(
@@ -125,6 +129,7 @@ fn grow_fields(fields: &mut Vec<(String, Kind)>, entries: &[(Value, Value)], dep
                 fields.len() - 1
             }
         };
+        next = place + 1;
         if let Some((_, kind)) = fields.get_mut(place) {
             changed |= kind.grow(value, depth + 1)?;
         }

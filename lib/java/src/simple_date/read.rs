@@ -41,9 +41,15 @@ pub(super) fn parse(tokens: &[Token], text: &str, mode: Mode, now_ms: i64) -> Op
     let mut rest = text;
     for (index, token) in tokens.iter().enumerate() {
         match token {
+            // Most literals are one byte, which needs no call to `memcmp`.
+            Token::Text(literal) if literal.len() == 1 => {
+                rest = rest.get(1..).filter(|_| rest.as_bytes().first() == literal.as_bytes().first())?;
+            }
             Token::Text(literal) => rest = rest.strip_prefix(literal.as_str())?,
             Token::Field(letter, count) => {
-                rest = rest.trim_start_matches([' ', '\t']);
+                while let [b' ' | b'\t', ..] = rest.as_bytes() {
+                    rest = &rest[1..];
+                }
                 if !is_number(*letter, *count) {
                     rest = fields.read_name(*letter, rest)?;
                     continue;
@@ -76,13 +82,15 @@ pub(super) fn parse(tokens: &[Token], text: &str, mode: Mode, now_ms: i64) -> Op
 fn is_number(letter: char, count: usize) -> bool {
     match letter {
         'M' | 'L' => count < 3,
-        letter => "yYwWDdFuHkKhmsS".contains(letter),
+        'y' | 'Y' | 'w' | 'W' | 'D' | 'd' | 'F' | 'u' | 'H' | 'k' | 'K' | 'h' | 'm' | 's' | 'S' => true,
+        _ => false,
     }
 }
 
 impl Fields {
     fn read_number(&mut self, letter: char, count: usize, digits: &str) -> Option<()> {
-        let value: i64 = digits.parse().ok().filter(|value| *value <= MOST)?;
+        let add = |value: i64, digit: u8| Some(value * 10 + i64::from(digit - b'0')).filter(|value| *value <= MOST);
+        let value = digits.bytes().try_fold(0, add).filter(|_| !digits.is_empty())?;
         let strict = self.mode == Mode::Strict;
         match letter {
             'y' | 'Y' => {

@@ -96,7 +96,7 @@ pub fn settings(
             directory_delimiter: layout.directory_delimiter.clone(),
             file_delimiter: layout.file_delimiter.clone(),
             pad_width: layout.pad_width.max(0) as usize,
-            partitioner: partitioner.unwrap_or(Partitioner::Topic),
+            partitioner: partitioner.unwrap_or(Partitioner::Topic(None)),
             schema_affix: layout.schema_affix,
         },
         rotation: Rotation {
@@ -152,7 +152,7 @@ impl Settings {
 fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) -> Option<Partitioner> {
     let class = simple(&layout.partitioner);
     let (format, duration) = match class {
-        "DefaultPartitioner" => return Some(Partitioner::Topic),
+        "DefaultPartitioner" => return Some(Partitioner::Topic(None)),
         "FieldPartitioner" => {
             if layout.fields.is_empty() {
                 errors.add("partition.field.name", "FieldPartitioner needs the names of one or more fields");

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     ConvertError, DecimalFormat, SchemaAndValue,
-    json::{read::schemaless, tree::Json, write::Style},
+    json::{direct, read::schemaless, tree::Json, write::Style},
     schema::{Format, ReadValue, WriteValue, fields::Typed, options::flag, registry::Known},
 };
 use bytes::Bytes;
@@ -108,6 +108,12 @@ struct Reader {
 impl ReadValue for Reader {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         validate(self.validator.as_ref(), &bytes)?;
+        if matches!(self.root.form, Form::Object(_))
+            && let Some(value) =
+                direct::document(bytes.clone(), |parser| Reading::new(self.use_defaults).direct(&self.root, parser, 0))
+        {
+            return Ok(SchemaAndValue { schema: Some(Arc::clone(&self.root.schema)), value });
+        }
         let json =
             Json::parse(&bytes)?.ok_or_else(|| ConvertError::new("the record has no JSON behind its schema id"))?;
         Ok(match self.root.form {

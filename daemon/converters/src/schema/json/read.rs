@@ -4,7 +4,7 @@ use crate::{
     ConvertError,
     json::{
         read::{counted, kind_of},
-        tree::Json,
+        tree::{Json, Parser},
         write::{text, type_name},
     },
 };
@@ -32,6 +32,21 @@ impl Reading {
         Self { use_defaults, count: ValueCount::default() }
     }
 
+    /// The fast path of [`Self::value`]; see [`crate::json::direct`]. The schema bounds the depth.
+    pub(super) fn direct(&self, node: &Node, parser: &mut Parser, depth: usize) -> Option<Value> {
+        match (&node.form, parser.peek()?) {
+            (Form::Scalar, _) => parser.typed(&node.schema, self.use_defaults, &self.count, depth),
+            (Form::Array(item), b'[') => parser.items(|parser| self.direct(item, parser, depth + 1)),
+            (Form::Object(Object { properties, .. }), b'{') => parser.structure(
+                &node.schema,
+                &self.count,
+                |parser, index| self.direct(properties.get_index(index)?.1, parser, depth + 1),
+                |index| properties.get_index(index).and_then(|(name, node)| self.property(node, name, None).ok()),
+            ),
+            _ => self.value(node, &parser.value(depth)?).ok(),
+        }
+    }
+
     pub(super) fn value(&self, node: &Node, json: &Json) -> Result<Value, ConvertError> {
         match (&node.form, json) {
             (Form::Scalar, _) | (_, Json::Null) => counted(json, &node.schema, self.use_defaults, &self.count),
@@ -55,12 +70,14 @@ impl Reading {
             }
             (Form::Entries(parts), Json::Array(entries)) => {
                 let [key, value] = &**parts;
-                let read = |entry| Ok((self.property(key, "key", entry)?, self.property(value, "value", entry)?));
+                let part = |node: &Node, name: &str, entry: &Json| self.property(node, name, entry.get(name));
+                let read = |entry| Ok((part(key, "key", entry)?, part(value, "value", entry)?));
                 entries.iter().map(read).collect::<Result<_, _>>().map(Value::Map)
             }
             (Form::Object(Object { properties, .. }), Json::Object(_)) => {
                 self.count.add_struct(properties.len())?;
-                let values = properties.iter().map(|(name, node)| self.property(node, name, json));
+                let get = json.lookup();
+                let values = properties.iter().map(|(name, node)| self.property(node, name, get(name)));
                 Ok(Value::structure(Arc::clone(&node.schema), values.collect::<Result<_, _>>()?))
             }
             (Form::Union(branches), _) => Ok(Value::structure(Arc::clone(&node.schema), self.union(branches, json)?)),
@@ -68,8 +85,8 @@ impl Reading {
         }
     }
 
-    fn property(&self, node: &Node, name: &str, object: &Json) -> Result<Value, ConvertError> {
-        let value = match (object.get(name), &node.default) {
+    fn property(&self, node: &Node, name: &str, json: Option<&Json>) -> Result<Value, ConvertError> {
+        let value = match (json, &node.default) {
             (Some(json), _) => self.value(node, json),
             (None, Some(default)) => Ok(self.count.clone_of(default)?),
             (None, None) if node.schema.optional => Ok(Value::Null),

@@ -5,7 +5,7 @@ use crate::{
     json::write::{Style, fits, text, type_name},
     schema::fields::{Typed, integer_of},
 };
-use levada_connector_api::{Schema, SchemaType, Value, logical};
+use levada_connector_api::{Schema, SchemaType, Struct, Value, logical};
 use levada_formats::{
     embedded_json,
     typing::{Form, Node, ONE_OF, Object},
@@ -61,6 +61,11 @@ impl Writing<'_> {
                 let both = [("key", typed.key(key)), ("value", typed.item(value))].into_iter().zip(&**parts);
                 this.members(*b"{}", both, |this, ((name, value), node)| this.property(name, Some(node), value))
             }),
+            (Form::Object(object), Value::Struct(row)) if self.is_aligned(object, row) => {
+                self.members(*b"{}", object.properties.iter().zip(typed_fields(row)), |this, ((name, node), typed)| {
+                    this.property(name, Some(node), typed).map_err(|error| error.within(name))
+                })
+            }
             (Form::Object(object), _) => self.object(object, &typed.fields().ok_or_else(|| misfit(node, typed))?),
             (Form::Union(branches), _) => self.union(branches, typed),
             _ => Err(misfit(node, typed)),
@@ -99,6 +104,16 @@ impl Writing<'_> {
             Some(node) => self.value(node, typed),
             None => self.style.value(typed.value, typed.schema, self.out),
         }
+    }
+
+    /// Whether a struct has a value for exactly the object's properties, in their order, so that no name needs a lookup.
+    fn is_aligned(&self, object: &Object, row: &Struct) -> bool {
+        let names = row.schema.fields.iter().map(|field| &field.name);
+        let is_written = |(node, typed): (&Node, Typed)| node.schema.optional || !self.effective(typed).value.is_null();
+        row.values.len() == object.properties.len()
+            && names.eq(object.properties.keys())
+            && object.properties.values().zip(typed_fields(row)).all(is_written)
+            && object.required.iter().all(|name| object.properties.contains_key(name))
     }
 
     fn object(&mut self, object: &Object, fields: &[(&str, Typed)]) -> Written {
@@ -158,6 +173,10 @@ impl Writing<'_> {
             _ => Err(misfit(node, typed)),
         }
     }
+}
+
+fn typed_fields(row: &Struct) -> impl Iterator<Item = Typed<'_>> {
+    row.schema.fields.iter().zip(&row.values).map(|(field, value)| Typed { value, schema: Some(&field.schema) })
 }
 
 fn takes(schema: &Schema, typed: Typed) -> bool {

@@ -1,6 +1,7 @@
 //! The converter's readers and writers.
 
 use super::{
+    direct::Direct,
     generate, indexes,
     mapping::Mapping,
     plan::{self, Node},
@@ -10,12 +11,12 @@ use crate::{
     ConvertError, SchemaAndValue,
     schema::{Format, ReadValue, WriteValue, cache::Cache, fields::Typed, registry::Known},
 };
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use levada_connector_api::{Config, Schema, Value};
 use levada_formats::limits::ValueCount;
 use levada_registry::{Content, ProtobufSchema, SchemaType};
 use prost_reflect::{DynamicMessage, MessageDescriptor, Value as Proto, prost::Message};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Messages of one file whose plans are kept.
 const KEPT_PLANS: usize = 100;
@@ -54,12 +55,25 @@ impl Format for ProtobufFormat {
         let message =
             file.message(&[index]).ok_or_else(|| ConvertError::new("the registered schema has no message"))?;
         let root = plan::of(&message, self.mapping, None)?;
-        Ok(Box::new(Writer { root, indexes: indexes::encode(index), schema: schema.cloned(), mapping: self.mapping }))
+        let direct = Direct::of(&root, self.mapping);
+        Ok(Box::new(Writer {
+            root,
+            direct,
+            indexes: indexes::encode(index),
+            schema: schema.cloned(),
+            mapping: self.mapping,
+        }))
     }
 
     fn reader(&self, known: &Known) -> Result<Box<dyn ReadValue>, ConvertError> {
         let plans = Cache::new(KEPT_PLANS);
-        Ok(Box::new(Reader { file: parse(known)?, version: known.version, mapping: self.mapping, plans }))
+        Ok(Box::new(Reader {
+            file: parse(known)?,
+            version: known.version,
+            mapping: self.mapping,
+            plans,
+            first: OnceLock::new(),
+        }))
     }
 }
 
@@ -69,6 +83,7 @@ fn parse(known: &Known) -> Result<ProtobufSchema, ConvertError> {
 
 struct Writer {
     root: Node,
+    direct: Option<Direct>,
     indexes: Vec<u8>,
     /// The schema of the values.
     schema: Option<Schema>,
@@ -81,6 +96,11 @@ impl WriteValue for Writer {
     }
 
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
+        let start = out.len();
+        if self.direct.as_ref().is_some_and(|direct| direct.write(value, out).is_some()) {
+            return Ok(());
+        }
+        out.truncate(start);
         let built = write::value(&self.root, Typed { value, schema: self.schema.as_ref() }, self.mapping)?;
         let message = built.as_message().ok_or_else(|| ConvertError::new("a Protobuf record must be a message"))?;
         message.encode(out).map_err(|cause| ConvertError::new(cause.to_string()))
@@ -92,17 +112,29 @@ struct Reader {
     version: Option<i32>,
     mapping: Mapping,
     /// By the indexes of the message. A message that no record uses gets no plan.
-    plans: Cache<Vec<usize>, (MessageDescriptor, Node)>,
+    plans: Cache<Vec<usize>, MessagePlan>,
+    /// The plan of the file's first message, which most records use.
+    first: OnceLock<Arc<MessagePlan>>,
+}
+
+struct MessagePlan {
+    descriptor: MessageDescriptor,
+    root: Node,
+    direct: Option<Direct>,
 }
 
 impl Reader {
-    fn plan(&self, indexes: Vec<usize>) -> Result<Arc<(MessageDescriptor, Node)>, ConvertError> {
+    fn plan(&self, indexes: Vec<usize>) -> Result<Arc<MessagePlan>, ConvertError> {
         if let Some(plan) = self.plans.get(&indexes, "") {
             return Ok(plan);
         }
         let missing = || ConvertError::new(format!("the record's schema has no message with the indexes {indexes:?}"));
-        let message = self.file.message(&indexes).ok_or_else(missing)?;
-        let plan = Arc::new((message.clone(), plan::of(&message, self.mapping, self.version)?));
+        let descriptor = self.file.message(&indexes).ok_or_else(missing)?;
+        let root = plan::of(&descriptor, self.mapping, self.version)?;
+        let plan = Arc::new(MessagePlan { direct: Direct::of(&root, self.mapping), descriptor, root });
+        if indexes == [0] {
+            self.first.get_or_init(|| Arc::clone(&plan));
+        }
         self.plans.put(indexes, "", Arc::clone(&plan), None, None);
         Ok(plan)
     }
@@ -110,15 +142,25 @@ impl Reader {
 
 impl ReadValue for Reader {
     fn read(&self, mut bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
+        if let Some(first) = self.first.get().filter(|_| bytes.first() == Some(&0)) {
+            bytes.advance(1);
+            return first.read(bytes);
+        }
         let indexes = indexes::take(&mut bytes)
             .ok_or_else(|| ConvertError::new("the record has no valid message indexes behind its schema id"))?;
-        let (descriptor, root) = &*self.plan(indexes)?;
-        let message = DynamicMessage::decode(descriptor.clone(), bytes).map_err(|cause| {
-            ConvertError::new(format!("the bytes do not fit the message {}: {cause}", descriptor.full_name()))
+        self.plan(indexes)?.read(bytes)
+    }
+}
+
+impl MessagePlan {
+    fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
+        let schema = Some(Arc::clone(&self.root.schema));
+        if let Some(value) = self.direct.as_ref().and_then(|direct| direct.read(&bytes)) {
+            return Ok(SchemaAndValue { schema, value });
+        }
+        let message = DynamicMessage::decode(self.descriptor.clone(), bytes).map_err(|cause| {
+            ConvertError::new(format!("the bytes do not fit the message {}: {cause}", self.descriptor.full_name()))
         })?;
-        Ok(SchemaAndValue {
-            schema: Some(Arc::clone(&root.schema)),
-            value: read::value(root, Proto::Message(message), &ValueCount::default())?,
-        })
+        Ok(SchemaAndValue { schema, value: read::value(&self.root, Proto::Message(message), &ValueCount::default())? })
     }
 }

@@ -3,9 +3,13 @@
 use crate::{ConvertError, schema::fields::Typed};
 use levada_connector_api::{Schema, SchemaType, Value, java_text, logical};
 use levada_java::{calendar, decimal};
-use prost_reflect::{DynamicMessage, Value as Proto};
+use prost_reflect::{DynamicMessage, Kind, Value as Proto};
+use std::{array, borrow::Cow};
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
+
+/// The fields of a logical type's message, from number 1. Those beyond [`Logical::kinds`] are padding.
+pub(super) type Parts = [Proto; 4];
 
 /// A logical type.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +41,16 @@ impl Logical {
         }
     }
 
+    /// The types of the message's fields, from number 1.
+    pub(super) fn kinds(self) -> &'static [Kind] {
+        match self {
+            Self::Decimal => &[Kind::Bytes, Kind::Uint32, Kind::Int32],
+            Self::Date => &[Kind::Int32, Kind::Int32, Kind::Int32],
+            Self::Time => &[Kind::Int32, Kind::Int32, Kind::Int32, Kind::Int32],
+            Self::Timestamp => &[Kind::Int64, Kind::Int32],
+        }
+    }
+
     /// Connect's schema, without parameters.
     pub(super) fn schema(self) -> Schema {
         let (kind, name) = match self {
@@ -49,35 +63,43 @@ impl Logical {
     }
 
     /// The values of the message's fields, from number 1; `None` if the value is not of the type of `target`.
-    pub(super) fn fields(self, typed: Typed, target: &Schema) -> Option<Vec<Proto>> {
+    pub(super) fn fields(self, typed: Typed, target: &Schema) -> Option<Parts> {
         // A number with another name, such as Debezium's microseconds, has another unit.
         if !typed.name().is_empty() && Some(typed.name()) != target.name.as_deref() {
             return None;
         }
-        let int32s = |parts: &[i64]| parts.iter().map(|part| i32::try_from(*part).ok().map(Proto::I32)).collect();
+        let int32s = |parts: [i64; 4]| {
+            parts
+                .iter()
+                .all(|part| i32::try_from(*part).is_ok())
+                .then(|| array::from_fn(|at| Proto::I32(parts[at] as i32)))
+        };
         match self {
             Self::Decimal => {
                 let Value::Bytes(unscaled) = typed.value else { return None };
                 let digits = java_text::integer(unscaled)?.trim_start_matches('-').len();
-                Some(vec![
+                Some([
                     Proto::Bytes(unscaled.clone()),
                     Proto::U32(digits as u32),
                     Proto::I32(typed.schema?.scale()?),
+                    Proto::I32(0),
                 ])
             }
             Self::Date => {
                 let (year, month, day) = java_text::civil(i32::try_from(typed.integer()?).ok()?.into());
-                int32s(&[year, month.into(), day.into()])
+                int32s([year, month.into(), day.into(), 0])
             }
             Self::Time => {
                 let millis = typed.integer()?;
-                int32s(&[millis / 3_600_000, millis / 60_000 % 60, millis / 1000 % 60, millis % 1000 * NANOS_PER_MILLI])
+                int32s([millis / 3_600_000, millis / 60_000 % 60, millis / 1000 % 60, millis % 1000 * NANOS_PER_MILLI])
             }
             Self::Timestamp => {
                 let millis = typed.integer()?;
-                Some(vec![
+                Some([
                     Proto::I64(millis.div_euclid(1000)),
                     Proto::I32((millis.rem_euclid(1000) * NANOS_PER_MILLI) as i32),
+                    Proto::I32(0),
+                    Proto::I32(0),
                 ])
             }
         }
@@ -85,7 +107,7 @@ impl Logical {
 
     /// The Connect value of a message. Fractions of a millisecond are cut off.
     pub(super) fn read(self, message: &DynamicMessage, schema: &Schema) -> Result<Value, ConvertError> {
-        self.value(message, schema).ok_or_else(|| {
+        self.value(|number| message.get_field_by_number(number), schema).ok_or_else(|| {
             ConvertError::new(match schema.scale() {
                 Some(scale) => format!(
                     "the Decimal does not fit the field's scale {scale}; set the parameter scale in the field's option confluent.field_meta"
@@ -95,12 +117,13 @@ impl Logical {
         })
     }
 
-    fn value(self, message: &DynamicMessage, schema: &Schema) -> Option<Value> {
-        let int32 = |number| message.get_field_by_number(number)?.as_i32();
+    /// The Connect value of the message whose fields `field` returns by their numbers.
+    pub(super) fn value<'a>(self, field: impl Fn(u32) -> Option<Cow<'a, Proto>>, schema: &Schema) -> Option<Value> {
+        let int32 = |number| field(number)?.as_i32();
         let part = |number| int32(number).map(i64::from);
         Some(match self {
             Self::Decimal => {
-                let unscaled = message.get_field_by_number(1)?.as_bytes()?.to_vec();
+                let unscaled = field(1)?.as_bytes()?.to_vec();
                 let unscaled = if unscaled.is_empty() { vec![0] } else { unscaled };
                 Value::Bytes(decimal::rescale(unscaled, int32(3)?, schema.scale()?)?.into())
             }
@@ -113,7 +136,7 @@ impl Logical {
                 Value::Int32(millis.try_into().ok()?)
             }
             Self::Timestamp => {
-                let seconds = i128::from(message.get_field_by_number(1)?.as_i64()?);
+                let seconds = i128::from(field(1)?.as_i64()?);
                 Value::Int64((seconds * 1000 + i128::from(part(2)? / NANOS_PER_MILLI)).try_into().ok()?)
             }
         })

@@ -1,8 +1,9 @@
 //! `io.confluent.connect.protobuf.ProtobufConverter`.
 //!
 //! [`generate`] makes the `.proto` text of a Connect schema. [`plan`] goes the other way, and [`read`] and [`mod@write`] follow
-//! its result. `prost-reflect` encodes and decodes the bytes.
+//! its result. `prost-reflect` encodes and decodes the bytes, except where the fast path in [`direct`] applies.
 
+mod direct;
 mod format;
 mod generate;
 mod indexes;

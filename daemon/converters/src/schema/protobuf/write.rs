@@ -10,7 +10,7 @@ use crate::{
     json::read::narrowed,
     schema::fields::{Typed, integer_of},
 };
-use levada_connector_api::{Value, logical};
+use levada_connector_api::{Schema, Value, logical};
 use levada_formats::embedded_json;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value as Proto};
 use std::{borrow::Cow, collections::HashMap};
@@ -21,7 +21,7 @@ pub(super) fn value(node: &Node, typed: Typed, mapping: Mapping) -> Built {
     let typed = typed.or_default(mapping.use_defaults);
     match (&node.form, typed.value) {
         (_, Value::Null) => Err(ConvertError::new("Protobuf has no null inside an array or a map")),
-        (Form::Scalar(kind), _) => scalar(kind, node, typed).ok_or_else(|| typed.misfit(&format!("{kind:?}"))),
+        (Form::Scalar(kind), _) => scalar(kind, &node.schema, typed).ok_or_else(|| typed.misfit(&format!("{kind:?}"))),
         (Form::Enum(symbols), value) => {
             let number = match value {
                 Value::String(name) => symbols.get_value_by_name(name).map(|symbol| symbol.number()),
@@ -32,7 +32,7 @@ pub(super) fn value(node: &Node, typed: Typed, mapping: Mapping) -> Built {
         (Form::Logical(descriptor, logical), _) => {
             let mut message = DynamicMessage::new(descriptor.clone());
             let fields = logical.fields(typed, &node.schema).ok_or_else(|| typed.misfit(descriptor.full_name()))?;
-            for (number, field) in (1..).zip(fields) {
+            for (number, field) in (1..).zip(fields).take(logical.kinds().len()) {
                 message.try_set_field_by_number(number, field).map_err(|_| typed.misfit(descriptor.full_name()))?;
             }
             Ok(Proto::Message(message))
@@ -126,8 +126,9 @@ fn set(message: &mut DynamicMessage, slot: &Slot, typed: Option<Typed>, mapping:
         .map_err(|_| typed.misfit(slot.field.full_name()))
 }
 
-fn scalar(kind: &Kind, node: &Node, typed: Typed) -> Option<Proto> {
-    let integer = || typed.integer().filter(|number| integer_of(&node.schema, *number).is_some());
+#[inline]
+pub(super) fn scalar(kind: &Kind, schema: &Schema, typed: Typed) -> Option<Proto> {
+    let integer = || typed.integer().filter(|number| integer_of(schema, *number).is_some());
     Some(match (kind, typed.value) {
         (Kind::Bool, Value::Boolean(truth)) => Proto::Bool(*truth),
         (Kind::String, Value::String(text)) => Proto::String(text.as_str().to_owned()),

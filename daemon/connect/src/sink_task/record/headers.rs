@@ -1,0 +1,63 @@
+//! Converts the headers of fetched records. Most equal those of the previous record, whose values are reused.
+
+use levada_connector_api::{Header, Headers, RawHeader};
+use levada_converters::{ConvertError, HeaderConverter, SchemaAndValue};
+
+/// The headers of the previous record that had any. It holds that record's buffer, so it lives for one fetch of one partition.
+#[derive(Default)]
+pub(super) struct HeaderReader {
+    raw: Vec<RawHeader>,
+    headers: Headers,
+}
+
+impl HeaderReader {
+    pub(super) fn read(
+        &mut self,
+        converter: &dyn HeaderConverter,
+        topic: &str,
+        raw: Vec<RawHeader>,
+    ) -> Result<Headers, ConvertError> {
+        if raw.is_empty() {
+            return Ok(Headers::new());
+        }
+        // From the end, where sources put the header that varies.
+        if raw.len() == self.raw.len() && raw.iter().rev().eq(self.raw.iter().rev()) {
+            return Ok(self.headers.clone());
+        }
+        let mut headers = Vec::with_capacity(raw.len());
+        for (index, header) in raw.iter().enumerate() {
+            headers.push(match self.headers.get(index).filter(|_| self.raw.get(index) == Some(header)) {
+                Some(known) => known.clone(),
+                None => {
+                    let SchemaAndValue { schema, value } =
+                        converter.to_connect_header(topic, &header.key, header.value.clone())?;
+                    Header { key: header.key.clone(), schema, value }
+                }
+            });
+        }
+        (self.raw, self.headers) = (raw, headers.into());
+        Ok(self.headers.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::{Config, Value};
+
+    #[test]
+    fn shares_equal_headers_and_converts_changed_ones() {
+        let converter = levada_converters::create_header("SimpleHeaderConverter", &Config::new()).unwrap();
+        let mut reader = HeaderReader::default();
+        let mut read = |pairs: &[(&'static str, &'static str)]| {
+            let raw = pairs.iter().map(|&(key, value)| RawHeader { key: key.into(), value: Some(value.into()) });
+            reader.read(&*converter, "t", raw.collect()).unwrap()
+        };
+        let first = read(&[("a", "x"), ("b", "1")]);
+        assert!(read(&[]).is_empty());
+        assert!(read(&[("a", "x"), ("b", "1")]).is_shared_with(&first));
+        let changed = read(&[("a", "x"), ("b", "2")]);
+        assert_eq!((&changed[0], &changed[1].value, &first[1].value), (&first[0], &Value::Int8(2), &Value::Int8(1)));
+        assert_eq!(read(&[("c", "x")]).iter().map(|header| header.key.as_str()).collect::<Vec<_>>(), ["c"]);
+    }
+}

@@ -1,0 +1,92 @@
+//! Floating-point numbers in Java's notation, from the digits of `serde_json`.
+//!
+//! For normal numbers both choose the shortest digits that are nearest to the value, and differ only in when they use an
+//! exponent. `java_text::Double` is the reference, and several times slower.
+
+use levada_connector_api::java_text::{Double, Float};
+use std::io::Write as _;
+
+/// Appends a finite number as `Double.toString` prints it.
+pub(super) fn write_double(number: f64, out: &mut Vec<u8>) {
+    if number.is_subnormal() {
+        let _ = write!(out, "{}", Double(number));
+    } else {
+        write_normal(&number, number == 0.0 || (1e-3..1e7).contains(&number.abs()), out);
+    }
+}
+
+/// Appends a finite number as `Float.toString` prints it.
+pub(super) fn write_float(number: f32, out: &mut Vec<u8>) {
+    if number.is_subnormal() {
+        let _ = write!(out, "{}", Float(number));
+    } else {
+        write_normal(&number, number == 0.0 || (1e-3..1e7).contains(&number.abs()), out);
+    }
+}
+
+fn write_normal(number: &impl serde::Serialize, is_plain: bool, out: &mut Vec<u8>) {
+    // Writing a number cannot fail: the longest has 24 bytes.
+    if is_plain {
+        let _ = serde_json::to_writer(out, number);
+        return;
+    }
+    let mut buffer = [0; 32];
+    let _ = serde_json::to_writer(buffer.as_mut_slice(), number);
+    let text = std::str::from_utf8(&buffer).unwrap_or_default().trim_end_matches('\0');
+    let unsigned = text.strip_prefix('-').inspect(|_| out.push(b'-')).unwrap_or(text);
+    let (mantissa, exponent) = unsigned.split_once('e').unwrap_or((unsigned, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits = whole.bytes().chain(fraction.bytes());
+    let zeros = digits.clone().take_while(|digit| *digit == b'0').count();
+    let mut digits = digits.skip(zeros);
+    out.extend(digits.next());
+    out.push(b'.');
+    out.extend(digits);
+    while out.pop_if(|digit| *digit == b'0').is_some() {}
+    out.extend_from_slice(if out.ends_with(b".") { b"0E" } else { b"E" });
+    let exponent = exponent.parse().unwrap_or(0) + whole.len() as i32 - 1 - zeros as i32;
+    out.extend_from_slice(itoa::Buffer::new().format(exponent).as_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(double: f64, float: f32) {
+        let mut out = Vec::new();
+        if double.is_finite() {
+            write_double(double, &mut out);
+            assert_eq!(String::from_utf8_lossy(&out), Double(double).to_string());
+        }
+        out.clear();
+        if float.is_finite() {
+            write_float(float, &mut out);
+            assert_eq!(String::from_utf8_lossy(&out), Float(float).to_string());
+        }
+    }
+
+    #[test]
+    fn agrees_with_the_reference_at_powers_of_two_and_ten() {
+        let tens = (-325..309).flat_map(|exponent| [1, 2, 9].map(|digit| format!("{digit}e{exponent}")));
+        let tens = tens.map(|text| text.parse::<f64>().unwrap());
+        for number in tens.chain((-1074..1024).map(|exponent| 2_f64.powf(exponent.into()))) {
+            let float = number as f32;
+            check(number, float);
+            check(-number, -float);
+            check(number.next_up(), float.next_up());
+            check(number.next_down(), float.next_down());
+        }
+    }
+
+    #[test]
+    fn agrees_with_the_reference_on_pseudorandom_numbers() {
+        let mut bits = 1_u64;
+        for _ in 0..20_000 {
+            bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            check(f64::from_bits(bits), f32::from_bits((bits >> 32) as u32));
+            // Few binary places make ties between two shortest forms likely.
+            check((bits >> 11) as f64 / 8.0, (bits >> 40) as f32 / 8.0);
+            check((bits >> 40) as f64 / 100.0, (bits >> 44) as f32 / 100.0);
+        }
+    }
+}
