@@ -53,7 +53,7 @@ fn a_row_is_written_without_allocating_and_read_into_one_struct() {
     for shape in [Shape::Row, Shape::Wide(100), Shape::Wide(1000)] {
         assert_eq!(WITH_SCHEMAS.map(|converter| converted(converter, shape)), [(0, 2); 4], "{shape:?}");
     }
-    assert_eq!(converted("JSON", Shape::Row), (0, 2));
+    assert_eq!(converted("JSON", Shape::Row), (0, 1));
 }
 
 /// Three structs, a Decimal, and in JSON two strings with escapes.

@@ -23,6 +23,7 @@ mod native_type;
 mod parquet;
 mod read;
 mod read_limits;
+pub mod slot;
 pub mod text;
 pub mod typing;
 

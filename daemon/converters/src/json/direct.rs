@@ -9,19 +9,25 @@ use super::{
 };
 use bytes::Bytes;
 use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
-use levada_formats::limits::ValueCount;
+use levada_formats::{
+    limits::ValueCount,
+    slot::{self, fill},
+};
 use std::{collections::HashSet, sync::Arc};
 
 /// Deeper values are left to the tree, which bounds the depth (invariant 9).
 const MAX_DEPTH: usize = 64;
+/// Members that an object without a schema has room for at first.
+const USUAL_MEMBERS: usize = 8;
 
 /// Runs `read` at the first value of a document.
 #[inline]
-pub(crate) fn document(bytes: Bytes, read: impl FnOnce(&mut Parser) -> Option<Value>) -> Option<Value> {
+pub(crate) fn document(bytes: Bytes, read: impl FnOnce(&mut Parser, &mut Value) -> Option<()>) -> Option<Value> {
     let text = Str::from_utf8(bytes).ok()?;
     let mut parser = Parser::new(&text);
     parser.white_space();
-    read(&mut parser)
+    let mut value = Value::Null;
+    read(&mut parser, &mut value).map(|()| value)
 }
 
 /// Whether [`Parser::typed`] can read values of a schema: it cannot if a struct has two fields of one name.
@@ -32,103 +38,134 @@ pub(super) fn supports(schema: &Schema) -> bool {
 }
 
 impl Parser<'_> {
-    /// As [`read::counted`].
+    /// As [`read::counted`], into a [`slot`].
     pub(crate) fn typed(
         &mut self,
         schema: &Arc<Schema>,
         use_defaults: bool,
         count: &ValueCount,
         depth: usize,
-    ) -> Option<Value> {
+        slot: &mut Value,
+    ) -> Option<()> {
         let by_tree = |json: &Json, schema: &Arc<Schema>| counted(json, schema, use_defaults, count).ok();
+        let is_decimal = || schema.name.as_deref() == Some(logical::DECIMAL);
         match (self.peek()?, schema.kind) {
             _ if depth > MAX_DEPTH => return None,
-            (b'n', _) if schema.optional && schema.default.is_none() => return self.word("null", Value::Null),
-            _ if schema.name.as_deref() == Some(logical::DECIMAL) => {}
-            (b'"', SchemaType::String) => return self.text().map(Value::String),
-            (_, SchemaType::Int64) if let Some(number) = self.integer() => return Some(Value::Int64(number)),
+            (b'n', _) if schema.optional && schema.default.is_none() => self.word("null", ())?,
+            _ if is_decimal() => fill(slot, by_tree(&self.value(depth)?, schema)?),
+            (b'"', SchemaType::String) => self.string(slot)?,
+            (_, SchemaType::Int64) if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
             (_, SchemaType::Int32) if let Some(number) = self.integer() => {
-                return number.try_into().ok().map(Value::Int32);
+                fill(slot, Value::Int32(number.try_into().ok()?))
             }
-            (b'{', SchemaType::Struct) => {
-                return self.structure(
-                    schema,
-                    count,
-                    |parser, index| parser.typed(&schema.fields[index].schema, use_defaults, count, depth + 1),
-                    |index| by_tree(&Json::Null, &schema.fields[index].schema),
-                );
-            }
+            (b'-' | b'0'..=b'9', SchemaType::Float64) => fill(slot, Value::Float64(self.double()?)),
+            (b't', SchemaType::Boolean) => fill(slot, Value::Boolean(self.word("true", true)?)),
+            (b'f', SchemaType::Boolean) => fill(slot, Value::Boolean(self.word("false", false)?)),
+            (b'{', SchemaType::Struct) => self.structure(
+                schema,
+                count,
+                slot,
+                |parser, index, slot| parser.typed(&schema.fields[index].schema, use_defaults, count, depth + 1, slot),
+                |index| by_tree(&Json::Null, &schema.fields[index].schema),
+            )?,
             (b'[', SchemaType::Array) => {
                 let item = schema.value_schema.as_ref()?;
-                return self.items(|parser| parser.typed(item, use_defaults, count, depth + 1));
+                self.items(slot, |parser, slot| parser.typed(item, use_defaults, count, depth + 1, slot))?;
             }
-            _ => {}
+            _ => fill(slot, by_tree(&self.value(depth)?, schema)?),
         }
-        by_tree(&self.value(depth)?, schema)
+        Some(())
     }
 
     /// An object as a struct. `present` reads the value of the field of an index, and `missing` supplies an omitted one.
-    #[inline]
+    #[inline(never)]
     pub(crate) fn structure(
         &mut self,
         schema: &Arc<Schema>,
         count: &ValueCount,
-        present: impl Fn(&mut Self, usize) -> Option<Value>,
+        slot: &mut Value,
+        present: impl Fn(&mut Self, usize, &mut Value) -> Option<()>,
         missing: impl Fn(usize) -> Option<Value>,
-    ) -> Option<Value> {
+    ) -> Option<()> {
         count.add_struct(schema.fields.len()).ok()?;
-        let mut values = Vec::with_capacity(schema.fields.len());
+        let mut values = slot::nulls(schema.fields.len());
+        let mut fields = schema.fields.iter().zip(&mut values).enumerate();
         self.each(*b"{}", |parser| {
             parser.take(b'"')?;
             let name = parser.unescaped()?;
             parser.take(b'"')?;
             parser.colon()?;
-            while schema.fields.get(values.len())?.name.as_bytes() != name {
-                values.push(missing(values.len())?);
+            loop {
+                let (index, (field, slot)) = fields.next()?;
+                if field.name.as_bytes() == name {
+                    return present(parser, index, slot);
+                }
+                fill(slot, missing(index)?);
             }
-            values.push(present(parser, values.len())?);
-            Some(())
         })?;
-        for index in values.len()..schema.fields.len() {
-            values.push(missing(index)?);
+        for (index, (_, slot)) in fields {
+            fill(slot, missing(index)?);
         }
-        Some(Value::structure(Arc::clone(schema), values))
+        fill(slot, Value::structure(Arc::clone(schema), values));
+        Some(())
     }
 
     /// An array whose items `item` reads.
-    pub(crate) fn items(&mut self, mut item: impl FnMut(&mut Self) -> Option<Value>) -> Option<Value> {
+    #[inline(never)]
+    pub(crate) fn items(
+        &mut self,
+        slot: &mut Value,
+        mut item: impl FnMut(&mut Self, &mut Value) -> Option<()>,
+    ) -> Option<()> {
         let mut items = Vec::new();
-        self.each(*b"[]", |parser| item(parser).map(|value| items.push(value)))?;
-        Some(Value::Array(items))
+        self.each(*b"[]", |parser| item(parser, items.push_mut(Value::Null)))?;
+        fill(slot, Value::Array(items));
+        Some(())
     }
 
-    /// As [`read::schemaless`].
-    pub(crate) fn schemaless(&mut self) -> Option<Value> {
-        self.untyped(&mut Vec::new(), 0)
-    }
-
-    /// `entries` collects the members of all open objects, so that each map is allocated once and at its exact size.
-    fn untyped(&mut self, entries: &mut Vec<(Value, Value)>, depth: usize) -> Option<Value> {
+    /// As [`read::schemaless`], into a [`slot`].
+    pub(crate) fn schemaless(&mut self, depth: usize, slot: &mut Value) -> Option<()> {
         match self.peek()? {
-            _ if depth > MAX_DEPTH => None,
-            b'"' => self.text().map(Value::String),
-            b'[' => self.items(|parser| parser.untyped(entries, depth + 1)),
-            b'{' => {
-                let start = entries.len();
-                entries.reserve(32_usize.saturating_sub(start));
-                self.each(*b"{}", |parser| {
-                    let name = Value::String(parser.text()?);
-                    parser.colon()?;
-                    let value = parser.untyped(entries, depth + 1)?;
-                    entries.push((name, value));
-                    Some(())
-                })?;
-                let mut map = Vec::with_capacity(entries.len() - start);
-                map.extend(entries.drain(start..));
-                Some(Value::Map(map))
-            }
-            _ => self.integer().map(Value::Int64).or_else(|| read::schemaless(&self.value(depth)?).ok()),
+            _ if depth > MAX_DEPTH => return None,
+            b'"' => self.string(slot)?,
+            b'[' => self.items(slot, |parser, slot| parser.schemaless(depth + 1, slot))?,
+            b'{' => self.map(depth, slot)?,
+            b'n' => self.word("null", ())?,
+            b't' => fill(slot, Value::Boolean(self.word("true", true)?)),
+            b'f' => fill(slot, Value::Boolean(self.word("false", false)?)),
+            _ if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
+            _ => fill(slot, read::schemaless_number(self.number()?).ok()?),
         }
+        Some(())
+    }
+
+    #[inline(never)]
+    fn map(&mut self, depth: usize, slot: &mut Value) -> Option<()> {
+        let mut entries = Vec::new();
+        self.each(*b"{}", |parser| {
+            if entries.is_empty() {
+                entries.reserve_exact(USUAL_MEMBERS);
+            }
+            let (name, value) = entries.push_mut((Value::Null, Value::Null));
+            parser.string(name)?;
+            parser.colon()?;
+            parser.schemaless(depth + 1, value)
+        })?;
+        // Sinks account for a value's memory by its length.
+        if entries.len() < entries.capacity() / 2 {
+            entries = entries.drain(..).collect();
+        }
+        fill(slot, Value::Map(entries));
+        Some(())
+    }
+
+    #[inline]
+    fn string(&mut self, slot: &mut Value) -> Option<()> {
+        self.text().map(|text| fill(slot, Value::String(text)))
+    }
+
+    fn double(&mut self) -> Option<f64> {
+        self.number()?.parse().ok().filter(|number: &f64| number.is_finite())
     }
 
     /// Takes a 64-bit integer that has neither fraction nor exponent. Otherwise the position stays.
@@ -165,8 +202,10 @@ mod tests {
     const SCHEMA: &str = r#"{"type":"struct","fields":[{"field":"a","type":"int64"},
         {"field":"b","type":"string","optional":true},{"field":"c","type":"int32","optional":true,"default":7},
         {"field":"d","type":"bytes","optional":true,"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}},
-        {"field":"e","type":"array","optional":true,"items":{"type":"struct","fields":[{"field":"a","type":"double"}]}}]}"#;
-    const DOCUMENT: &str = r#"{"a":-922337203685477580,"b":"x\"é","c":214748364, "d":1.5,"e":[{"a":1},{"a":2.5}]}"#;
+        {"field":"e","type":"array","optional":true,"items":{"type":"struct","fields":[{"field":"a","type":"double"}]}},
+        {"field":"f","type":"boolean","optional":true}]}"#;
+    const DOCUMENT: &str =
+        r#"{"a":-922337203685477580,"b":"x\"é","c":214748364, "d":1.5,"e":[{"a":1},{"a":2.5}],"f":true}"#;
     const PIECES: &[&str] = &[
         "",
         "[",
@@ -198,7 +237,9 @@ mod tests {
     }
 
     fn typed(bytes: &Bytes, use_defaults: bool) -> Option<Value> {
-        document(bytes.clone(), |parser| parser.typed(&schema(SCHEMA), use_defaults, &ValueCount::default(), 0))
+        document(bytes.clone(), |parser, slot| {
+            parser.typed(&schema(SCHEMA), use_defaults, &ValueCount::default(), 0, slot)
+        })
     }
 
     #[test]
@@ -233,7 +274,7 @@ mod tests {
                 let expected = json.as_ref().and_then(|json| read::with_schema(json, &schema(SCHEMA), use_defaults).ok());
                 prop_assert_eq!(Some(value), expected);
             }
-            let found = document(bytes, |parser| parser.schemaless());
+            let found = document(bytes, |parser, slot| parser.schemaless(0, slot));
             prop_assert_eq!(found, json.and_then(|json| read::schemaless(&json).ok()));
         }
     }

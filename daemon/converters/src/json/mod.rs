@@ -156,16 +156,16 @@ impl JsonConverter {
     /// The fast path of [`Self::read`].
     fn read_direct(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
         if !self.options.schemas_enable {
-            let value = direct::document(bytes.clone(), |parser| parser.schemaless())?;
+            let value = direct::document(bytes.clone(), |parser, slot| parser.schemaless(0, slot))?;
             return Some(SchemaAndValue { schema: None, value });
         }
         let (head, schema) = match &self.options.schema_content {
             Some(schema) => self.is_content_direct.then(|| (0, Arc::clone(schema)))?,
             None => self.cache.head(bytes)?,
         };
-        let value = direct::document(bytes.slice(head..), |parser| {
-            let value = parser.typed(&schema, self.options.replace_null_with_default, &ValueCount::default(), 0)?;
-            (head == 0 || parser.end_object().is_some()).then_some(value)
+        let value = direct::document(bytes.slice(head..), |parser, slot| {
+            parser.typed(&schema, self.options.replace_null_with_default, &ValueCount::default(), 0, slot)?;
+            if head == 0 { Some(()) } else { parser.end_object() }
         })?;
         Some(SchemaAndValue { schema: Some(schema), value })
     }

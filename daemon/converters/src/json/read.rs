@@ -170,18 +170,10 @@ fn float(json: &Json) -> Option<f64> {
 
 /// Reads `json` without a schema: whole numbers are INT64, others FLOAT64, objects are maps.
 pub(crate) fn schemaless(json: &Json) -> Result<Value, ConvertError> {
-    let out_of_range = |kind: &str| {
-        ConvertError::new(format!(
-            "the payload has a number that is out of range for {kind}; produce it as a string, or copy the records unparsed with StringConverter"
-        ))
-    };
     Ok(match json {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Boolean(*value),
-        Json::Number(text) if text.contains(['.', 'e', 'E']) => {
-            Value::Float64(float(json).ok_or_else(|| out_of_range("double"))?)
-        }
-        Json::Number(text) => Value::Int64(text.parse().map_err(|_| out_of_range("int64"))?),
+        Json::Number(text) => schemaless_number(text)?,
         Json::Text(text) => Value::String(text.clone()),
         Json::Array(items) => {
             let mut values = Vec::with_capacity(items.len());
@@ -198,6 +190,23 @@ pub(crate) fn schemaless(json: &Json) -> Result<Value, ConvertError> {
             Value::Map(values)
         }
     })
+}
+
+pub(super) fn schemaless_number(text: &str) -> Result<Value, ConvertError> {
+    let out_of_range = |kind: &str| {
+        ConvertError::new(format!(
+            "the payload has a number that is out of range for {kind}; produce it as a string, or copy the records unparsed with StringConverter"
+        ))
+    };
+    if text.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E')) {
+        return text
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite())
+            .map(Value::Float64)
+            .ok_or_else(|| out_of_range("double"));
+    }
+    text.parse().map(Value::Int64).map_err(|_| out_of_range("int64"))
 }
 
 #[cfg(test)]

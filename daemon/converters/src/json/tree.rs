@@ -146,7 +146,11 @@ impl<'a> Parser<'a> {
             b't' => self.word("true", Json::Bool(true)),
             b'f' => self.word("false", Json::Bool(false)),
             b'n' => self.word("null", Json::Null),
-            _ => self.number(),
+            _ => {
+                let start = self.at;
+                self.number()?;
+                self.text.slice(start, self.at).map(Json::Number)
+            }
         }
     }
 
@@ -198,7 +202,7 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    fn number(&mut self) -> Option<Json> {
+    pub(super) fn number(&mut self) -> Option<&'a str> {
         let start = self.at;
         let _ = self.take(b'-');
         self.digits()?;
@@ -212,7 +216,7 @@ impl<'a> Parser<'a> {
             }
             self.digits()?;
         }
-        Some(Json::Number(self.text.slice(start, self.at)?))
+        self.text.as_str().get(start..self.at)
     }
 
     fn digits(&mut self) -> Option<()> {

@@ -71,6 +71,13 @@ impl Cursor {
     /// An `int` or `long`.
     #[inline]
     pub(super) fn long(&mut self) -> Result<i64> {
+        // Most are the branch of a union or a short length.
+        let Some(&byte @ ..0x80) = self.bytes.get(self.at) else { return self.long_of_several_bytes() };
+        self.at += 1;
+        Ok(i64::from(byte >> 1) ^ -i64::from(byte & 1))
+    }
+
+    fn long_of_several_bytes(&mut self) -> Result<i64> {
         let mut number = 0_u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;

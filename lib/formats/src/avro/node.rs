@@ -1,7 +1,7 @@
 //! An Avro schema that was read: Connect's schema with the tree by which values are read and written.
 
 use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
-use crate::{FormatError, Result, limits::STRUCT_VALUES};
+use crate::{FormatError, Result, limits::STRUCT_VALUES, slot};
 use levada_connector_api::{Bytes, Field, Schema, Str, Value};
 use levada_registry::avro;
 use std::sync::Arc;
@@ -109,7 +109,32 @@ impl AvroSchema {
     }
 }
 
+/// Reads the branch of a union of at most two types, in which `null` is the number of the null branch, or negative.
+#[inline]
+fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
+    Ok(cursor.index(if null < 0 { 1 } else { 2 }, "union")? as i64 == null)
+}
+
 impl Node {
+    /// As [`Self::value`], into a [`slot`].
+    #[inline]
+    fn field(&self, cursor: &mut Cursor, slot: &mut Value) -> Result<()> {
+        let node: &Self = match &*self.form {
+            Form::Optional(null, _) if is_null(cursor, *null)? => return Ok(()),
+            Form::Optional(_, other) => other,
+            _ => self,
+        };
+        match &*node.form {
+            Form::Boolean => slot::fill(slot, Value::Boolean(cursor.boolean()?)),
+            Form::Int32 => slot::fill(slot, Value::Int32(cursor.narrow("int")?)),
+            Form::Int64 => slot::fill(slot, Value::Int64(cursor.long()?)),
+            Form::Double => slot::fill(slot, Value::Float64(f64::from_le_bytes(cursor.array()?))),
+            Form::Text => slot::fill(slot, Value::String(cursor.text()?)),
+            _ => slot::fill(slot, node.value(cursor)?),
+        }
+        Ok(())
+    }
+
     fn value(&self, cursor: &mut Cursor) -> Result<Value> {
         Ok(match &*self.form {
             Form::Null => Value::Null,
@@ -149,17 +174,15 @@ impl Node {
                 Value::Map(entries)
             }
             Form::Record(fields) => {
-                let mut values = Vec::with_capacity(fields.len());
-                for (node, Field { name, .. }) in fields.iter().zip(&self.schema.fields) {
-                    values.push(node.value(cursor).map_err(|error| inside(name, error))?);
+                let mut values = slot::nulls(fields.len());
+                for ((node, Field { name, .. }), slot) in fields.iter().zip(&self.schema.fields).zip(&mut values) {
+                    node.field(cursor, slot).map_err(|error| inside(name, error))?;
                 }
                 cursor.count(fields.len() + STRUCT_VALUES)?;
                 Value::structure(Arc::clone(&self.schema), values)
             }
-            Form::Optional(null, other) => {
-                let branches = if *null < 0 { 1 } else { 2 };
-                if cursor.index(branches, "union")? as i64 == *null { Value::Null } else { other.value(cursor)? }
-            }
+            Form::Optional(null, _) if is_null(cursor, *null)? => Value::Null,
+            Form::Optional(_, other) => other.value(cursor)?,
             Form::Union(branches) => {
                 let branch = cursor.index(branches.len(), "union")?;
                 let mut values = Vec::new();

@@ -109,8 +109,9 @@ impl ReadValue for Reader {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         validate(self.validator.as_ref(), &bytes)?;
         if matches!(self.root.form, Form::Object(_))
-            && let Some(value) =
-                direct::document(bytes.clone(), |parser| Reading::new(self.use_defaults).direct(&self.root, parser, 0))
+            && let Some(value) = direct::document(bytes.clone(), |parser, slot| {
+                Reading::new(self.use_defaults).direct(&self.root, parser, 0, slot)
+            })
         {
             return Ok(SchemaAndValue { schema: Some(Arc::clone(&self.root.schema)), value });
         }

@@ -33,17 +33,18 @@ impl Reading {
     }
 
     /// The fast path of [`Self::value`]; see [`crate::json::direct`]. The schema bounds the depth.
-    pub(super) fn direct(&self, node: &Node, parser: &mut Parser, depth: usize) -> Option<Value> {
+    pub(super) fn direct(&self, node: &Node, parser: &mut Parser, depth: usize, slot: &mut Value) -> Option<()> {
         match (&node.form, parser.peek()?) {
-            (Form::Scalar, _) => parser.typed(&node.schema, self.use_defaults, &self.count, depth),
-            (Form::Array(item), b'[') => parser.items(|parser| self.direct(item, parser, depth + 1)),
+            (Form::Scalar, _) => parser.typed(&node.schema, self.use_defaults, &self.count, depth, slot),
+            (Form::Array(item), b'[') => parser.items(slot, |parser, slot| self.direct(item, parser, depth + 1, slot)),
             (Form::Object(Object { properties, .. }), b'{') => parser.structure(
                 &node.schema,
                 &self.count,
-                |parser, index| self.direct(properties.get_index(index)?.1, parser, depth + 1),
+                slot,
+                |parser, index, slot| self.direct(properties.get_index(index)?.1, parser, depth + 1, slot),
                 |index| properties.get_index(index).and_then(|(name, node)| self.property(node, name, None).ok()),
             ),
-            _ => self.value(node, &parser.value(depth)?).ok(),
+            _ => self.value(node, &parser.value(depth)?).ok().map(|value| *slot = value),
         }
     }
 

@@ -4,7 +4,10 @@ use super::{Direct, Field, Item, Repeat, Shape, is_zero, key};
 use crate::schema::{fields::integer_of, protobuf::logical::Parts};
 use bytes::Bytes;
 use levada_connector_api::{Str, Value};
-use levada_formats::limits::ValueCount;
+use levada_formats::{
+    limits::ValueCount,
+    slot::{self, fill},
+};
 use prost_reflect::{Kind, Value as Proto, prost::encoding::decode_varint};
 use std::{borrow::Cow, sync::Arc};
 
@@ -24,9 +27,9 @@ impl Direct {
 
     fn message(&self, mut input: Input) -> Option<Value> {
         input.count.add_struct(self.fields.len()).ok()?;
-        let mut values: Vec<_> = self.fields.iter().map(|_| Value::Null).collect();
+        let mut values = slot::nulls(self.fields.len());
         for field in &self.fields {
-            values[field.index] = field.read(&mut input)?;
+            field.read(&mut input, &mut values[field.index])?;
         }
         input.rest.is_empty().then(|| Value::structure(Arc::clone(&self.schema), values))
     }
@@ -34,39 +37,47 @@ impl Direct {
 
 impl Field {
     #[inline]
-    fn read(&self, input: &mut Input) -> Option<Value> {
+    fn read(&self, input: &mut Input, slot: &mut Value) -> Option<()> {
         if !input.take_key(self.key) {
-            return self.absent.clone();
+            return self.absent.as_ref().map(|absent| {
+                if !absent.is_null() {
+                    fill(slot, absent.clone());
+                }
+            });
         }
         let mut items = Vec::new();
         match self.repeat {
-            Repeat::Implicit | Repeat::Explicit => return self.item.read(input, self.repeat == Repeat::Implicit),
+            Repeat::Implicit | Repeat::Explicit => return self.item.read(input, self.repeat == Repeat::Implicit, slot),
             Repeat::Packed => {
                 let mut packed = input.delimited()?;
                 while !packed.rest.is_empty() {
-                    items.push(self.item.read(&mut packed, false)?);
+                    self.item.read(&mut packed, false, items.push_mut(Value::Null))?;
                 }
             }
             Repeat::Repeated => {
                 while items.is_empty() || input.take_key(self.key) {
-                    items.push(self.item.read(input, false)?);
+                    self.item.read(input, false, items.push_mut(Value::Null))?;
                 }
             }
         }
-        Some(Value::Array(items))
+        fill(slot, Value::Array(items));
+        Some(())
     }
 }
 
 impl Item {
-    fn read(&self, input: &mut Input, is_implicit: bool) -> Option<Value> {
+    fn read(&self, input: &mut Input, is_implicit: bool, slot: &mut Value) -> Option<()> {
         match &self.shape {
-            Shape::Scalar(Kind::String) => Str::from_utf8(input.bytes()?).ok().map(Value::String),
-            Shape::Scalar(Kind::Bytes) => input.bytes().map(Value::Bytes),
+            Shape::Scalar(Kind::String) => {
+                Str::from_utf8(input.bytes()?).ok().map(|text| fill(slot, Value::String(text)))
+            }
+            Shape::Scalar(Kind::Bytes) => input.bytes().map(|bytes| fill(slot, Value::Bytes(bytes))),
+            Shape::Scalar(Kind::Int64) => input.varint().map(|bits| fill(slot, Value::Int64(bits as i64))),
             Shape::Scalar(kind) => {
                 let bits = input.number(kind)?;
                 let bits = if is_implicit && is_zero(kind, bits) { 0 } else { bits };
                 let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
-                Some(match kind {
+                let value = match kind {
                     Kind::Bool => Value::Boolean(bits != 0),
                     Kind::Float => Value::Float32(f32::from_bits(bits as u32)),
                     Kind::Double => Value::Float64(f64::from_bits(bits)),
@@ -75,7 +86,9 @@ impl Item {
                     Kind::Uint32 | Kind::Fixed32 => Value::Int64((bits as u32).into()),
                     Kind::Sint64 => Value::Int64(unzigzag(bits)),
                     _ => Value::Int64(bits as i64),
-                })
+                };
+                fill(slot, value);
+                Some(())
             }
             Shape::Logical(logical) => {
                 let (mut inner, mut parts): (_, Parts) = (input.delimited()?, [const { Proto::I32(0) }; 4]);
@@ -90,13 +103,13 @@ impl Item {
                     };
                 }
                 let value = logical.value(|number| parts.get(number as usize - 1).map(Cow::Borrowed), &self.schema);
-                value.filter(|_| inner.rest.is_empty())
+                value.filter(|_| inner.rest.is_empty()).map(|value| fill(slot, value))
             }
             Shape::Wrapper(field) => {
                 let mut inner = input.delimited()?;
-                field.read(&mut inner).filter(|_| inner.rest.is_empty())
+                field.read(&mut inner, slot).filter(|()| inner.rest.is_empty())
             }
-            Shape::Message(message) => message.message(input.delimited()?),
+            Shape::Message(message) => message.message(input.delimited()?).map(|value| fill(slot, value)),
             Shape::Unsupported => None,
         }
     }
