@@ -14,7 +14,8 @@ use levada_client::{
     admin::{EARLIEST, LATEST},
 };
 use levada_env::{Instant, time::Duration};
-use levada_wire::records::Record;
+use levada_transforms::{Condition, ExpressionError, RecordView};
+use levada_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
 
@@ -65,6 +66,10 @@ pub struct LookedAt {
     pub left: i64,
     /// Timestamp of the last record read.
     pub timestamp: Option<i64>,
+    /// Records that were omitted because the filter expression failed on them.
+    pub filter_errors: u64,
+    /// The first of these errors.
+    pub filter_error: Option<String>,
 }
 
 /// A page of records.
@@ -119,20 +124,23 @@ impl LogAdmin {
             return Ok(page);
         }
         let cursor: Cursor = page.newer.parse()?;
-        self.wait_for_record(topic, &cursor, query.wait).await?;
+        self.wait_for_record(topic, &cursor, query).await?;
         let start = Start::Cursor(cursor);
         self.look(topic, &Query { start, ..query.clone() }).await
     }
 
-    /// Ends with the first new record behind the cursor, or after `wait`.
-    async fn wait_for_record(&self, topic: &str, cursor: &Cursor, wait: Duration) -> Result<()> {
+    /// Ends with the first new record after the cursor, or after the query's `wait`.
+    async fn wait_for_record(&self, topic: &str, cursor: &Cursor, query: &Query) -> Result<()> {
         // On a way of its own, so that nobody else waits for it.
         let way = (self.shared.transports)("levada-admin-live");
-        let mut reader = PartitionReader::new(way, ReaderOptions::default());
+        let mut reader = PartitionReader::new(
+            way,
+            ReaderOptions { read_committed: query.read_committed, ..ReaderOptions::default() },
+        );
         let name: Arc<str> = topic.into();
         let partitions = cursor.offsets.iter().map(|(partition, at)| (Arc::clone(&name), *partition, Some(*at)));
         reader.assign(&partitions.collect::<Vec<_>>()).await?;
-        reader.next(wait, |_, _, _, _| {}).await?;
+        reader.next(query.wait, |_, _, _, _| {}).await?;
         Ok(())
     }
 
@@ -147,7 +155,7 @@ impl LogAdmin {
         };
         let filter = Filter::new(topic, query, lanes.len());
         let until = Instant::now() + PATIENCE;
-        let mut looked = LookedAt { records: 0, left: 0, timestamp: None };
+        let mut looked = LookedAt::default();
         while let Some(lane) = next_lane(&mut lanes, back, query.limit, until) {
             if back {
                 self.step_back(&name, lane, query.limit, &filter, &mut looked).await?;
@@ -170,12 +178,13 @@ impl LogAdmin {
         if partitions.is_empty() {
             return Err(match query.partition {
                 Some(number) => {
-                    AdminError::NotFound(format!("Topic {topic} has no partition {number}, or nobody leads it"))
+                    AdminError::NotFound(format!("Topic {topic} has no partition {number}, or it has no leader"))
                 }
-                None => AdminError::Log(format!("nobody leads a partition of topic {topic} at the moment")),
+                None => AdminError::Log(format!("no partition of topic {topic} has a leader; try again later")),
             });
         }
-        let (starts, ends) = (self.offsets(&partitions, EARLIEST).await?, self.offsets(&partitions, LATEST).await?);
+        let starts = self.offsets(&partitions, EARLIEST).await?;
+        let ends = self.offsets_isolated(&partitions, LATEST, query.read_committed).await?;
         let by_time = match query.start {
             Start::Timestamp(timestamp) => Some(self.offsets(&partitions, timestamp).await?),
             _ => None,
@@ -228,10 +237,12 @@ impl LogAdmin {
         let each = |record: Record| {
             looked.records += 1;
             looked.timestamp = Some(record.timestamp);
-            found.extend(filter.take(lane.partition, &record));
+            found.extend(filter.take(lane.partition, &record, looked));
             found.len() < limit
         };
-        lane.at = self.read_span(topic, span, Some(Instant::now() + TURN), each).await?;
+        lane.at = self
+            .read_span_isolated(topic, span, filter.query.read_committed, Some(Instant::now() + TURN), each)
+            .await?;
         Ok(())
     }
 
@@ -250,7 +261,7 @@ impl LogAdmin {
         let each = |record: Record| {
             looked.records += 1;
             oldest.get_or_insert(record.timestamp);
-            window.extend(filter.take(lane.partition, &record));
+            window.extend(filter.take(lane.partition, &record, looked));
             if window.len() > room {
                 window.pop_front();
                 lane.more = true;
@@ -258,7 +269,7 @@ impl LogAdmin {
             true
         };
         let began = Instant::now();
-        self.read_span(topic, span, None, each).await?;
+        self.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
         looked.timestamp = oldest.or(looked.timestamp);
         lane.found.extend(window.into_iter().rev());
         lane.at = from;
@@ -332,12 +343,13 @@ impl<'a> Filter<'a> {
         Self { topic, query, search, max_chars }
     }
 
-    fn take(&self, partition: i32, record: &Record) -> Option<FoundRecord> {
+    fn take(&self, partition: i32, record: &Record, looked: &mut LookedAt) -> Option<FoundRecord> {
         let query = self.query;
         if let Some(wanted) = &query.key {
             let key = record.key.as_ref()?;
-            let is_same = |part: Part| part.text == *wanted;
-            if **key != *wanted.as_bytes() && !query.key_format.read(self.topic, Some(key), 10_000).is_some_and(is_same)
+            let is_same = |part: Part| part.text == *wanted || part.decoded.as_ref() == Some(wanted);
+            if **key != *wanted.as_bytes()
+                && !query.key_format.read_decoded(self.topic, Some(key), 10_000).is_some_and(is_same)
             {
                 return None;
             }
@@ -347,21 +359,47 @@ impl<'a> Filter<'a> {
         {
             return None;
         }
-        Some(self.shown(partition, record))
+        match query.filter.as_ref().map_or(Ok(true), |condition| self.evaluate(condition, partition, record)) {
+            Ok(matches) => matches.then(|| self.shown(partition, record)),
+            // A tombstone has no fields, which is not worth a warning.
+            Err(_) if record.value.is_none() => None,
+            Err(error) => {
+                looked.filter_errors += 1;
+                looked.filter_error.get_or_insert_with(|| error.to_string());
+                None
+            }
+        }
+    }
+
+    fn evaluate(&self, condition: &Condition, partition: i32, record: &Record) -> Result<bool, ExpressionError> {
+        let Self { topic, query, .. } = *self;
+        let header = |header: &RecordHeader| {
+            let value = header.value.as_deref().map(String::from_utf8_lossy);
+            (String::from_utf8_lossy(&header.key).into_owned(), serde_json::Value::from(value))
+        };
+        condition.matches(&RecordView {
+            topic,
+            partition: Some(partition),
+            timestamp: Some(record.timestamp).filter(|millis| *millis >= 0),
+            key: &query.key_format.operand(topic, record.key.as_ref()),
+            value: &query.value_format.operand(topic, record.value.as_ref()),
+            headers: &record.headers.iter().map(header).collect::<Vec<_>>(),
+        })
     }
 
     fn shown(&self, partition: i32, record: &Record) -> FoundRecord {
         let Self { topic, query, max_chars, .. } = *self;
-        let header = |header: &levada_wire::records::RecordHeader| FoundHeader {
+        let header = |header: &RecordHeader| FoundHeader {
             name: String::from_utf8_lossy(&header.key).into_owned(),
             value: super::Format::default().read(topic, header.value.as_ref(), max_chars),
         };
+        let read = if query.decode { super::Format::read_decoded } else { super::Format::read };
         FoundRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: query.key_format.read(topic, record.key.as_ref(), max_chars),
-            value: query.value_format.read(topic, record.value.as_ref(), max_chars),
+            key: read(&query.key_format, topic, record.key.as_ref(), max_chars),
+            value: read(&query.value_format, topic, record.value.as_ref(), max_chars),
             headers: record.headers.iter().map(header).collect(),
         }
     }
@@ -399,7 +437,7 @@ mod tests {
     }
 
     fn looked() -> LookedAt {
-        LookedAt { records: 0, left: 0, timestamp: None }
+        LookedAt::default()
     }
 
     #[test]
