@@ -106,7 +106,7 @@ impl Table {
     /// Decodes a line of COPY's text format.
     pub(crate) fn decode_line(&self, line: &Bytes) -> Result<DecodedRow, RowError> {
         let mut decoded = self.room();
-        let mut start = 0;
+        let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
         for (index, column) in self.columns.iter().enumerate() {
             let rest = line.get(start..).ok_or_else(|| self.misfit())?;
             let end = start + memchr::memchr(b'\t', rest).unwrap_or(rest.len());
@@ -119,7 +119,7 @@ impl Table {
             }
             let value = if field == b"\\N" {
                 plan.missing.clone()
-            } else if memchr::memchr(b'\\', field).is_some() {
+            } else if has_escapes && memchr::memchr(b'\\', field).is_some() {
                 let plain = unescaped(field);
                 self.value(index, plan, &plain, &plain)?
             } else {

@@ -56,7 +56,7 @@ impl Parser<'_> {
             (b'"', SchemaType::String) => self.string(slot)?,
             (_, SchemaType::Int64) if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
             (_, SchemaType::Int32) if let Some(number) = self.integer() => {
-                fill(slot, Value::Int32(number.try_into().ok()?))
+                fill(slot, Value::Int32(number.try_into().ok()?));
             }
             (b'-' | b'0'..=b'9', SchemaType::Float64) => fill(slot, Value::Float64(self.double()?)),
             (b't', SchemaType::Boolean) => fill(slot, Value::Boolean(self.word("true", true)?)),
@@ -153,7 +153,7 @@ impl Parser<'_> {
         })?;
         // Sinks account for a value's memory by its length.
         if entries.len() < entries.capacity() / 2 {
-            entries = entries.drain(..).collect();
+            entries.shrink_to_fit();
         }
         fill(slot, Value::Map(entries));
         Some(())

@@ -1,29 +1,32 @@
 //! Values on their way into a row group: for each column its values, and the levels that say where nulls and lists are.
 
-use super::schema::{DECIMAL_BYTES, Kind, Leaf, Node};
+use super::{
+    byte_values::ByteValues,
+    early::EarlyChunk,
+    schema::{DECIMAL_BYTES, Kind, Leaf, Node},
+};
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, Value};
 use parquet::{
     basic::Type as Physical,
+    column::writer::{ColumnWriter, get_typed_column_writer_mut as typed},
     data_type::{
         BoolType, ByteArray, ByteArrayType, DoubleType, FixedLenByteArray, FixedLenByteArrayType, FloatType, Int32Type,
         Int64Type,
     },
     errors::ParquetError,
-    file::writer::SerializedColumnWriter,
+    file::writer::SerializedFileWriter,
 };
 
 /// The columns of a row group.
-#[derive(Debug)]
 pub(super) struct Columns {
     all: Vec<Column>,
     /// Records that are whole.
     pub rows: usize,
-    /// About how much memory they take.
+    /// About how large their values are, including those that are already encoded.
     pub bytes: usize,
 }
 
-#[derive(Debug)]
 struct Column {
     leaf: Leaf,
     values: Values,
@@ -31,6 +34,8 @@ struct Column {
     repetitions: Vec<i16>,
     /// Records that have begun in it.
     records: usize,
+    /// Holds the records before those in `values`.
+    early: Option<Box<EarlyChunk>>,
 }
 
 #[derive(Debug)]
@@ -40,8 +45,8 @@ enum Values {
     Int64(Vec<i64>),
     Float(Vec<f32>),
     Double(Vec<f64>),
-    Bytes(Vec<ByteArray>),
-    Fixed(Vec<FixedLenByteArray>),
+    Bytes(ByteValues),
+    Fixed(ByteValues),
 }
 
 impl Values {
@@ -52,8 +57,8 @@ impl Values {
             Physical::INT64 | Physical::INT96 => Self::Int64(Vec::new()),
             Physical::FLOAT => Self::Float(Vec::new()),
             Physical::DOUBLE => Self::Double(Vec::new()),
-            Physical::BYTE_ARRAY => Self::Bytes(Vec::new()),
-            Physical::FIXED_LEN_BYTE_ARRAY => Self::Fixed(Vec::new()),
+            Physical::BYTE_ARRAY => Self::Bytes(ByteValues::default()),
+            Physical::FIXED_LEN_BYTE_ARRAY => Self::Fixed(ByteValues::default()),
         }
     }
 
@@ -67,22 +72,10 @@ impl Values {
             (Self::Int64(values), Value::Int64(number)) => values.push(*number),
             (Self::Float(values), Value::Float32(number)) => values.push(*number),
             (Self::Double(values), Value::Float64(number)) => values.push(*number),
-            (Self::Bytes(values), Value::String(text)) => {
-                values.push(text.as_bytes().clone().into());
-                return Ok(text.len() + size_of::<ByteArray>());
-            }
-            (Self::Bytes(values), Value::Bytes(bytes)) => {
-                values.push(bytes.clone().into());
-                return Ok(bytes.len() + size_of::<ByteArray>());
-            }
-            (Self::Fixed(values), Value::Bytes(unscaled)) => {
-                values.push(decimal(unscaled)?.into());
-                return Ok(DECIMAL_BYTES + size_of::<ByteArray>());
-            }
-            (Self::Fixed(values), Value::String(text)) => {
-                values.push(uuid(text)?.to_vec().into());
-                return Ok(16 + size_of::<ByteArray>());
-            }
+            (Self::Bytes(values), Value::String(text)) => return Ok(values.push(text.as_bytes())),
+            (Self::Bytes(values), Value::Bytes(bytes)) => return Ok(values.push(bytes)),
+            (Self::Fixed(values), Value::Bytes(unscaled)) => return Ok(values.push(&decimal(unscaled)?)),
+            (Self::Fixed(values), Value::String(text)) => return Ok(values.push(&uuid(text)?)),
             _ => return Err(FormatError::record("a value is not of its schema's type")),
         }
         Ok(8)
@@ -95,8 +88,7 @@ impl Values {
             Self::Int64(values) => drop(values.pop()),
             Self::Float(values) => drop(values.pop()),
             Self::Double(values) => drop(values.pop()),
-            Self::Bytes(values) => drop(values.pop()),
-            Self::Fixed(values) => drop(values.pop()),
+            Self::Bytes(values) | Self::Fixed(values) => values.pop(),
         }
     }
 }
@@ -112,7 +104,7 @@ fn uuid(text: &str) -> Result<[u8; 16]> {
 const MOST: i128 = 10_i128.pow(super::schema::DECIMAL_DIGITS as u32) - 1;
 
 /// Two's complement of any length as one of a column's length.
-fn decimal(unscaled: &[u8]) -> Result<Vec<u8>> {
+fn decimal(unscaled: &[u8]) -> Result<[u8; DECIMAL_BYTES]> {
     let sign = if unscaled.first().is_some_and(|byte| byte & 0x80 != 0) { 0xff } else { 0 };
     let needed = unscaled.iter().position(|byte| *byte != sign).map_or(&[][..], |first| &unscaled[first..]);
     let mut bytes = [sign; DECIMAL_BYTES];
@@ -123,7 +115,7 @@ fn decimal(unscaled: &[u8]) -> Result<Vec<u8>> {
             format!("a decimal has more than {} digits, which Parquet has no type for", super::schema::DECIMAL_DIGITS);
         return Err(FormatError::record(text));
     }
-    Ok(bytes.to_vec())
+    Ok(bytes)
 }
 
 impl Columns {
@@ -135,6 +127,7 @@ impl Columns {
             definitions: Vec::new(),
             repetitions: Vec::new(),
             records: 0,
+            early: None,
         };
         Self { all: leaves.iter().map(column).collect(), rows: 0, bytes: 0 }
     }
@@ -245,29 +238,78 @@ impl Columns {
         }
     }
 
-    /// Writes column `index` and lets go of it.
-    pub(super) fn write(&mut self, index: usize, writer: &mut SerializedColumnWriter<'_>) -> Result<(), ParquetError> {
-        let Some(column) = self.all.get_mut(index) else { return Ok(()) };
-        let definitions = (column.leaf.definition > 0).then_some(column.definitions.as_slice());
-        let repetitions = (column.leaf.repetition > 0).then_some(column.repetitions.as_slice());
-        match &column.values {
-            Values::Boolean(values) => writer.typed::<BoolType>().write_batch(values, definitions, repetitions)?,
-            Values::Int32(values) => writer.typed::<Int32Type>().write_batch(values, definitions, repetitions)?,
-            Values::Int64(values) => writer.typed::<Int64Type>().write_batch(values, definitions, repetitions)?,
-            Values::Float(values) => writer.typed::<FloatType>().write_batch(values, definitions, repetitions)?,
-            Values::Double(values) => writer.typed::<DoubleType>().write_batch(values, definitions, repetitions)?,
-            Values::Bytes(values) => writer.typed::<ByteArrayType>().write_batch(values, definitions, repetitions)?,
-            Values::Fixed(values) => {
-                writer.typed::<FixedLenByteArrayType>().write_batch(values, definitions, repetitions)?
+    /// Encodes the string columns that have reached `threshold_bytes`.
+    ///
+    /// The library cuts pages between batches of rows. Handing it whole batches gives the same file as one call at the end.
+    /// Columns inside lists have batches of varying length, and wait.
+    pub(super) fn encode_large(
+        &mut self,
+        file: &SerializedFileWriter<Vec<u8>>,
+        threshold_bytes: usize,
+    ) -> Result<(), ParquetError> {
+        if !self.rows.is_multiple_of(file.properties().write_batch_size()) {
+            return Ok(());
+        }
+        for (index, column) in self.all.iter_mut().enumerate() {
+            let Values::Bytes(values) = &column.values else { continue };
+            let bytes = values.bytes();
+            if column.leaf.repetition > 0 || (column.early.is_none() && bytes < threshold_bytes) {
+                continue;
             }
-        };
-        column.values = Values::new(column.leaf.physical);
-        (column.definitions, column.repetitions, column.records) = (Vec::new(), Vec::new(), 0);
+            let mut early = column.early.take().unwrap_or_else(|| Box::new(EarlyChunk::new(file, index)));
+            let rows = column.definitions.len();
+            column.drain_into(&mut early.writer)?;
+            column.early = Some(early);
+            if let Values::Bytes(values) = &mut column.values {
+                values.reserve((bytes + bytes / 8) / rows.max(1) * file.properties().write_batch_size());
+            }
+        }
         Ok(())
+    }
+
+    /// Writes the records as a row group, and starts the next one.
+    pub(super) fn write(&mut self, file: &mut SerializedFileWriter<Vec<u8>>) -> Result<(), ParquetError> {
+        let mut group = file.next_row_group()?;
+        for column in &mut self.all {
+            if let Some(mut early) = column.early.take() {
+                column.drain_into(&mut early.writer)?;
+                early.append_to(&mut group)?;
+            } else if let Some(mut writer) = group.next_column()? {
+                column.drain_into(writer.untyped())?;
+                writer.close()?;
+            }
+            column.records = 0;
+        }
+        (self.rows, self.bytes) = (0, 0);
+        group.close().map(drop)
     }
 }
 
 impl Column {
+    /// Encodes the buffered values and frees them.
+    fn drain_into(&mut self, writer: &mut ColumnWriter<'_>) -> Result<(), ParquetError> {
+        let definitions = (self.leaf.definition > 0).then_some(self.definitions.as_slice());
+        let repetitions = (self.leaf.repetition > 0).then_some(self.repetitions.as_slice());
+        match &mut self.values {
+            Values::Boolean(values) => typed::<BoolType>(writer).write_batch(values, definitions, repetitions)?,
+            Values::Int32(values) => typed::<Int32Type>(writer).write_batch(values, definitions, repetitions)?,
+            Values::Int64(values) => typed::<Int64Type>(writer).write_batch(values, definitions, repetitions)?,
+            Values::Float(values) => typed::<FloatType>(writer).write_batch(values, definitions, repetitions)?,
+            Values::Double(values) => typed::<DoubleType>(writer).write_batch(values, definitions, repetitions)?,
+            Values::Bytes(values) => {
+                typed::<ByteArrayType>(writer).write_batch(&values.take::<ByteArray>(), definitions, repetitions)?
+            }
+            Values::Fixed(values) => typed::<FixedLenByteArrayType>(writer).write_batch(
+                &values.take::<FixedLenByteArray>(),
+                definitions,
+                repetitions,
+            )?,
+        };
+        self.values = Values::new(self.leaf.physical);
+        (self.definitions, self.repetitions) = (Vec::new(), Vec::new());
+        Ok(())
+    }
+
     fn level(&mut self, definition: i16, repetition: i16) {
         self.definitions.push(definition);
         self.repetitions.push(repetition);

@@ -1,7 +1,9 @@
 //! Apache Parquet. The columns are filled straight from Connect's values, so that Arrow is not needed.
 
 mod bounds;
+mod byte_values;
 mod columns;
+mod early;
 mod reader;
 mod schema;
 mod thrift;

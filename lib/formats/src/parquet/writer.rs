@@ -63,9 +63,13 @@ impl ParquetOptions {
     }
 }
 
+/// Size from which a column is encoded before its row group ends: about the memory of a column's encoder.
+const EARLY_BYTES: usize = 2 << 20;
+
 /// Writes Parquet files. All values are structs with the schema of the first.
 pub(crate) struct ParquetWriter {
     options: ParquetOptions,
+    early_bytes: usize,
     begun: Option<Begun>,
 }
 
@@ -83,7 +87,7 @@ fn failed(cause: ParquetError) -> FormatError {
 impl ParquetWriter {
     /// Begins a file.
     pub(crate) fn new(options: ParquetOptions) -> Self {
-        Self { options, begun: None }
+        Self { options, early_bytes: EARLY_BYTES, begun: None }
     }
 
     fn begin(&self, schema: &Arc<Schema>) -> Result<Begun> {
@@ -109,15 +113,7 @@ impl ParquetWriter {
 impl Begun {
     fn end_row_group(&mut self, out: &mut Vec<u8>) -> Result<(), ParquetError> {
         if self.columns.rows > 0 {
-            let mut group = self.file.next_row_group()?;
-            let mut index = 0;
-            while let Some(mut column) = group.next_column()? {
-                self.columns.write(index, &mut column)?;
-                column.close()?;
-                index += 1;
-            }
-            group.close()?;
-            (self.columns.rows, self.columns.bytes) = (0, 0);
+            self.columns.write(&mut self.file)?;
         }
         self.take(out)
     }
@@ -148,6 +144,8 @@ impl FormatWriter for ParquetWriter {
         begun.columns.push(&begun.root, schema, value)?;
         if begun.columns.bytes >= self.options.row_group_bytes {
             begun.end_row_group(out).map_err(failed)?;
+        } else {
+            begun.columns.encode_large(&begun.file, self.early_bytes).map_err(failed)?;
         }
         if first.is_some() {
             self.begun = first;
@@ -164,5 +162,43 @@ impl FormatWriter for ParquetWriter {
 
     fn held(&self) -> usize {
         self.begun.as_ref().map_or(0, |begun| begun.columns.bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::SchemaType;
+
+    fn file(early_bytes: usize) -> Vec<u8> {
+        let text = Arc::new(Schema::new(SchemaType::String));
+        let schema = Arc::new(Schema::structure([
+            ("unique", Arc::new(Schema::new(SchemaType::String).optional())),
+            ("id", Arc::new(Schema::new(SchemaType::Int64))),
+            ("repeating", Arc::clone(&text)),
+            ("list", Arc::new(Schema::array(text))),
+        ]));
+        let options = ParquetOptions { codec: ParquetCodec::Zstd, row_group_bytes: 3 << 20 };
+        let (mut writer, mut out) = (ParquetWriter { options, early_bytes, begun: None }, Vec::new());
+        for number in 0..8000 {
+            let unique = if number % 7 == 0 { Value::Null } else { Value::string(format!("{number:<600}")) };
+            let short = Value::string(format!("s{}", number % 5));
+            let mut values = vec![unique, Value::Int64(number), short.clone(), Value::Array(vec![short; 2])];
+            let row = Value::structure(Arc::clone(&schema), values.clone());
+            writer.write(None, &row, &mut out).unwrap();
+            if number % 1024 == 1023 {
+                // Its first columns are taken back.
+                values[3] = Value::Null;
+                writer.write(None, &Value::structure(Arc::clone(&schema), values), &mut out).unwrap_err();
+            }
+        }
+        writer.finish(&mut out).unwrap();
+        out
+    }
+
+    #[test]
+    fn encoding_columns_early_gives_the_same_file() {
+        let expected = file(usize::MAX);
+        assert!(file(0) == expected && file(1 << 20) == expected);
     }
 }

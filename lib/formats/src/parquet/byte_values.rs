@@ -1,0 +1,44 @@
+//! The strings or byte arrays of a column, in one buffer.
+
+use levada_connector_api::Bytes;
+use parquet::data_type::ByteArray;
+
+/// Values are copied in: a slice of its record would keep the whole fetched batch in memory until the row group ends.
+#[derive(Debug, Default)]
+pub(super) struct ByteValues {
+    data: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl ByteValues {
+    /// Adds a value, and returns what it counts for in the size of a row group.
+    pub(super) fn push(&mut self, value: &[u8]) -> usize {
+        self.data.extend_from_slice(value);
+        self.ends.push(self.data.len());
+        value.len() + size_of::<ByteArray>()
+    }
+
+    pub(super) fn pop(&mut self) {
+        self.ends.pop();
+        self.data.truncate(self.ends.last().copied().unwrap_or(0));
+    }
+
+    /// Bytes of all values.
+    pub(super) fn bytes(&self) -> usize {
+        self.data.len()
+    }
+
+    /// Removes the values, and returns them as the library takes them.
+    pub(super) fn take<T: From<ByteArray>>(&mut self) -> Vec<T> {
+        let Self { data, ends } = std::mem::take(self);
+        let (data, mut start) = (Bytes::from(data), 0);
+        ends.into_iter()
+            .map(|end| ByteArray::from(data.slice(std::mem::replace(&mut start, end)..end)).into())
+            .collect()
+    }
+
+    /// Makes room for so many bytes.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.data.reserve(bytes);
+    }
+}
