@@ -1,6 +1,6 @@
 //! PostgreSQL: change data capture, a query source, and a sink.
 //!
-//! [`sources`] and [`sinks`] are what a daemon registers: a source with the keys, topics, events and offsets of Debezium's
+//! [`sources`] and [`sinks`] list the connectors: a source with the keys, topics, events and offsets of Debezium's
 //! PostgreSQL connector, so that its configurations and stored offsets go on as they are, query sources with the keys and
 //! offsets of the JDBC source connectors of Confluent and Aiven, and a sink with the keys of the JDBC sink connectors of
 //! Debezium, Confluent and Aiven.
@@ -23,7 +23,6 @@ mod net;
 mod offset;
 mod pattern;
 mod pgoutput;
-mod problems;
 mod query;
 mod quoting;
 mod signal;
@@ -34,11 +33,12 @@ mod table_schema;
 mod task;
 
 use levada_connector_api::SourceConnector;
+use levada_connector_kit::{jdbc::NewSink, problems};
 
 pub use connector::{PostgresSource, deletion_notice};
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;
-pub use sink::sinks;
+pub use jdbc::PostgresDriver;
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -46,9 +46,14 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Makes a new, not yet started source connector.
 pub type NewSource = fn() -> Box<dyn SourceConnector>;
 
-/// The source connectors of this crate.
+/// The JDBC-compatible sinks, for PostgreSQL alone.
+pub fn sinks() -> Vec<NewSink> {
+    levada_connector_kit::jdbc::sinks::<PostgresDriver>()
+}
+
+/// The CDC source, and the JDBC-compatible query sources for PostgreSQL alone.
 pub fn sources() -> Vec<NewSource> {
     let mut sources: Vec<NewSource> = vec![|| Box::new(PostgresSource::default())];
-    sources.extend(query::sources());
+    sources.extend(levada_connector_kit::jdbc::sources::<PostgresDriver>());
     sources
 }

@@ -2,6 +2,8 @@
 
 use levada_java::regex::{JavaRegex, Options, RegexError, split_list};
 
+pub(crate) use levada_connector_kit::jdbc::query::is_match;
+
 /// Debezium's patterns ignore case. Names are short, so few steps suffice.
 const OPTIONS: Options = Options { ignore_case: true, max_steps: 10_000, ..Options::CONNECTOR };
 
@@ -17,15 +19,6 @@ pub(crate) fn check_pattern(text: &str) -> Result<(), String> {
 
 fn pattern(text: &str) -> Result<JavaRegex, RegexError> {
     JavaRegex::with_options(text, OPTIONS)
-}
-
-/// Whether the whole name matches. A pattern that exceeds its step limit counts as matching, so that masked and excluded
-/// columns stay hidden.
-pub(crate) fn is_match(pattern: &JavaRegex, name: &str) -> bool {
-    pattern.matches(name).unwrap_or_else(|error| {
-        tracing::warn!(pattern = pattern.pattern(), name, %error, "a pattern is too costly and counts as matching; make it simpler");
-        true
-    })
 }
 
 /// A list of patterns.

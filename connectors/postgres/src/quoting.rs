@@ -1,28 +1,6 @@
 //! Names and texts as they are written in SQL.
 
-use std::fmt;
-
-/// A table's name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct TableId {
-    /// Schema.
-    pub schema: String,
-    /// Table.
-    pub name: String,
-}
-
-impl fmt::Display for TableId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.schema, self.name)
-    }
-}
-
-impl TableId {
-    /// The name for SQL.
-    pub(crate) fn quoted(&self) -> String {
-        format!("{}.{}", identifier(&self.schema), identifier(&self.name))
-    }
-}
+pub(crate) use levada_connector_kit::jdbc::TableId;
 
 /// An identifier in quotes.
 pub(crate) fn identifier(name: &str) -> String {

@@ -1,1 +1,32 @@
-//! A sink and a query source for MySQL, MariaDB and SQLite.
+//! MySQL, MariaDB and SQLite as databases of the JDBC-compatible sink and query source.
+//!
+//! The connector classes, their keys and their offsets are in `levada_connector_kit::jdbc`. This crate adds each database's types,
+//! SQL and errors, on `sqlx`.
+
+mod catalog;
+mod column_type;
+mod connection;
+mod endpoint;
+mod error;
+mod literal;
+mod query;
+mod sink;
+mod time;
+mod tls;
+mod watch;
+
+use levada_connector_kit::jdbc::{Backend, Driver, Drivers};
+
+/// Serves URLs that begin with `jdbc:mysql:`, `jdbc:mariadb:` or `jdbc:sqlite:`.
+#[derive(Clone, Copy, Debug)]
+pub struct SqlDriver;
+
+impl Driver for SqlDriver {
+    fn backends(&self) -> &'static [Backend] {
+        &[Backend::MySql, Backend::MariaDb, Backend::Sqlite]
+    }
+}
+
+impl Drivers for SqlDriver {
+    const ALL: &'static [&'static dyn Driver] = &[&Self];
+}

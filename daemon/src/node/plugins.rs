@@ -7,6 +7,8 @@ use levada_connect::{
     task::AbandonedThreads,
     worker::PluginCalls,
 };
+#[cfg(any(feature = "postgres", feature = "sql"))]
+use levada_connector_kit::jdbc;
 use levada_env::{Disk, Env};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -87,6 +89,20 @@ fn tell(registry: &Registry) {
     }
 }
 
+/// The databases of the JDBC-compatible classes in this build.
+#[cfg(any(feature = "postgres", feature = "sql"))]
+struct Databases;
+
+#[cfg(any(feature = "postgres", feature = "sql"))]
+impl jdbc::Drivers for Databases {
+    const ALL: &'static [&'static dyn jdbc::Driver] = &[
+        #[cfg(feature = "postgres")]
+        &levada_connector_postgres::PostgresDriver,
+        #[cfg(feature = "sql")]
+        &levada_connector_sql::SqlDriver,
+    ];
+}
+
 pub(super) fn builtin(registry: &mut Registry) {
     let sources = levada_connector_file::sources().into_iter();
     let sinks = levada_connector_file::sinks().into_iter();
@@ -94,8 +110,9 @@ pub(super) fn builtin(registry: &mut Registry) {
     let (sources, sinks) =
         (sources.chain(levada_connector_http::sources()), sinks.chain(levada_connector_http::sinks()));
     #[cfg(feature = "postgres")]
-    let (sources, sinks) =
-        (sources.chain(levada_connector_postgres::sources()), sinks.chain(levada_connector_postgres::sinks()));
+    let sources = sources.chain([(|| Box::new(levada_connector_postgres::PostgresSource::default())) as jdbc::NewSource]);
+    #[cfg(any(feature = "postgres", feature = "sql"))]
+    let (sources, sinks) = (sources.chain(jdbc::sources::<Databases>()), sinks.chain(jdbc::sinks::<Databases>()));
     #[cfg(feature = "s3")]
     let (sources, sinks) = (sources.chain(levada_connector_s3::sources()), sinks.chain(levada_connector_s3::sinks()));
     for make in sources {

@@ -4,10 +4,9 @@ mod extract;
 mod field;
 mod partitioner;
 mod pattern;
-mod zone;
 
+pub use crate::zone::Zone;
 pub(crate) use extract::{RecordTime, TimestampExtractor};
 pub(crate) use field::{FieldPath, field_text};
 pub(crate) use partitioner::{FieldRule, Partitioner, TimeRule};
 pub(crate) use pattern::DatePattern;
-pub use zone::Zone;

@@ -54,27 +54,7 @@ pub(crate) enum Decode {
     Array(Box<Decode>, u8),
 }
 
-/// Kinds of placeholders of values that were not sent.
-#[derive(Clone, Debug)]
-pub(crate) struct Placeholder {
-    /// As text.
-    pub text: Str,
-    /// As bytes; as numbers they are Java's, from -128 to 127.
-    pub bytes: Bytes,
-    /// As the text of a JSON object with one entry, both of it the text.
-    pub object: Str,
-}
-
-impl Placeholder {
-    /// Of `unavailable.value.placeholder`.
-    pub(crate) fn new(configured: &str) -> Self {
-        let bytes = configured.strip_prefix("hex:").and_then(|digits| geometry::hex(digits.as_bytes()));
-        let bytes = bytes.unwrap_or_else(|| Bytes::copy_from_slice(configured.as_bytes()));
-        let text = Str::from(String::from_utf8_lossy(&bytes).into_owned());
-        let quoted = serde_json::Value::from(text.as_str());
-        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes }
-    }
-}
+pub(crate) use levada_connector_kit::jdbc::sink::event::Placeholder;
 
 fn parse<T: std::str::FromStr>(text: &[u8], expected: &'static str) -> Result<T, DecodeError> {
     std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(DecodeError::new(expected))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// Header with the names of fields of `after` that hold no value, where nothing in their places tells so. Levada's own: other
 /// readers see null or an empty list there, as Debezium has it.
-pub(crate) const UNSENT: &str = "__levada.unavailable";
+pub(crate) const UNSENT: &str = levada_connector_kit::jdbc::sink::event::UNSENT;
 
 /// The header [`UNSENT`], when there are such fields.
 fn unsent(names: &[&str]) -> Option<Header> {

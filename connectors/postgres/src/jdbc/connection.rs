@@ -1,11 +1,11 @@
 //! From a JDBC URL and the keys beside it to a connection.
 
-use super::JdbcUrl;
 use crate::{
     config::{ConnectionConfig, SslMode},
     net::Credentials,
 };
 use levada_connector_api::config::{ConfigEnum, Secret};
+use levada_connector_kit::jdbc::JdbcUrl;
 use std::time::Duration;
 
 /// Where the server is, and who connects. User and password of the keys go before those of the URL; without a database

@@ -1,8 +1,8 @@
-//! What connectors with the keys of JDBC connectors share: the URL, and the connection that it means.
+//! PostgreSQL as a database of the JDBC-compatible connector classes: its driver, and the connection that a URL means.
 
 mod connection;
+mod driver;
 pub(crate) mod messages;
-pub(crate) mod url;
 
 pub(crate) use connection::connection;
-pub(crate) use url::JdbcUrl;
+pub use driver::PostgresDriver;

@@ -5,6 +5,7 @@ use crate::{
     config::{ConnectionConfig, SslMode},
     error::{Error, Result},
 };
+use levada_connector_kit::jdbc::split_port;
 use std::{
     io,
     pin::Pin,
@@ -183,11 +184,6 @@ fn is_unix_socket(host: &str) -> bool {
 /// What comes of a connection within [`CONNECT_TIMEOUT`].
 async fn in_time<T>(connect: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
-/// Host and port of `host:port`. An IPv6 address with a port is in brackets.
-pub(crate) fn split_port(host: &str) -> Option<(&str, &str)> {
-    host.rsplit_once(':').filter(|(name, _)| !name.contains(':') || name.ends_with(']'))
 }
 
 /// `host:port`, or `host` with the common port.

@@ -8,7 +8,7 @@ mod sql;
 mod tls;
 
 pub(crate) use crate::quoting::{identifier, literal};
-pub(crate) use dial::{Dialer, Stream, split_port};
+pub(crate) use dial::{Dialer, Stream};
 pub(crate) use replication::{Frame, PG_EPOCH_MICROS, Replication};
 pub(crate) use session::Credentials;
 pub(crate) use sql::Sql;

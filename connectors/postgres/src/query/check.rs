@@ -2,30 +2,21 @@
 
 use super::{
     blocking::{USER_KEY, ask},
-    columns::{self, Finding},
-    config::{Dialect, Settings},
+    columns,
+    config::Settings,
     tables::{self, Target},
 };
 use crate::{error::Error, jdbc::messages, net::Sql};
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::Config;
+use levada_connector_kit::jdbc::query::{self, Finding};
 
-/// Findings told at most; a thousand tables may all have the same.
-const MOST: usize = 20;
 /// Tables looked at; what is wrong with others shows when they are read.
 const MOST_TABLES: usize = 200;
 
-/// Errors of a configuration that is right for itself.
-pub(super) fn check(dialect: Dialect, config: &Config) -> Vec<KeyError> {
-    // What is wrong with the configuration alone is told by its own rules.
-    let Ok(settings) = Settings::read(dialect, config) else { return Vec::new() };
-    let findings = ask(async { Ok(examine(&settings, config).await) });
-    let mut findings = findings.unwrap_or_else(|error| vec![("connection.url", own(&error))]);
-    if findings.len() > MOST {
-        let more = findings.len() - MOST;
-        findings.truncate(MOST);
-        findings.push((if settings.query.is_some() { "query" } else { settings.tables.key() }, format!("{more} more")));
-    }
-    findings.into_iter().map(|(key, message)| KeyError { key: key.to_owned(), message }).collect()
+/// Asks the server.
+pub(super) fn check(settings: &Settings, config: &Config) -> Vec<Finding> {
+    let findings = ask(async { Ok(examine(settings, config).await) });
+    findings.unwrap_or_else(|error| vec![("connection.url", own(&error))])
 }
 
 async fn examine(settings: &Settings, config: &Config) -> Vec<Finding> {
@@ -50,15 +41,7 @@ async fn examine(settings: &Settings, config: &Config) -> Vec<Finding> {
         };
         match columns.await {
             Ok(columns) => findings.extend(columns::keys(settings, target, &columns).err().unwrap_or_default()),
-            Err(error) => {
-                let masked = config.get("query.masked").is_some_and(|query| !query.is_empty());
-                let key = match (&settings.query, masked) {
-                    (None, _) => settings.tables.key(),
-                    (Some(_), true) => "query.masked",
-                    (Some(_), false) => "query",
-                };
-                findings.push((key, error.to_string()));
-            }
+            Err(error) => findings.push((query::target_key(settings, config), error.to_string())),
         }
     }
     findings
@@ -73,24 +56,7 @@ async fn targets(sql: &Sql, settings: &Settings, config: &Config, findings: &mut
             return Vec::new();
         }
     };
-    let database = &settings.connection.dbname;
-    let missing = settings.tables.missing(database, &tables);
-    if !missing.is_empty() {
-        let text = format!(
-            "database {database} has no table {} of a kind in table.types for user {}; names have a case",
-            missing.join(", "),
-            settings.login.user
-        );
-        findings.push((key, text));
-    } else if tables.is_empty() {
-        let text = format!("no table of database {database} is chosen; look at schema.pattern and table.types too");
-        findings.push((key, text));
-    }
-    for refused in [tables::refuse_twins(settings, &tables), tables::refuse_names(settings, config, &tables)] {
-        if let Err(error) = refused {
-            findings.push((key, error.to_string()));
-        }
-    }
+    findings.extend(query::check_tables(settings, config, &tables));
     tables.into_iter().map(|table| Target::table(settings, table)).collect()
 }
 

@@ -1,14 +1,11 @@
 //! What a table's or query's answer consists of, and which of its columns tell of new rows.
 
-use super::{
-    config::{ColumnNames, Settings},
-    statement::{Keys, TimeColumn},
-    tables::Target,
-};
+use super::{config::Settings, statement::Keys, tables::Target};
 use crate::{
     error::{Error, Result},
     net::Sql,
 };
+use levada_connector_kit::jdbc::query::{self, Candidate, Finding, Role};
 use std::collections::{HashMap, HashSet};
 use tokio_postgres::types::Type;
 
@@ -26,9 +23,6 @@ pub(super) struct Column {
     /// Whether the server numbers it.
     pub numbered: bool,
 }
-
-/// Something that is wrong: a key, and what and the mend.
-pub(super) type Finding = (&'static str, String);
 
 /// The columns of what is read.
 pub(super) async fn columns(sql: &Sql, target: &Target) -> Result<Vec<Column>> {
@@ -78,97 +72,20 @@ async fn known_columns(sql: &Sql, columns: &[tokio_postgres::Column]) -> Result<
     Ok(known.collect())
 }
 
-/// The column of a name; one of another case will do where there is no other.
-fn find<'a>(columns: &'a [Column], name: &str) -> Option<&'a Column> {
-    columns.iter().find(|column| column.name == name).or_else(|| {
-        let mut others = columns.iter().filter(|column| column.name.to_lowercase() == name.to_lowercase());
-        others.next().filter(|_| others.next().is_none())
-    })
-}
-
-/// The columns that tell of new rows, or all that is wrong with them.
+/// The columns that identify new rows, or all that is wrong with them.
 pub(super) fn keys(settings: &Settings, target: &Target, columns: &[Column]) -> Result<Keys, Vec<Finding>> {
-    let (mut keys, mut findings) = (Keys::default(), Vec::new());
-    if settings.mode.uses_timestamp() {
-        for column in named(&settings.timestamps, target, columns, &mut findings) {
-            if column.kind == Type::TIMESTAMP || column.kind == Type::TIMESTAMPTZ {
-                let zoned = column.kind == Type::TIMESTAMPTZ;
-                keys.times.push(TimeColumn { name: column.name.clone(), zoned });
-            } else {
-                findings.push(unusable(settings.timestamps.key, target, column, "timestamp or timestamptz"));
-            }
-        }
-        let times: Vec<_> = keys.times.iter().filter_map(|time| find(columns, &time.name)).collect();
-        let nullable = !times.is_empty() && times.iter().all(|column| !column.not_null);
-        if nullable && settings.non_null && target.table.is_some() {
-            findings.push(may_be_null(settings.timestamps.key, target, "at least one timestamp column"));
-        }
-    }
-    if settings.mode.uses_incrementing() {
-        let named = if settings.incrementing.is_empty() {
-            columns.iter().filter(|column| column.numbered).take(1).collect()
-        } else {
-            named(&settings.incrementing, target, columns, &mut findings)
-        };
-        match named.first() {
-            Some(column) => {
-                let number = [Type::INT2, Type::INT4, Type::INT8, Type::OID, Type::NUMERIC].contains(&column.kind);
-                if !number {
-                    findings.push(unusable(settings.incrementing.key, target, column, "a whole number"));
-                } else if !column.not_null && settings.non_null && target.table.is_some() {
-                    findings.push(may_be_null(settings.incrementing.key, target, &format!("column {}", column.name)));
-                }
-                keys.incrementing = Some(column.name.clone());
-            }
-            None if settings.incrementing.is_empty() => {
-                let text = format!("{target} has no identity or serial column; name the column that grows");
-                findings.push((settings.incrementing.key, text));
-            }
-            None => {}
-        }
-    }
-    if findings.is_empty() { Ok(keys) } else { Err(findings) }
-}
-
-fn named<'a>(
-    names: &ColumnNames,
-    target: &Target,
-    columns: &'a [Column],
-    findings: &mut Vec<Finding>,
-) -> Vec<&'a Column> {
-    let all = match names.of(target.table.as_ref()) {
-        Ok(all) => all,
-        Err(reason) => {
-            findings.push((names.key, reason));
-            return Vec::new();
-        }
+    let candidate = |column: &Column| Candidate {
+        name: column.name.clone(),
+        type_name: column.kind.name().to_owned(),
+        role: match column.kind {
+            Type::TIMESTAMP | Type::TIMESTAMPTZ => Role::Time { zoned: column.kind == Type::TIMESTAMPTZ },
+            Type::INT2 | Type::INT4 | Type::INT8 | Type::OID | Type::NUMERIC => Role::Number,
+            _ => Role::Other,
+        },
+        not_null: column.not_null,
+        numbered: column.numbered,
     };
-    let mut found = Vec::new();
-    for name in all {
-        match find(columns, name) {
-            Some(column) => found.push(column),
-            None => {
-                let known: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
-                let text = format!("{target} has no column {name}; it has {}", known.join(", "));
-                findings.push((names.key, text));
-            }
-        }
-    }
-    found
-}
-
-fn unusable(key: &'static str, target: &Target, column: &Column, wanted: &str) -> Finding {
-    let (name, kind) = (&column.name, column.kind.name());
-    (key, format!("column {name} of {target} is of type {kind}; it must be {wanted}"))
-}
-
-fn may_be_null(key: &'static str, target: &Target, what: &str) -> Finding {
-    let text = format!(
-        "{what} of {target} must be NOT NULL, or rows with a null would never be read: ALTER TABLE {} ALTER COLUMN ... \
-         SET NOT NULL, or set validate.non.null=false",
-        target.from
-    );
-    (key, text)
+    query::keys(settings, target, &columns.iter().map(candidate).collect::<Vec<_>>())
 }
 
 /// Findings as a failure of the task.

@@ -8,7 +8,7 @@
 
 use super::{
     config::Settings,
-    instant::Instant,
+    instant::{self, Instant},
     statement::{self, Upper},
     tables::Target,
 };
@@ -97,7 +97,7 @@ pub(super) async fn clock(sql: &Sql) -> Result<Instant> {
                  ELSE clock_timestamp() END) AT TIME ZONE 'UTC'";
     let row = sql.row("the server's clock can't be read", query).await?;
     let text = row.as_ref().and_then(|row| row.get(0)).unwrap_or_default();
-    Instant::parse(text.as_bytes()).map_err(|error| Error::Protocol(error.to_string()))
+    instant::parse(text.as_bytes()).map_err(|error| Error::Protocol(error.to_string()))
 }
 
 /// The greatest number that is to be seen.

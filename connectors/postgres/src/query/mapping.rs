@@ -2,8 +2,8 @@
 
 use super::{
     columns::Column,
-    config::{Granularity, NumericMapping, Other, Settings, UnboundNumeric},
-    instant::Instant,
+    config::{Granularity, NumericForm, Other, Settings, UnboundNumeric},
+    instant,
     statement::{column, to_utc},
 };
 use crate::{
@@ -14,8 +14,6 @@ use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use std::sync::Arc;
 use tokio_postgres::types::{Kind, Type};
 
-/// Most digits that a 64-bit integer always has room for.
-const MOST_DIGITS: i32 = 18;
 /// Digits behind the point of a `numeric` without a scale.
 const MOST_SCALE: i32 = 127;
 
@@ -78,28 +76,11 @@ fn numeric(settings: &Settings, modifier: i32) -> (Schema, Convert) {
     let precision = ((modifier - 4) >> 16) & 0xffff;
     // Eleven bits with a sign.
     let scale = (((modifier - 4) & 0x7ff) ^ 1024) - 1024;
-    // With a negative scale the number has that many digits more.
-    let digits = precision - scale.min(0);
-    let integer = digits <= MOST_DIGITS && scale <= 0;
-    let mapping = settings.numeric;
-    if integer && mapping != NumericMapping::None {
-        let kind = match digits {
-            10.. => SchemaType::Int64,
-            5..10 => SchemaType::Int32,
-            3..5 => SchemaType::Int16,
-            _ => SchemaType::Int8,
-        };
-        return (Schema::new(kind), Convert::Integer(kind));
+    match settings.numeric.form(precision, scale) {
+        NumericForm::Integer(kind) => (Schema::new(kind), Convert::Integer(kind)),
+        NumericForm::Double => plain(SchemaType::Float64, Decode::Float64),
+        NumericForm::Decimal => decimal(precision, scale.max(0)),
     }
-    let double = match mapping {
-        NumericMapping::BestFit => digits <= MOST_DIGITS,
-        NumericMapping::BestFitEagerDouble => true,
-        NumericMapping::None | NumericMapping::PrecisionOnly => false,
-    };
-    if scale > 0 && double {
-        return plain(SchemaType::Float64, Decode::Float64);
-    }
-    decimal(precision, scale.max(0))
 }
 
 fn timestamp(granularity: Granularity) -> (Schema, Convert) {
@@ -198,24 +179,9 @@ impl Convert {
             Self::TimestampDigits(unit) => {
                 datatype::timestamp_number(raw, *unit).map(|number| Value::string(number.to_string()))
             }
-            Self::TimestampIso(digits) => Instant::parse(raw).map(|instant| Value::string(iso(instant, *digits))),
+            Self::TimestampIso(digits) => instant::parse(raw).map(|instant| Value::string(instant.iso(*digits))),
         }
     }
-}
-
-/// `2024-02-29T10:34:56.123456`; the infinities stay words, and years before 1 have a sign as in Java.
-fn iso(instant: Instant, digits: usize) -> String {
-    let text = instant.text();
-    let Some((day, time)) = text.split_once(' ') else { return text };
-    let (time, bc) = time.strip_suffix(" BC").map_or((time, false), |time| (time, true));
-    let zeros = "0".repeat(digits.saturating_sub(6));
-    if !bc {
-        return format!("{day}T{time}{zeros}");
-    }
-    let (year, rest) = day.split_once('-').unwrap_or((day, ""));
-    let year = year.parse::<i64>().unwrap_or(1) - 1;
-    let sign = if year == 0 { "" } else { "-" };
-    format!("{sign}{year:04}-{rest}T{time}{zeros}")
 }
 
 fn finite(raw: &[u8]) -> Result<(), DecodeError> {
@@ -263,7 +229,7 @@ mod tests {
 
     #[test]
     fn timestamps_have_javas_iso_form() {
-        let iso = |text: &str| iso(Instant::parse(text.as_bytes()).unwrap(), 9);
+        let iso = |text: &str| instant::parse(text.as_bytes()).unwrap().iso(9);
         assert_eq!(iso("2024-02-29 10:34:56.1"), "2024-02-29T10:34:56.100000000");
         assert_eq!(iso("0044-03-15 12:00:00 BC"), "-0043-03-15T12:00:00.000000000");
         assert_eq!(iso("0001-01-01 00:00:00 BC"), "0000-01-01T00:00:00.000000000");

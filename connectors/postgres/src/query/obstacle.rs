@@ -3,13 +3,13 @@
 
 use super::{
     config::{Mode, Settings},
-    job::Job,
     statement::{self, Keys, Time, Upper},
 };
 use crate::{
     error::Result,
     net::{Sql, literal},
 };
+use levada_connector_kit::jdbc::query::Job;
 use std::time::Duration;
 use tokio::time::Instant;
 

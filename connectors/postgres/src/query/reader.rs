@@ -5,9 +5,8 @@ use super::{
     columns::{self, Column},
     config::{Mode, Settings},
     fence::{self, Fence},
-    job::Job,
     obstacle::Obstacles,
-    rows::{Batch, Gathering, Plan},
+    rows::Plan,
     statement::{self, Keys, Time, Upper},
     tables::{self, Target},
 };
@@ -19,6 +18,7 @@ use crate::{
     stall_probe::{self, Asked},
 };
 use levada_connector_api::{ErrorKind, Problem, SourceTaskContext};
+use levada_connector_kit::jdbc::query::{Batch, Gathering, Job};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
 
@@ -168,16 +168,7 @@ impl Reader {
 
     /// Where to begin without an offset.
     async fn begin(&self, sql: &Sql, index: usize, running: &mut Running) -> Result<()> {
-        if std::mem::replace(&mut running.job.begun, true) {
-            return Ok(());
-        }
-        let initial = self.settings.initial;
-        if self.settings.mode.uses_incrementing() {
-            running.job.position.incrementing = initial.incrementing;
-        }
-        let Some(millis) = initial.timestamp.filter(|_| self.settings.mode.uses_timestamp()) else { return Ok(()) };
-        if millis != -1 || !initial.now {
-            running.job.position.timestamp = Some(super::instant::Instant::of_parts(millis, None));
+        if !running.job.begin(&self.settings) {
             return Ok(());
         }
         running.job.position.timestamp = Some(fence::clock(sql).await?);
@@ -219,9 +210,10 @@ impl Reader {
         let list = plan.list();
         let query =
             format!("COPY (SELECT {list} FROM {} AS _q{conditions} {}) TO STDOUT", target.from, settings.suffix);
-        let mut gathering = Gathering::new(&plan, target, settings, index);
+        let mut gathering = Gathering::new(target, settings, index);
         sql.copy_out(&target.action(), &query, async |line| {
-            if let Some(batch) = gathering.line(&line)? {
+            let (value, reached) = plan.decode(target, &line)?;
+            if let Some(batch) = gathering.push(value, reached, line.len()) {
                 if let Some((_, reached)) = batch.checkpoint {
                     *position = reached;
                 }

@@ -1,11 +1,10 @@
-//! One reading of a table: from COPY's lines to batches of records and offsets.
+//! One reading of a table: from COPY's lines to values and positions.
 
 use super::{
     columns::Column,
-    config::{Mode, Settings},
-    instant::Instant,
+    config::Settings,
+    instant,
     mapping::{self, Field},
-    offset::Position,
     statement::{Keys, Time, column},
     tables::Target,
 };
@@ -13,22 +12,9 @@ use crate::{
     error::{Error, Result},
     table::unescaped,
 };
-use levada_connector_api::{Bytes, Schema, SchemaType, SourceRecord, Value};
+use levada_connector_api::{Bytes, Schema, SchemaType, Value};
+use levada_connector_kit::jdbc::query::Position;
 use std::sync::Arc;
-
-/// Bytes of rows that a batch holds, about; one row always fits.
-const BATCH_BYTES: usize = 1 << 20;
-
-/// Records, and how far they go.
-#[derive(Debug, Default)]
-pub(super) struct Batch {
-    /// Which of the task's targets.
-    pub target: usize,
-    /// Records in order.
-    pub records: Vec<SourceRecord>,
-    /// "Behind so many of the records, this is the position".
-    pub checkpoint: Option<(usize, Position)>,
-}
 
 /// What an answer's lines hold.
 pub(super) struct Plan {
@@ -72,7 +58,7 @@ impl Plan {
     }
 
     /// A line's row and its position.
-    fn decode(&self, target: &Target, line: &Bytes) -> Result<(Value, Position)> {
+    pub(super) fn decode(&self, target: &Target, line: &Bytes) -> Result<(Value, Position)> {
         let mut cells = line.split(|byte| *byte == b'\t');
         let misfit = || Error::Protocol(format!("a row of {target} that does not fit its announcement"));
         let mut values = Vec::with_capacity(self.fields.len());
@@ -93,7 +79,7 @@ impl Plan {
         if self.has_time {
             let cell = cells.next().ok_or_else(misfit)?;
             let wrong = |cause| Error::Data(format!("the timestamp column of {target}: {cause}"));
-            position.timestamp = Some(Instant::parse(cell).map_err(wrong)?);
+            position.timestamp = Some(instant::parse(cell).map_err(wrong)?);
         }
         if self.has_id {
             let cell = cells.next().ok_or_else(misfit)?;
@@ -110,62 +96,4 @@ pub(crate) fn no_number() -> Error {
         "incrementing.column.name: the column must hold whole numbers of 64 bits and no null; choose another"
             .to_owned(),
     )
-}
-
-/// Gathers rows into batches.
-pub(super) struct Gathering<'a> {
-    plan: &'a Plan,
-    target: &'a Target,
-    mode: Mode,
-    index: usize,
-    most: usize,
-    batch: Batch,
-    bytes: usize,
-    /// Of the last row: it stands only when a row of another follows, or none.
-    last: Option<Position>,
-}
-
-impl<'a> Gathering<'a> {
-    /// Of target `index`.
-    pub(super) fn new(plan: &'a Plan, target: &'a Target, settings: &Settings, index: usize) -> Self {
-        let batch = Batch { target: index, ..Batch::default() };
-        Self { plan, target, mode: settings.mode, index, most: settings.batch_rows, batch, bytes: 0, last: None }
-    }
-
-    /// Takes a line; gives the batch before it when that is full.
-    pub(super) fn line(&mut self, line: &Bytes) -> Result<Option<Batch>> {
-        let (value, position) = self.plan.decode(self.target, line)?;
-        // Rows that share a position come whole before it: behind a part of them it would leave out the rest.
-        if let Some(last) = self.last.filter(|last| *last != position) {
-            self.stand(last);
-        }
-        // Only now, so that its last row's position goes with it.
-        let full = self.batch.records.len() >= self.most || self.bytes >= BATCH_BYTES;
-        let batch = full.then(|| self.take());
-        self.last = Some(position);
-        let mut record = SourceRecord::new(Arc::clone(&self.target.topic), value);
-        record.value_schema = Some(Arc::clone(&self.plan.schema));
-        self.batch.records.push(record);
-        self.bytes += line.len();
-        Ok(batch)
-    }
-
-    fn stand(&mut self, position: Position) {
-        if self.mode != Mode::Bulk {
-            self.batch.checkpoint = Some((self.batch.records.len(), position));
-        }
-    }
-
-    fn take(&mut self) -> Batch {
-        self.bytes = 0;
-        std::mem::replace(&mut self.batch, Batch { target: self.index, ..Batch::default() })
-    }
-
-    /// The rest, when there are no more lines.
-    pub(super) fn end(mut self) -> Option<Batch> {
-        if let Some(last) = self.last {
-            self.stand(last);
-        }
-        (!self.batch.records.is_empty() || self.batch.checkpoint.is_some()).then(|| self.take())
-    }
 }

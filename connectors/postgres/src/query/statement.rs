@@ -1,45 +1,11 @@
 //! The SQL of a reading. Every column goes by its name in quotes and by the alias of what is read, so that no name of the
 //! answer can stand for another column.
 
-use super::{config::Mode, instant::Instant, offset::Position};
+use super::{config::Mode, instant::Instant};
 use crate::net::{identifier, literal};
+use levada_connector_kit::jdbc::query::{self, Position, TimeColumn};
 
-/// Up to where is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Upper {
-    /// Everything.
-    Open,
-    /// Before this time.
-    Time(Instant),
-    /// Up to and with this number.
-    Id(i64),
-    /// Nothing: there are no rows yet.
-    Nothing,
-}
-
-/// A column with the time of the last change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TimeColumn {
-    /// Name.
-    pub name: String,
-    /// Whether it is a `timestamptz`.
-    pub zoned: bool,
-}
-
-/// The columns that tell of new rows.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Keys {
-    /// The first that is not null counts.
-    pub times: Vec<TimeColumn>,
-    /// The growing one.
-    pub incrementing: Option<String>,
-}
-
-/// What is read: `FROM` it.
-pub(crate) fn of_query(query: &str) -> String {
-    // On lines of its own, since it may end with a comment.
-    format!("(\n{query}\n)")
-}
+pub(super) use levada_connector_kit::jdbc::query::{Keys, Upper};
 
 /// A column of what is read.
 pub(super) fn column(name: &str) -> String {
@@ -99,39 +65,10 @@ impl<'a> Time<'a> {
     }
 }
 
-/// `WHERE` and `ORDER BY` of what comes behind `position` up to `upper`.
+/// `WHERE` and `ORDER BY` of what comes after `position` up to `upper`.
 pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> String {
     let incrementing = time.keys.incrementing.as_deref().map(column).unwrap_or_default();
-    let mut all = Vec::new();
-    match upper {
-        Upper::Time(upper) if mode.uses_timestamp() => {
-            all.push(format!("{} < {}", time.compared(), time.literal(upper)));
-        }
-        Upper::Id(upper) if mode == Mode::Incrementing => all.push(format!("{incrementing} <= {upper}")),
-        _ => {}
-    }
-    let order = match mode {
-        Mode::Bulk => return String::new(),
-        Mode::Incrementing => {
-            all.extend(position.incrementing.map(|last| format!("{incrementing} > {last}")));
-            incrementing
-        }
-        Mode::Timestamp => {
-            all.extend(position.timestamp.map(|last| format!("{} > {}", time.compared(), time.literal(last))));
-            time.compared()
-        }
-        Mode::TimestampIncrementing => {
-            let compared = time.compared();
-            if let Some(last) = position.timestamp.map(|last| time.literal(last)) {
-                // Said first, since an index serves it.
-                all.push(format!("{compared} >= {last}"));
-                all.extend(position.incrementing.map(|id| format!("({compared} > {last} OR {incrementing} > {id})")));
-            }
-            format!("{compared}, {incrementing}")
-        }
-    };
-    let filter = if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
-    format!("{filter} ORDER BY {order}")
+    query::conditions(mode, (&time.compared(), &|instant| time.literal(instant)), &incrementing, position, upper)
 }
 
 #[cfg(test)]
@@ -144,7 +81,7 @@ mod tests {
     }
 
     fn at(text: &str) -> Instant {
-        Instant::parse(text.as_bytes()).unwrap()
+        crate::query::instant::parse(text.as_bytes()).unwrap()
     }
 
     #[test]

@@ -17,12 +17,12 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Errors: what no waiting mends.
-pub(super) fn check(dialect: Dialect, config: &Config) -> Vec<KeyError> {
+pub(crate) fn check(dialect: Dialect, config: &Config) -> Vec<KeyError> {
     found(dialect, config, false)
 }
 
 /// What may pass by itself, or concern only some records: a connector is made all the same, and tries again.
-pub(super) fn advice(dialect: Dialect, config: &Config) -> Vec<KeyError> {
+pub(crate) fn advice(dialect: Dialect, config: &Config) -> Vec<KeyError> {
     found(dialect, config, true)
 }
 
@@ -67,7 +67,7 @@ async fn examine(settings: &Settings, privileges: bool) -> Result<Vec<KeyError>>
     // Where every record goes to the same table, it is known.
     match settings.naming.only_table() {
         Some(text) => {
-            let name = naming::parse(text, settings.fold, &settings.login.database, settings.keys.table);
+            let name = settings.table_name(text, settings.keys.table);
             match name {
                 Ok(name) => table(&session, settings, &name).await,
                 Err(reason) => Ok(vec![finding(settings.keys.table, reason)]),

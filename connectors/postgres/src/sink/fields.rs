@@ -81,7 +81,7 @@ fn default(schema: &Arc<Schema>, sql: &str) -> Option<String> {
 }
 
 /// What an encoder needs to know of a column that does not exist yet.
-fn column_type(sql: &str) -> ColumnType {
+pub(super) fn column_type(sql: &str) -> ColumnType {
     let element = sql.strip_suffix("[]").map(|element| Box::new(column_type(element)));
     let base = sql.split('(').next().unwrap_or(sql);
     let modifier = sql.split_once('(').and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok()).unwrap_or(-1);

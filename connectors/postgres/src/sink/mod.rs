@@ -9,38 +9,22 @@
 //! `exactly.once.mode=transaction` a record's rows and its offset are committed together or not at all; no
 //! transaction commits, and no record is rejected, on an outdated description of its table ([`version`]).
 
-mod check;
-mod config;
-mod connector;
+pub(crate) mod check;
+pub(crate) mod config;
 mod culprit;
 mod deferred;
 mod encode;
-mod event;
 mod failure;
-mod field_selection;
 mod fields;
-mod naming;
-mod native;
-mod offsets;
+pub(crate) mod offsets;
 mod plan;
+pub(crate) mod preview;
 mod rows;
 mod schema;
 mod session;
 mod steps;
-mod task;
+pub(crate) mod task;
 mod transaction;
-mod typing;
 mod write;
 
-pub(crate) use connector::PostgresSink;
-
-/// Makes a new, not yet started sink connector.
-pub(crate) type NewSink = fn() -> Box<dyn levada_connector_api::SinkConnector>;
-
-/// The sink connectors of this crate.
-pub fn sinks() -> Vec<NewSink> {
-    use config::Dialect;
-    vec![|| Box::new(PostgresSink::new(Dialect::Debezium)), || Box::new(PostgresSink::new(Dialect::Confluent)), || {
-        Box::new(PostgresSink::new(Dialect::Aiven))
-    }]
-}
+use levada_connector_kit::jdbc::sink::{claims, columns, event, field_selection, naming, native, typing};

@@ -6,9 +6,10 @@
 //! committed offsets of the consumer group follow and are never ahead.
 
 use super::{
+    claims::{self, Claim, Claims, SESSION_STEP},
     config::Settings,
     failure::fatal,
-    naming::{self, TableName},
+    naming::TableName,
     schema::quoted,
     session::Session,
 };
@@ -16,31 +17,15 @@ use crate::{
     error::{Error, Result},
     net::{Dialer, literal},
 };
-use levada_connector_api::{Committed, ConnectorError, OffsetChange, TopicPartition};
-use std::{collections::BTreeMap, sync::Arc};
-
-/// What a task adds to its epoch for another session: more than there are takeovers by others, who add 1, so that none
-/// of them comes to the same number.
-const SESSION_STEP: i64 = 1 << 20;
-
-/// What is known of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Claim {
-    /// The first offset that is not written.
-    next: i64,
-    epoch: i64,
-}
+use levada_connector_api::{ConnectorError, OffsetChange, TopicPartition};
 
 /// The offsets of a task's partitions.
 #[derive(Debug)]
 pub(super) struct Ledger {
     table: TableName,
     connector: String,
-    claims: BTreeMap<TopicPartition, Claim>,
-    /// Partitions that came and are not claimed yet, each with what the consumer group has committed.
-    unclaimed: Vec<Committed>,
-    /// Whether the claims are to be read again: the session that made them ended, maybe within a commit.
-    stale: bool,
+    /// What is known of the rows.
+    pub state: Claims,
     made: bool,
     /// Whether the table has a column for topics' ids.
     has_ids: bool,
@@ -58,45 +43,8 @@ fn topics<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<u8> {
 impl Ledger {
     /// In the table that the settings name; `None` without exactly-once.
     pub(super) fn new(settings: &Settings, connector: &str) -> std::result::Result<Option<Self>, ConnectorError> {
-        let Some(name) = &settings.offsets_table else { return Ok(None) };
-        let table = naming::parse(name, false, &settings.login.database, "exactly.once.table");
-        let table = table.map_err(ConnectorError::config)?;
-        Ok(Some(Self {
-            table,
-            connector: connector.to_owned(),
-            claims: BTreeMap::new(),
-            unclaimed: Vec::new(),
-            stale: false,
-            made: false,
-            has_ids: false,
-        }))
-    }
-
-    /// Partitions that now belong to the task.
-    pub(crate) fn opened(&mut self, added: &[Committed]) {
-        for committed in added {
-            self.claims.remove(&committed.partition);
-            self.unclaimed.retain(|known| known.partition != committed.partition);
-            self.unclaimed.push(committed.clone());
-        }
-    }
-
-    /// Partitions that went.
-    pub(super) fn closed(&mut self, partitions: &[TopicPartition]) {
-        self.claims.retain(|partition, _| !partitions.contains(partition));
-        self.unclaimed.retain(|known| !partitions.contains(&known.partition));
-    }
-
-    /// The session ended: what of its last transaction was committed is not known.
-    pub(crate) fn session_ended(&mut self) {
-        self.stale = true;
-    }
-
-    /// Whether a record is written already.
-    pub(super) fn has(&self, topic: &Arc<str>, partition: i32, offset: i64) -> bool {
-        // No clone of the topic's text, only of its pointer.
-        let partition = TopicPartition { topic: Arc::clone(topic), partition };
-        self.claims.get(&partition).is_some_and(|claim| offset < claim.next)
+        let Some(table) = settings.offsets_table_name()? else { return Ok(None) };
+        Ok(Some(Self { table, connector: connector.to_owned(), state: Claims::default(), made: false, has_ids: false }))
     }
 
     async fn make(&mut self, session: &Session) -> Result<()> {
@@ -150,12 +98,12 @@ impl Ledger {
         topic_id: impl Fn(&str) -> Option<String>,
     ) -> Result<Vec<(TopicPartition, i64)>> {
         self.make(session).await?;
-        if self.stale {
+        if self.state.stale {
             self.claim_again(session).await?;
-            self.stale = false;
+            self.state.stale = false;
         }
         let mut seeks = Vec::new();
-        while let Some(committed) = self.unclaimed.last() {
+        while let Some(committed) = self.state.unclaimed.last() {
             let at = committed.offset.unwrap_or(0);
             let partition = &committed.partition;
             let id = topic_id(&partition.topic).filter(|_| self.has_ids);
@@ -186,16 +134,9 @@ impl Ledger {
             let claim = claim_of(rows.first(), 0)?;
             let stored = rows.first().filter(|_| id.is_some()).and_then(|row| row.get(2));
             if stored.is_some_and(|stored| Some(stored) != id.as_deref()) {
-                return Err(made_again(&self.table, partition, claim.next, &self.connector));
+                return Err(Error::Gap(claims::recreated(&self.table, partition, claim.next, &self.connector)));
             }
-            let partition = partition.clone();
-            // Also where the group is where the table is: only of an offset that it was told does the runtime know that it
-            // must be there. A row that stands at 0 says that nothing was written, and not where to begin.
-            if claim.next > 0 || committed.offset.is_some_and(|offset| offset != claim.next) {
-                seeks.push((partition.clone(), claim.next));
-            }
-            self.claims.insert(partition, claim);
-            self.unclaimed.pop();
+            seeks.extend(self.state.claimed(claim));
         }
         Ok(seeks)
     }
@@ -204,7 +145,7 @@ impl Ledger {
     /// transaction, reads what came of it, and lets nothing more of that session's through. An answer that was lost is no
     /// other's claim: the epoch asked for is the same until one comes.
     async fn claim_again(&mut self, session: &Session) -> Result<()> {
-        for (partition, claim) in &mut self.claims {
+        for (partition, claim) in &mut self.state.held {
             let mine = claim.epoch + SESSION_STEP;
             let row = format!(
                 "connector = {} AND topic = {} AND partition = {}",
@@ -221,7 +162,7 @@ impl Ledger {
             if rows.is_empty() {
                 let sql = format!("SELECT next_offset, epoch FROM {} WHERE {row}", quoted(&self.table));
                 claim_of(session.rows("offsets can't be read", &sql).await?.first(), 0)?;
-                return Err(fenced(&self.table, 1));
+                return Err(Error::Gap(claims::fenced(&self.table, 1)));
             }
             *claim = claim_of(rows.first(), 0)?;
         }
@@ -239,7 +180,7 @@ impl Ledger {
              WHERE o.connector = $1::text AND o.topic = s.t AND o.partition = s.p AND o.epoch = s.e",
             quoted(&self.table)
         );
-        let epoch = |partition| self.claims.get(partition).map_or(-1, |claim| claim.epoch);
+        let epoch = |partition| self.state.held.get(partition).map_or(-1, |claim| claim.epoch);
         let parameters = [
             self.connector.clone().into_bytes(),
             topics(offsets.iter().map(|(partition, _)| partition)),
@@ -249,26 +190,9 @@ impl Ledger {
         ];
         let moved = session.execute("offsets can't be stored", &sql, &parameters).await?;
         if moved as usize != offsets.len() {
-            return Err(fenced(&self.table, offsets.len() - moved as usize));
+            return Err(Error::Gap(claims::fenced(&self.table, offsets.len() - moved as usize)));
         }
         Ok(())
-    }
-
-    /// The transaction of these is committed.
-    pub(crate) fn advanced(&mut self, offsets: &[(TopicPartition, i64)]) {
-        for (partition, next) in offsets {
-            if let Some(claim) = self.claims.get_mut(partition) {
-                claim.next = claim.next.max(*next);
-            }
-        }
-    }
-
-    /// Of offsets that were consumed those that the table does not have: records that ended elsewhere, or were none.
-    pub(super) fn behind(&self, consumed: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, i64)> {
-        let behind = |(partition, next): &&(TopicPartition, i64)| {
-            self.claims.get(partition).is_some_and(|claim| claim.next < *next)
-        };
-        consumed.iter().filter(behind).cloned().collect()
     }
 }
 
@@ -282,25 +206,8 @@ fn claim_of(row: Option<&tokio_postgres::SimpleQueryRow>, at: usize) -> Result<C
     }
 }
 
-fn fenced(table: &TableName, count: usize) -> Error {
-    Error::Gap(format!(
-        "{count} of this task's partitions were claimed by another task of the same name in table {table}: nothing of \
-         the batch was written. It is a connector of the same name elsewhere, which needs a name or exactly.once.table \
-         of its own, or a task that took over; restart this one"
-    ))
-}
-
-fn made_again(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> Error {
-    let TopicPartition { topic, partition } = partition;
-    Error::Gap(format!(
-        "topic {topic} was deleted and made again: offset {next} of partition {partition} in table {table} is of the former \
-         topic. To read what the topic has now, stop the connector (PUT /connectors/{connector}/stop), delete its offsets \
-         (DELETE /connectors/{connector}/offsets) and resume it"
-    ))
-}
-
 /// Changes stored offsets as a request asks; `None` removes one, and no change at all removes all. Called while no task runs.
-pub(super) fn alter(
+pub(crate) fn alter(
     settings: Settings,
     connector: &str,
     changes: &[OffsetChange],
@@ -319,12 +226,9 @@ pub(super) fn alter(
             let table = quoted(&ledger.table);
             statements.push(format!("DELETE FROM {table} WHERE connector = {}", literal(connector)));
         }
-        for (partition, offset) in changes {
-            let topic = partition.get("kafka_topic").and_then(|topic| topic.as_str()).unwrap_or_default();
-            let whole = |value: &serde_json::Value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
-            let number = partition.get("kafka_partition").and_then(whole).unwrap_or(-1);
+        for (topic, number, next) in changes.iter().map(claims::change) {
             let (table, connector) = (quoted(&ledger.table), literal(connector));
-            statements.push(match offset.as_ref().and_then(|offset| offset.get("kafka_offset")).and_then(whole) {
+            statements.push(match next {
                 Some(next) => format!(
                     "INSERT INTO {table} AS o (connector, topic, partition, next_offset, epoch) \
                      VALUES ({connector}, {}, {number}, {next}, 1) ON CONFLICT (connector, topic, partition) \

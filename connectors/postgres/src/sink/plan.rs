@@ -1,15 +1,16 @@
 //! Which columns a record's fields go to: worked out once for each pair of schemas of a topic.
 
 use super::{
+    columns,
     config::Settings,
     encode::domain::{Domain, MAX_PRECISION},
     encode::{ColumnType, Encode},
     event,
     field_selection::{FieldSelection, Source, wanted},
     fields::NewColumn,
-    naming::{self, TableName},
+    naming::TableName,
     native,
-    schema::{self, Column, NoColumn, Table},
+    schema::{self, Column, Table},
     session::Session,
 };
 use crate::error::Error;
@@ -201,16 +202,13 @@ impl Plans {
         }
         let gone = || Error::server(format!("table {name} can't be used"), "42P01", "it is not there");
         let mut table = table.ok_or_else(gone)?;
-        if let Some(missing) = missing(settings, &table, &wanted).map_err(PlanError::Record)? {
+        let missing = table.names().missing(settings, &wanted).map_err(|mismatch| PlanError::Record(mismatch.0))?;
+        if !missing.is_empty() {
             let extensions = schema::extensions(session).await?;
             let columns = missing.iter().map(|field| new_column(field, settings, &extensions));
             let columns = columns.collect::<Result<Vec<_>, _>>().map_err(PlanError::Record)?;
             if let Some(needed) = columns.iter().find(|column| column.not_null && column.default.is_none()) {
-                return Err(PlanError::Record(format!(
-                    "table {} has no column {}, and its field is required without a default, so that the rows that are \
-                     there could not have it; add the column yourself",
-                    table.name, needed.name
-                )));
+                return Err(PlanError::Record(columns::cannot_add(&table.name, &needed.name)));
             }
             schema::add_columns(session, &table, &columns).await?;
             table = self.reload(session, name).await?.ok_or_else(gone)?;
@@ -224,15 +222,17 @@ impl Plans {
     }
 }
 
-fn finish(
+/// The plan of a record for a table that has all its columns.
+pub(super) fn finish(
     settings: &Settings,
     table: &Arc<Table>,
     wanted: Vec<FieldSelection>,
     record: &SinkRecord,
 ) -> Result<Plan, String> {
     let mut columns: Vec<PlanColumn> = Vec::with_capacity(wanted.len());
+    let names = table.names();
     for field in wanted {
-        let target = find(table, &field.name)?;
+        let target = names.find(&field.name).map_err(|mismatch| mismatch.0)?;
         let Some(column) = table.columns.get(target) else { continue };
         if column.generated {
             continue;
@@ -287,21 +287,11 @@ fn too_narrow<'a>(settings: &Settings, table: &'a Table, wanted: &[FieldSelectio
 
 fn table_name(settings: &Settings, record: &SinkRecord) -> Result<TableName, String> {
     let text = settings.naming.text(record)?;
-    naming::parse(&text, settings.fold, &settings.login.database, settings.keys.table)
+    settings.table_name(&text, settings.keys.table)
 }
 
-fn find(table: &Table, name: &str) -> Result<usize, String> {
-    table.column(name).map_err(|none| match none {
-        NoColumn::Missing => format!("table {} has no column {name}; it has {}", table.name, table.column_names()),
-        NoColumn::Ambiguous(names) => format!(
-            "table {} has no column {name}, and several that differ in case: {}; rename the field to one of them",
-            table.name,
-            names.join(", ")
-        ),
-    })
-}
-
-fn new_column(
+/// The column that a field would get.
+pub(super) fn new_column(
     field: &FieldSelection,
     settings: &Settings,
     extensions: &super::fields::Extensions,
@@ -317,42 +307,11 @@ async fn create(
     wanted: &[FieldSelection],
 ) -> Result<(), PlanError> {
     if !settings.create {
-        let (create, evolve) = (settings.keys.create, settings.keys.evolve);
-        let mend = if create == evolve {
-            format!("{create}=basic (now none) to have it made and columns added")
-        } else {
-            format!("{create}=true (now false) to have it made, and {evolve}=true to have columns added")
-        };
-        return Err(PlanError::Server(Error::Setup(format!("there is no table {name}; make it, or set {mend}"))));
+        return Err(PlanError::Server(Error::Setup(columns::no_table(settings, name))));
     }
     let extensions = schema::extensions(session).await?;
     let columns = wanted.iter().map(|field| new_column(field, settings, &extensions));
     let columns = columns.collect::<Result<Vec<_>, _>>().map_err(PlanError::Record)?;
     let keys: Vec<_> = wanted.iter().filter(|field| field.key).map(|field| field.name.clone()).collect();
     Ok(schema::create(session, name, &columns, &keys).await?)
-}
-
-/// Fields that the table has no column for, when they may be added.
-fn missing<'a>(
-    settings: &Settings,
-    table: &Table,
-    wanted: &'a [FieldSelection],
-) -> Result<Option<Vec<&'a FieldSelection>>, String> {
-    let none = |field: &&FieldSelection| table.column(&field.name) == Err(NoColumn::Missing);
-    let missing: Vec<_> = wanted.iter().filter(none).collect();
-    if missing.is_empty() {
-        return Ok(None);
-    }
-    if !settings.evolve {
-        let names: Vec<_> = missing.iter().map(|field| field.name.as_str()).collect();
-        return Err(format!(
-            "table {} has no column {}; it has {}. Add what is missing, leave the field out, or set {} to have columns \
-             added",
-            table.name,
-            names.join(", "),
-            table.column_names(),
-            settings.keys.evolve
-        ));
-    }
-    Ok(Some(missing))
 }

@@ -4,7 +4,6 @@ use super::{
     config::InsertMode,
     encode::MAX_TEXT,
     event::{Placeholder, unsent},
-    field_selection::Source,
     plan::{Plan, PlanColumn},
     schema::Table,
 };
@@ -158,37 +157,14 @@ impl Rows {
         placeholder: Option<&Placeholder>,
     ) -> Result<(), String> {
         self.fresh.clear();
-        let unsent = unsent(record);
+        let (unsent, mut scratch) = (unsent(record), Value::Null);
         for column in columns {
             let name = || self.table.columns.get(column.target).map_or("", |column| &column.name);
             let start = self.arena.len();
-            let own;
-            let value = match &column.source {
-                Source::Field(at) if !unsent.is_empty() && !column.key && is_among(&unsent, row, *at) => continue,
-                Source::Field(at) => row.and_then(|row| row.values.get(*at)),
-                Source::KeyField(at) => match &record.key {
-                    Value::Struct(key) => key.values.get(*at),
-                    _ => None,
-                },
-                Source::Key => Some(&record.key),
-                Source::Value => Some(&record.value),
-                Source::Header(name) => {
-                    record.headers.iter().find(|header| *header.key == **name).map(|header| &header.value)
-                }
-                Source::Topic => {
-                    own = Value::string(&**record.original_topic());
-                    Some(&own)
-                }
-                Source::Partition => {
-                    own = Value::Int32(record.partition);
-                    Some(&own)
-                }
-                Source::Offset => {
-                    own = Value::Int64(record.offset);
-                    Some(&own)
-                }
-            };
-            let value = match value.unwrap_or(&Value::Null) {
+            if !column.key && column.source.is_among(&unsent, row) {
+                continue;
+            }
+            let value = match column.source.read(record, row, &mut scratch) {
                 Value::Null => column.default.as_ref().unwrap_or(&Value::Null),
                 value if !column.key && placeholder.is_some_and(|placeholder| placeholder.is(value)) => continue,
                 value => value,
@@ -329,17 +305,12 @@ impl Rows {
     }
 }
 
-/// Whether a field of a row is named there.
-fn is_among(names: &[&str], row: Option<&Struct>, field: usize) -> bool {
-    let name = row.and_then(|row| row.schema.fields.get(field)).map(|field| field.name.as_str());
-    name.is_some_and(|name| names.contains(&name))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::sink::{
         encode::{ColumnType, Encode},
+        field_selection::Source,
         naming::TableName,
         schema::Column,
     };

@@ -3,6 +3,7 @@
 pub(super) mod version;
 
 use super::{
+    columns::{Columns, NoColumn, find_name},
     encode::ColumnType,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
     naming::TableName,
@@ -54,29 +55,6 @@ pub(super) struct Table {
     pub columns: Vec<Column>,
 }
 
-/// Why a name stands for no column.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum NoColumn {
-    /// There is none of that name.
-    Missing,
-    /// Several differ from it in case only.
-    Ambiguous(Vec<String>),
-}
-
-/// A name that is there: the very one, else the only one that differs in case.
-fn find_name<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str) -> std::result::Result<usize, NoColumn> {
-    if let Some(exact) = names.clone().position(|known| known == name) {
-        return Ok(exact);
-    }
-    let lower = name.to_lowercase();
-    let similar: Vec<_> = names.enumerate().filter(|(_, known)| known.to_lowercase() == lower).collect();
-    match similar.as_slice() {
-        [] => Err(NoColumn::Missing),
-        [(only, _)] => Ok(*only),
-        many => Err(NoColumn::Ambiguous(many.iter().map(|(_, name)| (*name).to_owned()).collect())),
-    }
-}
-
 impl Table {
     /// The error that says that this description is outdated.
     pub(super) fn altered(&self) -> Error {
@@ -88,9 +66,9 @@ impl Table {
         find_name(self.columns.iter().map(|column| column.name.as_str()), name)
     }
 
-    /// Names of all columns, for error texts.
-    pub(crate) fn column_names(&self) -> String {
-        self.columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ")
+    /// The names of its columns.
+    pub(super) fn names(&self) -> Columns<'_> {
+        Columns { table: &self.name, names: self.columns.iter().map(|column| column.name.as_str()).collect() }
     }
 }
 
@@ -213,14 +191,19 @@ fn definition(column: &NewColumn) -> String {
     format!("{} {}{null}{default}", identifier(&column.name), column.sql)
 }
 
-/// Makes a table. Another task may have been faster: then it is as the other made it.
-pub(super) async fn create(session: &Session, name: &TableName, columns: &[NewColumn], keys: &[String]) -> Result<()> {
+/// The statement that creates a table.
+pub(super) fn create_sql(name: &TableName, columns: &[NewColumn], keys: &[String]) -> String {
     let mut parts: Vec<_> = columns.iter().map(definition).collect();
     if !keys.is_empty() {
         let keys: Vec<_> = keys.iter().map(|key| identifier(key)).collect();
         parts.push(format!("PRIMARY KEY ({})", keys.join(", ")));
     }
-    let sql = format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "));
+    format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "))
+}
+
+/// Makes a table. Another task may have been faster: then it is as the other made it.
+pub(super) async fn create(session: &Session, name: &TableName, columns: &[NewColumn], keys: &[String]) -> Result<()> {
+    let sql = create_sql(name, columns, keys);
     match session.run(&format!("table {name} can't be made"), &sql).await {
         // The table, its row type or its index, each by the other's hand.
         Err(error) if matches!(error.code(), Some("42P07" | "42710" | "23505")) => Ok(()),
@@ -250,23 +233,4 @@ pub(super) async fn widen(session: &Session, table: &Arc<Table>, columns: &[(&Co
     }
     tracing::info!(table = %table.name, changes, "columns were widened");
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_found_exactly_or_by_case() {
-        let find = |name| find_name(["id", "Name", "x", "X"].into_iter(), name);
-        assert_eq!(find("id"), Ok(0));
-        assert_eq!(find("NAME"), Ok(1));
-        assert_eq!(find("X"), Ok(3));
-        assert_eq!(find("other"), Err(NoColumn::Missing));
-        let many = find_name(["a", "A"].into_iter(), "á");
-        assert_eq!(many, Err(NoColumn::Missing));
-        assert!(
-            matches!(find_name(["ab", "AB"].into_iter(), "aB"), Err(NoColumn::Ambiguous(names)) if names.len() == 2)
-        );
-    }
 }

@@ -1,7 +1,7 @@
 //! The sink task: one session, one batch at a time, tried again as its failures allow.
 
 use super::{
-    config::{Dialect, Settings, ignored},
+    config::{Dialect, Settings},
     failure::{Treatment, at_once, ends_session, fatal, treatment},
     offsets::Ledger,
     session::{self, Session},
@@ -38,7 +38,7 @@ const CANCEL_TIME: Duration = Duration::from_secs(5);
 const MAX_REPLANS: u32 = 20;
 
 /// The task.
-pub(super) struct PostgresSinkTask {
+pub(crate) struct PostgresSinkTask {
     dialect: Dialect,
     running: Option<Running>,
 }
@@ -66,7 +66,7 @@ enum Work<'a> {
 
 impl PostgresSinkTask {
     /// Not started yet.
-    pub(super) fn new(dialect: Dialect) -> Self {
+    pub(crate) fn new(dialect: Dialect) -> Self {
         Self { dialect, running: None }
     }
 
@@ -78,9 +78,6 @@ impl PostgresSinkTask {
 impl SinkTask for PostgresSinkTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(self.dialect, &config)?;
-        for found in ignored(self.dialect, &super::config::config_def(self.dialect), &config) {
-            context.warn(&format!("{}: {}", found.key, found.reason));
-        }
         let dialer = Dialer::new(&settings.connection).map_err(|error| fatal(error, settings.keys.user))?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
@@ -115,7 +112,7 @@ impl SinkTask for PostgresSinkTask {
     fn open(&mut self, added: &[Committed], _owned: &[TopicPartition]) -> Result<()> {
         let running = self.running()?;
         let Some(ledger) = &mut running.engine.ledger else { return Ok(()) };
-        ledger.opened(added);
+        ledger.state.opened(added);
         // Now, so that reading begins where the table of offsets says; what is claimed by none is never written to.
         running.patiently(Work::Store(&[]))
     }
@@ -143,7 +140,7 @@ impl SinkTask for PostgresSinkTask {
 
     fn close(&mut self, partitions: &[TopicPartition], _lost: bool) -> Result<()> {
         if let Some(ledger) = &mut self.running()?.engine.ledger {
-            ledger.closed(partitions);
+            ledger.state.closed(partitions);
         }
         Ok(())
     }
@@ -239,7 +236,7 @@ impl Running {
         let context = Arc::clone(&engine.context);
         if live.is_none() {
             if let Some(ledger) = &mut engine.ledger {
-                ledger.session_ended();
+                ledger.state.session_ended();
             }
             engine.plans.clear();
         }

@@ -2,6 +2,7 @@
 //! halving, and the rest goes on.
 
 use super::{
+    claims,
     config::Settings,
     culprit,
     deferred::{Deferred, RowKey},
@@ -17,7 +18,7 @@ use super::{
 use crate::error::Error;
 use levada_connector_api::{ConnectorError, SinkRecord, SinkTaskContext, TopicPartition};
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
 };
 
@@ -119,13 +120,13 @@ impl Engine {
     /// Stores offsets of records that asked for nothing.
     pub(super) async fn store(&mut self, session: &Session, consumed: &[(TopicPartition, i64)]) -> Result<(), Failure> {
         let Some(ledger) = &mut self.ledger else { return Ok(()) };
-        let behind = ledger.behind(consumed);
+        let behind = ledger.state.behind(consumed);
         if behind.is_empty() {
             return Ok(());
         }
         self.context.flush_reports()?;
         ledger.advance(session, &behind).await?;
-        ledger.advanced(&behind);
+        ledger.state.advanced(&behind);
         Ok(())
     }
 
@@ -191,7 +192,7 @@ impl Engine {
             Err(error) => return Err(error.into()),
         }
         if let Some(ledger) = &mut self.ledger {
-            ledger.advanced(&offsets);
+            ledger.state.advanced(&offsets);
         }
         Ok(taken_records)
     }
@@ -201,13 +202,7 @@ impl Engine {
         if self.ledger.is_none() {
             return Vec::new();
         }
-        let mut offsets = BTreeMap::new();
-        for record in records {
-            let topic = Arc::clone(record.original_topic());
-            let next = offsets.entry(TopicPartition { topic, partition: record.partition }).or_insert(0);
-            *next = record.offset + 1;
-        }
-        offsets.into_iter().collect()
+        claims::offsets_after(records)
     }
 
     async fn plan<'a>(
@@ -222,7 +217,7 @@ impl Engine {
             let stored = self
                 .ledger
                 .as_ref()
-                .is_some_and(|ledger| ledger.has(record.original_topic(), record.partition, record.offset));
+                .is_some_and(|ledger| ledger.state.has(record.original_topic(), record.partition, record.offset));
             if stored || self.done.reported.contains(&at) {
                 continue;
             }

@@ -353,6 +353,17 @@ fn escaped(text: &[u8], out: &mut BytesMut) {
     out.put_slice(rest);
 }
 
+/// The statement for a few rows of which `rows` has one: what a preview shows.
+pub(super) fn example(rows: &Rows, mode: InsertMode) -> String {
+    let groups = rows.groups(&[0]);
+    let (columns, verb) = match groups.first() {
+        Some((columns, _)) if rows.fate(0) != Fate::Delete => (columns.as_slice(), verb(rows, mode, columns)),
+        _ => (&*rows.keys, Verb::Delete),
+    };
+    let shape = Shape { rows, columns };
+    shape.statements(verb, &shape.unnest(), false).join(";\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

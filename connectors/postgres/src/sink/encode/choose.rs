@@ -1,8 +1,9 @@
 //! Which text a field's values get: by its schema and the type of its column.
 
 use super::{
-    ColumnType, Encode, Exact, Form, Unit,
+    ColumnType, Encode, Form, Unit,
     domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME},
+    exact,
 };
 use levada_connector_api::{Schema, SchemaType, logical};
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl Encode {
         {
             encode = Self::WholeMicros(Box::new(encode));
         }
-        Ok(match Exact::of(schema, column).filter(|_| encoding.exact) {
+        Ok(match exact::of(schema, column).filter(|_| encoding.exact) {
             Some(exact) => Self::Checked(Box::new(encode), exact),
             None => encode,
         })

@@ -2,21 +2,11 @@
 //!
 //! Comparing the two decides whether values need a check against rounding, and to which type `widen.columns` alters a column.
 
-use super::{ColumnType, Unit};
+use super::ColumnType;
 use crate::table::length_and_scale;
 use levada_connector_api::{Schema, SchemaType, logical};
 
-/// Prefix of the names of Debezium's types of time.
-pub(crate) const DEBEZIUM_TIME: &str = "io.debezium.time.";
-
-/// Name of the schema of a field that `timestamp.fields.list` makes a timestamp: counted in, or as a text that ISO 8601 or a
-/// count is.
-pub(crate) const LISTED_TIME: [(&str, Unit); 2] =
-    [("levada.sink.MicroTimestamp", Unit::Micros), ("levada.sink.NanoTimestamp", Unit::Nanos)];
-
-/// Names of the schemas of Avro's `timestamp-micros` and `timestamp-nanos`: instants since 1970.
-pub(crate) const INSTANTS: [(&str, Unit); 2] =
-    [("levada.sink.MicroInstant", Unit::Micros), ("levada.sink.NanoInstant", Unit::Nanos)];
+pub(crate) use levada_connector_kit::jdbc::sink::encode::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
 
 /// Greatest precision that a `numeric` column can declare.
 pub(in crate::sink) const MAX_PRECISION: i32 = 1000;

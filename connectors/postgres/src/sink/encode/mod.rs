@@ -5,35 +5,26 @@
 mod choose;
 pub(super) mod domain;
 mod exact;
+mod iso;
 mod nested;
-mod number;
 mod structure;
-mod time;
 
 pub(crate) use choose::{Encoding, Local};
 pub(crate) use domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
 pub(crate) use nested::{is_nested, quote};
 
-pub(super) use crate::datatype::Unit;
+pub(super) use levada_connector_kit::jdbc::sink::encode::{EncodeError, Unit};
 
-use exact::Exact;
 use levada_connector_api::{Schema, Value};
-use number::float;
+use levada_connector_kit::jdbc::sink::encode::{
+    Exact, integer,
+    number::{self, float},
+    time, whole,
+};
 use std::sync::Arc;
 
 /// Longest text of a value: the server takes no more in one field.
 pub(crate) const MAX_TEXT: usize = (1 << 30) - 1;
-
-/// Why a value has no text. Never holds the value, which may be anybody's secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct EncodeError(pub String);
-
-impl EncodeError {
-    fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
-    }
-}
 
 /// The type of a column, beneath its domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,10 +135,10 @@ impl Encode {
             (Self::Moment(unit, zoned), value) => time::moment(whole(value)?, *unit, *zoned, out),
             (Self::Instant(unit, zoned), Value::String(text)) => match text.trim().parse() {
                 Ok(number) => time::moment(number, *unit, *zoned, out),
-                Err(_) => return time::iso(text.trim(), *zoned, out),
+                Err(_) => return iso::iso(text.trim(), *zoned, out),
             },
             (Self::Instant(unit, zoned), value) => time::moment(whole(value)?, *unit, *zoned, out),
-            (Self::Iso(zone), Value::String(text)) => return time::iso(text, *zone, out),
+            (Self::Iso(zone), Value::String(text)) => return iso::iso(text, *zone, out),
             (Self::IsoClock, Value::String(text)) => return checked(time::without_zone(text), out),
             (Self::Duration, value) => time::duration(whole(value)?, out),
             (Self::Vector, Value::Array(items)) => return nested::vector(items, out),
@@ -169,7 +160,7 @@ impl Encode {
             (Self::Checked(inner, exact), value) => {
                 let start = out.len();
                 inner.write(value, out)?;
-                return exact.check(out.get(start..).unwrap_or_default());
+                return exact::check(*exact, out.get(start..).unwrap_or_default());
             }
             _ => return Err(EncodeError::new("the value is not what its schema says")),
         }
@@ -212,36 +203,6 @@ fn hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(2 + bytes.len() * 2);
     out.extend_from_slice(b"\\x");
     out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]));
-}
-
-fn whole(value: &Value) -> Result<i64, EncodeError> {
-    match value {
-        Value::Int8(number) => Ok(i64::from(*number)),
-        Value::Int16(number) => Ok(i64::from(*number)),
-        Value::Int32(number) => Ok(i64::from(*number)),
-        Value::Int64(number) => Ok(*number),
-        _ => Err(EncodeError::new("the value is not the whole number that its schema says")),
-    }
-}
-
-/// A number's digits.
-pub(super) fn integer(number: i64, out: &mut Vec<u8>) {
-    if number < 0 {
-        out.push(b'-');
-    }
-    let mut buffer = [0u8; 20];
-    let (mut at, mut left) = (buffer.len(), number.unsigned_abs());
-    loop {
-        at -= 1;
-        if let Some(digit) = buffer.get_mut(at) {
-            *digit = b'0' + (left % 10) as u8;
-        }
-        left /= 10;
-        if left == 0 {
-            break;
-        }
-    }
-    out.extend_from_slice(buffer.get(at..).unwrap_or_default());
 }
 
 /// What `write` writes.

@@ -1,0 +1,50 @@
+//! The findings of validation that are the same for every database.
+
+use super::{Finding, Settings, tables};
+use crate::jdbc::{Backend, TableId};
+use levada_connector_api::{Config, config::KeyError};
+
+/// The most findings reported; a thousand tables may all have the same.
+const MOST: usize = 20;
+
+/// The key to blame when a table or the query cannot be read.
+pub fn target_key(settings: &Settings, config: &Config) -> &'static str {
+    match settings.query {
+        None => settings.tables.key(),
+        Some(_) if config.get("query.masked").is_some_and(|query| !query.is_empty()) => "query.masked",
+        Some(_) => "query",
+    }
+}
+
+/// What is wrong with the choice of tables, of which the database has `tables`.
+pub fn check_tables(settings: &Settings, config: &Config, tables: &[TableId]) -> Vec<Finding> {
+    let (key, database, mut findings) = (settings.tables.key(), settings.database(), Vec::new());
+    let missing = settings.tables.missing(database, tables);
+    if !missing.is_empty() {
+        let user = settings.user.as_ref().map(|user| format!(" for user {user}")).unwrap_or_default();
+        let names = missing.join(", ");
+        findings.push((
+            key,
+            format!("database {database} has no table {names} of a kind in table.types{user}; names have a case"),
+        ));
+    } else if tables.is_empty() {
+        let scope = if settings.url.backend == Backend::Postgres { "schema" } else { "catalog" };
+        findings.push((
+            key,
+            format!("no table of database {database} is chosen; look at {scope}.pattern and table.types too"),
+        ));
+    }
+    let rejected = [tables::refuse_twins(settings, tables), tables::refuse_names(settings, config, tables)];
+    findings.extend(rejected.into_iter().filter_map(Result::err).map(|error| (key, error.to_string())));
+    findings
+}
+
+/// Findings as validation reports them.
+pub(super) fn reported(settings: &Settings, mut findings: Vec<Finding>) -> Vec<KeyError> {
+    if findings.len() > MOST {
+        let more = findings.len() - MOST;
+        findings.truncate(MOST);
+        findings.push((if settings.query.is_some() { "query" } else { settings.tables.key() }, format!("{more} more")));
+    }
+    findings.into_iter().map(|(key, message)| KeyError { key: key.to_owned(), message }).collect()
+}

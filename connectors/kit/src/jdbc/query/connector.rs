@@ -1,0 +1,146 @@
+//! The query source's connector: one for each dialect; divides the tables over tasks.
+
+use super::{
+    Dialect, Job, Position, Sample, Settings, Target, check,
+    driver::ask,
+    monitor::{Known, Monitor},
+    offset, tables,
+    task::{QuerySourceTask, TABLES},
+};
+use crate::jdbc::{
+    TableId,
+    drivers::{DriverList, VERSION, select, unavailable},
+};
+use levada_connector_api::{
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PreviewLimits, Result,
+    SourceConnector, SourceRecord, SourceTask, config::Rule,
+};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+/// The longest wait for the list of tables.
+const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A source with the keys of one of the JDBC source connectors.
+pub(crate) struct QuerySource {
+    dialect: Dialect,
+    drivers: DriverList,
+    config: Config,
+    settings: Option<Settings>,
+    /// The tables of the last division.
+    known: Known,
+    monitor: Option<Monitor>,
+}
+
+impl QuerySource {
+    /// Not started yet.
+    pub(crate) fn new(dialect: Dialect, drivers: DriverList) -> Self {
+        Self { dialect, drivers, config: Config::new(), settings: None, known: Known::default(), monitor: None }
+    }
+}
+
+impl SourceConnector for QuerySource {
+    fn info(&self) -> ConnectorInfo {
+        let (class, aliases): (_, &[&str]) = match self.dialect {
+            Dialect::Confluent => (
+                "io.confluent.connect.jdbc.JdbcSourceConnector",
+                &["PostgresQuerySource", "postgres-query-source", "levada.PostgresQuerySource"],
+            ),
+            Dialect::Aiven => ("io.aiven.connect.jdbc.JdbcSourceConnector", &["levada.AivenJdbcSource"]),
+        };
+        // Only validation asks the server: the definition that tasks parse by does not have this rule.
+        let mut config_def = self.dialect.config_def();
+        let (dialect, drivers) = (self.dialect, self.drivers);
+        config_def.rules.push(Rule::new(move |config| {
+            let Ok(driver) = select(drivers, config) else { return unavailable(drivers, config) };
+            // What is wrong with the configuration alone is reported by its own rules.
+            let Ok(settings) = Settings::read(dialect, config) else { return Vec::new() };
+            check::reported(&settings, driver.check_source(&settings, config))
+        }));
+        ConnectorInfo {
+            class: class.to_owned(),
+            aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
+            kind: ConnectorKind::Source,
+            version: VERSION.to_owned(),
+            config_def,
+        }
+    }
+
+    fn start(&mut self, context: ConnectorContext, config: Config) -> Result<()> {
+        let settings = Settings::read(self.dialect, &config)?;
+        let driver = select(self.drivers, &config)?;
+        if settings.query.is_none() && context.can_request_task_reconfiguration() {
+            let monitor = Monitor::start(driver, context, settings.clone(), Arc::clone(&self.known));
+            let failed = |error| ConnectorError::retriable(format!("no thread to watch the tables: {error}"));
+            self.monitor = Some(monitor.map_err(failed)?);
+        }
+        (self.config, self.settings) = (config, Some(settings));
+        Ok(())
+    }
+
+    fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
+        let settings = self.settings.as_ref().ok_or_else(|| ConnectorError::fatal("task_configs before start"))?;
+        if settings.query.is_some() {
+            return Ok(vec![self.config.clone()]);
+        }
+        let tables = ask(LIST_TIMEOUT, select(self.drivers, &self.config)?.tables(settings))?;
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables.clone());
+        tables::refuse_twins(settings, &tables)?;
+        tables::refuse_names(settings, &self.config, &tables)?;
+        let config = |tables: &[TableId]| {
+            let pairs: Vec<_> = tables.iter().map(|table| [table.schema.as_str(), table.name.as_str()]).collect();
+            let mut config = self.config.clone();
+            config.insert(TABLES.to_owned(), serde_json::json!(pairs).to_string());
+            config
+        };
+        if tables.is_empty() {
+            // Only a task can report to the connector's health that there is nothing to read.
+            return Ok(vec![config(&[])]);
+        }
+        Ok(tables::divided(&tables, max_tasks).into_iter().map(config).collect())
+    }
+
+    fn task(&self) -> Box<dyn SourceTask> {
+        Box::new(QuerySourceTask::new(self.dialect, self.drivers))
+    }
+
+    fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {
+        for (partition, offset) in changes {
+            let Some(offset) = offset else { continue };
+            let refused = |reason: &str| {
+                let shown = serde_json::Value::Object(partition.clone());
+                ConnectorError::config(format!("the offset of partition {shown} can't be used: {reason}"))
+            };
+            if !offset::is_known(partition) {
+                return Err(refused("its partition has neither `table` nor `query`"));
+            }
+            Position::from_offset(offset).map_err(|reason| refused(&reason))?;
+        }
+        Ok(true)
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        let (settings, driver) = (Settings::read(self.dialect, config)?, select(self.drivers, config)?);
+        let mut sample = Sample::new(limits);
+        let read = ask(limits.timeout, async {
+            let targets = match &settings.query {
+                Some(query) => vec![Target::query(&settings, query)],
+                None => {
+                    driver.tables(&settings).await?.into_iter().map(|table| Target::table(&settings, table)).collect()
+                }
+            };
+            let mut jobs: Vec<_> =
+                targets.into_iter().map(|target| Job { target, position: Position::default(), begun: false }).collect();
+            // A connector that begins at the current time has no rows yet.
+            jobs.retain_mut(|job| !job.begin(&settings));
+            driver.sample(&settings, &jobs, &mut sample).await
+        });
+        read.map(|()| Some(sample.records))
+    }
+
+    fn stop(&mut self) {
+        self.monitor = None;
+    }
+}

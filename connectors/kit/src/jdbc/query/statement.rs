@@ -1,0 +1,75 @@
+//! The conditions that select the new rows of each mode.
+
+use super::{Instant, Mode, Position};
+
+/// Up to where is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Upper {
+    /// Everything.
+    Open,
+    /// Before this time.
+    Time(Instant),
+    /// Up to and with this number.
+    Id(i64),
+    /// Nothing: there are no rows yet.
+    Nothing,
+}
+
+/// A column with the time of the last change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeColumn {
+    /// Name.
+    pub name: String,
+    /// Whether its values are instants, not local times.
+    pub zoned: bool,
+}
+
+/// The columns that tell of new rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Keys {
+    /// The first that is not null counts.
+    pub times: Vec<TimeColumn>,
+    /// The growing one.
+    pub incrementing: Option<String>,
+}
+
+/// `WHERE` and `ORDER BY` of what comes behind `position` up to `upper`.
+///
+/// `time` is the expression for a row's time, `literal` writes an instant to compare it with, and `incrementing` is the column.
+pub fn conditions(
+    mode: Mode,
+    (time, literal): (&str, &dyn Fn(Instant) -> String),
+    incrementing: &str,
+    position: Position,
+    upper: Upper,
+) -> String {
+    let mut all = Vec::new();
+    match upper {
+        Upper::Time(upper) if mode.uses_timestamp() => {
+            all.push(format!("{time} < {}", literal(upper)));
+        }
+        Upper::Id(upper) if mode == Mode::Incrementing => all.push(format!("{incrementing} <= {upper}")),
+        _ => {}
+    }
+    let order = match mode {
+        Mode::Bulk => return String::new(),
+        Mode::Incrementing => {
+            all.extend(position.incrementing.map(|last| format!("{incrementing} > {last}")));
+            incrementing.to_owned()
+        }
+        Mode::Timestamp => {
+            all.extend(position.timestamp.map(|last| format!("{time} > {}", literal(last))));
+            time.to_owned()
+        }
+        Mode::TimestampIncrementing => {
+            if let Some(last) = position.timestamp.map(literal) {
+                // Said first, since an index serves it.
+                all.push(format!("{time} >= {last}"));
+                all.extend(position.incrementing.map(|id| format!("({time} > {last} OR {incrementing} > {id})")));
+            }
+            format!("{time}, {incrementing}")
+        }
+    };
+    let filter = if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
+    format!("{filter} ORDER BY {order}")
+}

@@ -1,0 +1,125 @@
+//! What a task knows of its rows in the table of offsets (`exactly.once.mode=transaction`), without the SQL.
+//!
+//! A row belongs to the task that last raised its epoch, and a transaction moves only the offsets of its own epoch (invariant 8).
+
+use super::naming::TableName;
+use levada_connector_api::{Committed, OffsetChange, SinkRecord, TopicPartition};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// What a task adds to its epoch for another session: more than there are takeovers by others, who add 1, so that none
+/// of them comes to the same number.
+pub const SESSION_STEP: i64 = 1 << 20;
+
+/// What is known of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The first offset that is not written.
+    pub next: i64,
+    /// The epoch that the task holds.
+    pub epoch: i64,
+}
+
+/// The claims of one task.
+#[derive(Debug, Default)]
+pub struct Claims {
+    /// The partitions that it holds.
+    pub held: BTreeMap<TopicPartition, Claim>,
+    /// Partitions that came and are not claimed yet, each with what the consumer group has committed.
+    pub unclaimed: Vec<Committed>,
+    /// Whether the claims are to be read again: the session that made them ended, maybe within a commit.
+    pub stale: bool,
+}
+
+impl Claims {
+    /// Partitions that now belong to the task.
+    pub fn opened(&mut self, added: &[Committed]) {
+        for committed in added {
+            self.held.remove(&committed.partition);
+            self.unclaimed.retain(|known| known.partition != committed.partition);
+            self.unclaimed.push(committed.clone());
+        }
+    }
+
+    /// Partitions that went.
+    pub fn closed(&mut self, partitions: &[TopicPartition]) {
+        self.held.retain(|partition, _| !partitions.contains(partition));
+        self.unclaimed.retain(|known| !partitions.contains(&known.partition));
+    }
+
+    /// The session ended: what of its last transaction was committed is not known.
+    pub fn session_ended(&mut self) {
+        self.stale = true;
+    }
+
+    /// Whether a record is written already.
+    pub fn has(&self, topic: &Arc<str>, partition: i32, offset: i64) -> bool {
+        // No clone of the topic's text, only of its pointer.
+        let partition = TopicPartition { topic: Arc::clone(topic), partition };
+        self.held.get(&partition).is_some_and(|claim| offset < claim.next)
+    }
+
+    /// Records the claim of the last unclaimed partition. Returns where to seek, if the table decides that.
+    pub fn claimed(&mut self, claim: Claim) -> Option<(TopicPartition, i64)> {
+        let committed = self.unclaimed.pop()?;
+        self.held.insert(committed.partition.clone(), claim);
+        // Also where the group agrees with the table: the runtime insists only on an offset that it was given. A row at 0 says
+        // that nothing was written, not where to begin.
+        let seeks = claim.next > 0 || committed.offset.is_some_and(|offset| offset != claim.next);
+        seeks.then_some((committed.partition, claim.next))
+    }
+
+    /// The transaction of these is committed.
+    pub fn advanced(&mut self, offsets: &[(TopicPartition, i64)]) {
+        for (partition, next) in offsets {
+            if let Some(claim) = self.held.get_mut(partition) {
+                claim.next = claim.next.max(*next);
+            }
+        }
+    }
+
+    /// Of offsets that were consumed those that the table does not have: records that ended elsewhere, or were none.
+    pub fn behind(&self, consumed: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, i64)> {
+        let behind = |(partition, next): &&(TopicPartition, i64)| {
+            self.held.get(partition).is_some_and(|claim| claim.next < *next)
+        };
+        consumed.iter().filter(behind).cloned().collect()
+    }
+}
+
+/// The next offset of each partition after these records.
+pub fn offsets_after(records: &[SinkRecord]) -> Vec<(TopicPartition, i64)> {
+    let same = |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
+    let next = |last: &SinkRecord| {
+        (TopicPartition { topic: Arc::clone(last.original_topic()), partition: last.partition }, last.offset + 1)
+    };
+    let mut offsets = BTreeMap::new();
+    offsets.extend(records.chunk_by(same).filter_map(<[_]>::last).map(next));
+    offsets.into_iter().collect()
+}
+
+/// The topic, partition and new offset of a requested change. No offset removes the row.
+pub fn change((partition, offset): &OffsetChange) -> (&str, i64, Option<i64>) {
+    let whole = |value: &serde_json::Value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
+    let topic = partition.get("kafka_topic").and_then(|topic| topic.as_str()).unwrap_or_default();
+    let number = partition.get("kafka_partition").and_then(whole).unwrap_or(-1);
+    (topic, number, offset.as_ref().and_then(|offset| offset.get("kafka_offset")).and_then(whole))
+}
+
+/// The message for partitions that another task has claimed.
+pub fn fenced(table: &TableName, count: usize) -> String {
+    format!(
+        "{count} of this task's partitions were claimed by another task of the same name in table {table}: nothing of \
+         the batch was written. It is a connector of the same name elsewhere, which needs a name or exactly.once.table \
+         of its own, or a task that took over; restart this one"
+    )
+}
+
+/// The message for an offset that belongs to a deleted topic of the same name.
+pub fn recreated(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> String {
+    let TopicPartition { topic, partition } = partition;
+    format!(
+        "topic {topic} was deleted and made again: offset {next} of partition {partition} in table {table} is of the former \
+         topic. To read what the topic has now, stop the connector (PUT /connectors/{connector}/stop), delete its offsets \
+         (DELETE /connectors/{connector}/offsets) and resume it"
+    )
+}

@@ -1,0 +1,19 @@
+//! Keys of the sink: three dialects, each read into the same [`Settings`].
+
+mod aiven;
+mod confluent;
+mod debezium;
+mod jdbc;
+mod own;
+mod rules;
+mod settings;
+
+use super::Dialect;
+use crate::jdbc::JdbcUrl;
+use aiven::AivenConfig;
+use confluent::ConfluentConfig;
+use debezium::DebeziumConfig;
+use own::{NestedValues, OwnConfig};
+pub(super) use rules::{ignored, native_types_advice, rounding_advice, unsupported};
+pub(super) use settings::config_def;
+pub use settings::{FieldFilter, InsertMode, PkMode, Settings};

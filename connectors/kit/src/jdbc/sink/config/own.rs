@@ -1,0 +1,77 @@
+//! Keys of Levada's own that all three classes have.
+
+use levada_connector_api::{ConfigEnum, ConnectorConfig};
+use levada_formats::Typing;
+
+/// Whether a crash may double a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum ExactlyOnceMode {
+    /// It may.
+    None,
+    /// Offsets are kept in a table, in the transaction of the rows.
+    Transaction,
+}
+
+/// What becomes of maps and structs where a column has no place for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum NestedValues {
+    /// The record is refused.
+    Fail,
+    /// New columns for them are `jsonb`.
+    Jsonb,
+}
+
+/// Keys of Levada's own.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct OwnConfig {
+    /// `transaction` keeps the offsets in a table of the database, written in the transaction of the rows, so that no
+    /// record is written twice, whatever crashes; `none` is at least once.
+    #[config(key = "exactly.once.mode", default = "none", group = "Levada")]
+    pub exactly_once: ExactlyOnceMode,
+    /// `exactly.once.mode=transaction`: the table, made when it is missing; may be `schema.table`.
+    #[config(key = "exactly.once.table", default = "connect_offsets", non_empty, importance = "low", group = "Levada")]
+    pub offsets_table: String,
+    /// What stands in a change event for a large value that the source was not sent: such columns are left alone.
+    #[config(
+        key = "unavailable.value.placeholder",
+        default = "__debezium_unavailable_value",
+        importance = "low",
+        group = "Levada"
+    )]
+    pub placeholder: String,
+    /// Maps and structs without a type of their own: `fail`, or new columns of type `jsonb`. They always fit columns
+    /// that are json or jsonb already.
+    #[config(key = "nested.values", default = "fail", importance = "low", group = "Levada")]
+    pub nested: NestedValues,
+    /// Create `timestamptz`, `timestamp`, `time` and `uuid` columns for Avro's logical types, instead of `bigint` and `text`, and
+    /// give decimal columns their precision and scale.
+    #[config(key = "native.types", default = "false", group = "Levada")]
+    pub native: bool,
+    /// With `native.types=true`: the scale of a new column for a `numeric` that declares none. -1 creates an unconstrained
+    /// `numeric`, which holds every value.
+    #[config(key = "native.types.decimal.scale", default = "9", min = -1, max = 999, importance = "low", group = "Levada")]
+    pub decimal_scale: i32,
+    /// Alter a column to a wider type when its field needs one and the conversion is lossless, such as `integer` to `bigint`.
+    /// PostgreSQL only.
+    #[config(key = "widen.columns", default = "false", group = "Levada")]
+    pub widen: bool,
+    /// Let the database round or truncate a value that has more precision than its column, instead of rejecting the record.
+    #[config(key = "rounding.allowed", default = "false", importance = "low", group = "Levada")]
+    pub rounding: bool,
+    /// Check deferrable constraints at the end of each batch: for tables that refer to each other. PostgreSQL only.
+    #[config(key = "defer.constraints", default = "false", importance = "low", group = "Levada")]
+    pub defer: bool,
+    /// A file with a JSON Schema, by which values without a schema get one: rows of plain JSON.
+    #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Levada")]
+    pub schema_file: Option<String>,
+    /// Whether each value is validated against `schemaless.schema.file` first. An invalid record follows `errors.tolerance`.
+    #[config(key = "schemaless.schema.validate", default = "false", importance = "low", group = "Levada")]
+    pub validate_schema: bool,
+    /// Whether values without a schema get one that is inferred from the topic's records.
+    #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
+    pub infer: bool,
+}
+
+fn check_schema(file: &str) -> Result<(), String> {
+    if file.is_empty() { Ok(()) } else { Typing::of_file(file).map(drop) }
+}

@@ -1,0 +1,144 @@
+//! Detects values that a database would round or truncate without an error when it stores them in their column.
+
+/// What the text of a value must satisfy. A text that the server rejects anyway passes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exact {
+    /// At most this many digits after the point.
+    Scale(i32),
+    /// The same number when read back from a `real`.
+    Real,
+    /// The same number when read back from a `double precision`.
+    Double,
+    /// No time of day.
+    Midnight,
+    /// No date, which every value of the field has.
+    Dateless,
+    /// At most this many digits of a second.
+    Fraction(i32),
+    /// No spaces beyond this many characters. The server rejects other excess itself.
+    Characters(usize),
+    /// At most this many bytes.
+    Bytes(usize),
+}
+
+impl Exact {
+    /// What the column would lose of a value with this text, if anything.
+    pub fn loss(self, text: &[u8]) -> Option<String> {
+        let text = std::str::from_utf8(text).ok()?;
+        Some(match self {
+            Self::Scale(most) if Digits::of(text).is_some_and(|number| number.scale() > i64::from(most)) => {
+                format!("the column's scale of {most} would round it")
+            }
+            Self::Real if !survives(text, |text| text.parse::<f32>().ok()) => "type real would round it".to_owned(),
+            Self::Double if !survives(text, |text| text.parse::<f64>().ok()) => {
+                "type double precision would round it".to_owned()
+            }
+            Self::Midnight if has_time_of_day(text) => "type date would drop its time of day".to_owned(),
+            Self::Dateless => "the column would drop its date".to_owned(),
+            Self::Fraction(most) if fraction_digits(text) > most.unsigned_abs() as usize => {
+                format!("the column keeps {most} digits of a second and would round it")
+            }
+            Self::Characters(most) if text.len() > most && ends_in_spaces(text, most) => {
+                format!("the column keeps {most} characters and would drop its trailing spaces")
+            }
+            Self::Bytes(most) if text.len() > most => format!("the column keeps {most} bytes and would truncate it"),
+            _ => return None,
+        })
+    }
+}
+
+/// A decimal number without its sign: significant digits, times ten to the power of `exponent`.
+#[derive(Debug, PartialEq, Eq)]
+struct Digits {
+    significant: String,
+    exponent: i64,
+}
+
+impl Digits {
+    fn of(text: &str) -> Option<Self> {
+        let text = text.trim().trim_start_matches(['-', '+']);
+        let (mantissa, exponent) = match text.split_once(['e', 'E']) {
+            Some((mantissa, exponent)) => (mantissa, i64::from(exponent.parse::<i32>().ok()?)),
+            None => (text, 0),
+        };
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let all = [whole, fraction].concat();
+        if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let trimmed = all.trim_end_matches('0');
+        let exponent = exponent - fraction.len() as i64 + (all.len() - trimmed.len()) as i64;
+        let significant = trimmed.trim_start_matches('0').to_owned();
+        Some(Self { exponent: if significant.is_empty() { 0 } else { exponent }, significant })
+    }
+
+    /// The least scale that holds it.
+    fn scale(&self) -> i64 {
+        if self.significant.is_empty() { i64::MIN } else { -self.exponent }
+    }
+}
+
+/// Whether the floating-point number that `parse` returns reads back as `text`: in its shortest digits, in those of a `double
+/// precision`, or in all of them.
+fn survives<F: Copy + Into<f64> + std::fmt::LowerExp>(text: &str, parse: impl Fn(&str) -> Option<F>) -> bool {
+    let (Some(given), Some(stored)) = (Digits::of(text), parse(text.trim())) else { return true };
+    let wide: f64 = stored.into();
+    let is_given = |text: String| Digits::of(&text).as_ref() == Some(&given);
+    !wide.is_finite()
+        || is_given(format!("{stored:e}"))
+        || is_given(format!("{wide:e}"))
+        || is_given(format!("{wide:.800e}"))
+}
+
+fn has_time_of_day(text: &str) -> bool {
+    let Some((before, after)) = text.split_once(':') else { return false };
+    let hour = before.bytes().rev().take_while(u8::is_ascii_digit);
+    let rest = after.bytes().take_while(|byte| byte.is_ascii_digit() || matches!(byte, b':' | b'.'));
+    hour.chain(rest).any(|byte| matches!(byte, b'1'..=b'9'))
+}
+
+/// Significant digits after the point of the seconds, which follow the minutes of a time or of an ISO 8601 duration.
+fn fraction_digits(text: &str) -> usize {
+    let Some((_, fraction)) = text.split_once([':', 'T']).and_then(|(_, time)| time.split_once('.')) else { return 0 };
+    let end = fraction.find(|c: char| !c.is_ascii_digit()).unwrap_or(fraction.len());
+    fraction.get(..end).unwrap_or_default().trim_end_matches('0').len()
+}
+
+fn ends_in_spaces(text: &str, kept: usize) -> bool {
+    let mut excess = text.chars().skip(kept).peekable();
+    excess.peek().is_some() && excess.all(|c| c == ' ')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Exact::*;
+
+    #[test]
+    fn only_values_that_would_change_are_rejected() {
+        for (check, kept, changed) in [
+            (Scale(2), &["1.25", "-1.2500", "0.000", "125e-2", "1e30", "NaN"][..], &["1.251", "1e-3", "-.001"][..]),
+            (Scale(-2), &["12300", "0"], &["12340"]),
+            (Real, &["0.1", "0.10000000149011612", "16777216", "-Infinity", "1e300"], &["1.234567890123", "16777217"]),
+            (Double, &["0.1", "1152921504606846976", "1.50"], &["9007199254740993", "0.12345678901234567890"]),
+            (
+                Midnight,
+                &["2024-02-29", "2024-02-29 00:00:00+02", "infinity"],
+                &["2024-02-29T10:00Z", "2024-02-29 00:00:00.5"],
+            ),
+            (
+                Fraction(3),
+                &["10:34:56.789000", "29.2024 10:00", "P0Y0M0DT0H0M1.5S"],
+                &["2024-02-29 10:34:56.7891+00", "PT1.0001S"],
+            ),
+            (Characters(2), &["äö", "a ", "abc"], &["ab "]),
+            (Bytes(2), &["ä"], &["äa"]),
+        ] {
+            for text in kept {
+                assert_eq!(check.loss(text.as_bytes()), None, "{check:?} {text}");
+            }
+            for text in changed {
+                assert!(check.loss(text.as_bytes()).is_some(), "{check:?} {text}");
+            }
+        }
+    }
+}

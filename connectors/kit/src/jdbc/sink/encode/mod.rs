@@ -1,0 +1,78 @@
+//! Values as the text that SQL databases read, and the schema names that give a value its meaning.
+
+mod exact;
+pub mod number;
+pub mod structs;
+pub mod time;
+
+pub use exact::Exact;
+
+use levada_connector_api::Value;
+
+/// The unit of a count of time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    /// Milliseconds.
+    Millis,
+    /// Microseconds.
+    Micros,
+    /// Nanoseconds.
+    Nanos,
+}
+
+/// Prefix of the names of Debezium's types of time.
+pub const DEBEZIUM_TIME: &str = "io.debezium.time.";
+
+/// Name of the schema of a field that `timestamp.fields.list` makes a timestamp: counted in, or as a text that ISO 8601 or a
+/// count is.
+pub const LISTED_TIME: [(&str, Unit); 2] =
+    [("levada.sink.MicroTimestamp", Unit::Micros), ("levada.sink.NanoTimestamp", Unit::Nanos)];
+
+/// Names of the schemas of Avro's `timestamp-micros` and `timestamp-nanos`: instants since 1970.
+pub const INSTANTS: [(&str, Unit); 2] =
+    [("levada.sink.MicroInstant", Unit::Micros), ("levada.sink.NanoInstant", Unit::Nanos)];
+
+/// Why a value has no text. Never holds the value, which may be anybody's secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct EncodeError(pub String);
+
+impl EncodeError {
+    /// With this reason.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+}
+
+/// The number in a value of any integer type.
+#[inline]
+pub fn whole(value: &Value) -> Result<i64, EncodeError> {
+    match value {
+        Value::Int8(number) => Ok(i64::from(*number)),
+        Value::Int16(number) => Ok(i64::from(*number)),
+        Value::Int32(number) => Ok(i64::from(*number)),
+        Value::Int64(number) => Ok(*number),
+        _ => Err(EncodeError::new("the value is not the whole number that its schema says")),
+    }
+}
+
+/// A number's digits.
+#[inline]
+pub fn integer(number: i64, out: &mut Vec<u8>) {
+    if number < 0 {
+        out.push(b'-');
+    }
+    let mut buffer = [0u8; 20];
+    let (mut at, mut left) = (buffer.len(), number.unsigned_abs());
+    loop {
+        at -= 1;
+        if let Some(digit) = buffer.get_mut(at) {
+            *digit = b'0' + (left % 10) as u8;
+        }
+        left /= 10;
+        if left == 0 {
+            break;
+        }
+    }
+    out.extend_from_slice(buffer.get(at..).unwrap_or_default());
+}

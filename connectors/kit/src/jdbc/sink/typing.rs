@@ -1,0 +1,74 @@
+//! Schemas for plain JSON, given before anything else looks at a record.
+
+use crate::TypingRule;
+use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
+use levada_formats::Typing;
+use std::{collections::HashMap, sync::Arc};
+
+/// Gives records a schema that have none.
+pub struct Typings {
+    /// Where the schemas come from.
+    pub rule: TypingRule,
+    values: Typing,
+    keys: Typing,
+    /// Schema of keys that are a single value.
+    single: Option<Arc<Schema>>,
+}
+
+/// Records of a batch with their schemas, and why some could get none, by their places.
+pub type Typed = (Vec<SinkRecord>, HashMap<usize, String>);
+
+impl Typings {
+    /// As the configuration says; `None` where records stay as they are.
+    pub fn new(rule: &TypingRule) -> levada_connector_api::Result<Option<Self>> {
+        let values = rule.typing()?;
+        Ok(values.map(|values| Self { rule: rule.clone(), values, keys: Typing::inferred(), single: None }))
+    }
+
+    /// The records with schemas.
+    pub fn apply(&mut self, records: &[SinkRecord]) -> Typed {
+        let mut refused = HashMap::new();
+        let typed = records.iter().enumerate().map(|(at, record)| {
+            let mut typed = record.clone();
+            if let Err(reason) = self.record(&mut typed) {
+                refused.insert(at, reason);
+            }
+            typed
+        });
+        (typed.collect(), refused)
+    }
+
+    fn record(&mut self, record: &mut SinkRecord) -> Result<(), String> {
+        if record.key_schema.is_none() {
+            match &record.key {
+                Value::Null => {}
+                Value::Map(_) => {
+                    let typed = self.keys.apply(&record.topic, &record.key);
+                    (record.key_schema, record.key) = typed.map_err(|error| format!("the key: {error}"))?;
+                }
+                single => record.key_schema = self.single(single),
+            }
+        }
+        if record.value_schema.is_none() && !record.value.is_null() {
+            let typed = self.values.apply(&record.topic, &record.value);
+            (record.value_schema, record.value) = typed.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn single(&mut self, value: &Value) -> Option<Arc<Schema>> {
+        let kind = match value {
+            Value::String(_) => SchemaType::String,
+            Value::Int64(_) => SchemaType::Int64,
+            Value::Float64(_) => SchemaType::Float64,
+            Value::Boolean(_) => SchemaType::Boolean,
+            Value::Bytes(_) => SchemaType::Bytes,
+            _ => return None,
+        };
+        // Records with one schema share their plan.
+        if self.single.as_ref().is_none_or(|known| known.kind != kind) {
+            self.single = Some(Arc::new(Schema::new(kind)));
+        }
+        self.single.clone()
+    }
+}

@@ -1,0 +1,71 @@
+//! What keeps a task from its work although none of its calls fails, put together from all parts of the task that find such
+//! things: the runtime takes one list.
+
+use levada_connector_api::Problem;
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Mutex, PoisonError},
+};
+
+/// Takes the whole list each time that it has changed.
+type Report = Box<dyn Fn(Vec<Problem>) + Send + Sync>;
+
+/// The problems of a task.
+pub struct Problems {
+    report: Report,
+    /// By the part that found them.
+    found: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
+}
+
+impl fmt::Debug for Problems {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Problems").field("found", &self.found).finish_non_exhaustive()
+    }
+}
+
+impl Problems {
+    /// None yet. `report` hands the list to the runtime.
+    pub fn new(report: impl Fn(Vec<Problem>) + Send + Sync + 'static) -> Self {
+        Self { report: Box::new(report), found: Mutex::default() }
+    }
+
+    /// Whether `part` has found any.
+    pub fn any(&self, part: &'static str) -> bool {
+        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        found.get(part).is_some_and(|problems| !problems.is_empty())
+    }
+
+    /// Replaces what `part` has found; an empty list says that all is well there.
+    pub fn set(&self, part: &'static str, problems: Vec<Problem>) {
+        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = found.get(part).map_or(&[][..], Vec::as_slice);
+        if before == problems {
+            return;
+        }
+        found.insert(part, problems);
+        // Under the lock, so that the last list is the one that stands.
+        (self.report)(found.values().flatten().cloned().collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[test]
+    fn parts_replace_their_own_problems_and_no_others() {
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let list = Arc::clone(&reported);
+        let problems = Problems::new(move |all| list.lock().unwrap().push(all));
+        let (one, two) = (Problem::degraded("one"), Problem::stalled("two"));
+        problems.set("a", Vec::new());
+        problems.set("a", vec![one.clone()]);
+        problems.set("b", vec![two.clone()]);
+        problems.set("b", vec![two.clone()]);
+        assert!(problems.any("a") && !problems.any("c"));
+        problems.set("a", Vec::new());
+        assert_eq!(*reported.lock().unwrap(), [vec![one.clone()], vec![one, two.clone()], vec![two]]);
+    }
+}

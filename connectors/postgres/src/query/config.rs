@@ -1,0 +1,43 @@
+//! The query source's shared settings, with the connection to PostgreSQL that they describe.
+
+use crate::{config::ConnectionConfig, jdbc, net::Credentials};
+use levada_connector_api::{ConnectorError, Result};
+use levada_connector_kit::jdbc::query;
+use std::{ops::Deref, time::Duration};
+
+pub(super) use levada_connector_kit::jdbc::query::{Granularity, Mode, NumericForm, Other, UnboundNumeric};
+
+/// What a task works by.
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    shared: query::Settings,
+    /// Where the server is.
+    pub connection: ConnectionConfig,
+    /// Who connects.
+    pub login: Credentials,
+}
+
+impl Deref for Settings {
+    type Target = query::Settings;
+
+    fn deref(&self) -> &query::Settings {
+        &self.shared
+    }
+}
+
+impl Settings {
+    /// Adds the connection.
+    pub(super) fn of(shared: &query::Settings) -> Result<Self> {
+        let (connection, login) =
+            jdbc::connection(&shared.url, shared.user.as_deref(), shared.password.clone(), Duration::ZERO)
+                .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.user"))?;
+        Ok(Self { shared: shared.clone(), connection, login })
+    }
+
+    /// Settings of the session that the URL gives.
+    pub(super) fn session_options(&self) -> String {
+        let escaped = |value: &str| value.replace('\\', "\\\\").replace(' ', "\\ ");
+        let path = self.url.get("currentSchema").map(|schema| format!("-c search_path={}", escaped(schema)));
+        path.into_iter().chain(self.url.get("options").map(str::to_owned)).collect::<Vec<_>>().join(" ")
+    }
+}

@@ -1,0 +1,57 @@
+//! The sink's shared settings, with the connection to PostgreSQL that they describe.
+
+use super::encode::{Encoding, Local};
+use crate::{config::ConnectionConfig, jdbc, net::Credentials};
+use levada_connector_api::{Config, ConnectorError, Result};
+use levada_connector_kit::jdbc::sink;
+use std::{ops::Deref, time::Duration};
+
+pub(crate) use levada_connector_kit::jdbc::sink::{Dialect, InsertMode};
+
+/// Longest time for a batch: a server that says nothing for so long is taken for gone.
+const MAX_BATCH_TIME: Duration = Duration::from_secs(240);
+
+/// What a task works by.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    shared: sink::Settings,
+    /// Where the server is.
+    pub connection: ConnectionConfig,
+    /// Who connects.
+    pub login: Credentials,
+}
+
+impl Deref for Settings {
+    type Target = sink::Settings;
+
+    fn deref(&self) -> &sink::Settings {
+        &self.shared
+    }
+}
+
+impl Settings {
+    /// How values become text.
+    pub(crate) fn encoding(&self) -> Encoding {
+        Encoding {
+            local: Local { zoned: !self.utc, connect: !self.utc && self.dialect != Dialect::Debezium },
+            exact: !self.rounding,
+            exact_nanos: !self.rounding && self.native,
+            widen: self.widen,
+        }
+    }
+
+    /// Longest time for a batch.
+    pub(crate) fn batch_limit(&self) -> Duration {
+        let seconds = self.url.get("socketTimeout").and_then(|text| text.parse().ok()).filter(|time| *time > 0);
+        seconds.map_or(MAX_BATCH_TIME, Duration::from_secs)
+    }
+
+    /// Of a configuration in `dialect`.
+    pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self> {
+        let shared = sink::Settings::read(dialect, config)?;
+        let (connection, login) =
+            jdbc::connection(&shared.url, shared.user.as_deref(), shared.password.clone(), Duration::ZERO)
+                .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.user"))?;
+        Ok(Self { shared, connection, login })
+    }
+}

@@ -1,0 +1,184 @@
+//! One connection to MySQL, MariaDB or SQLite, behind one interface. Statements are plain SQL without parameters.
+
+use crate::{
+    error::{Error, Result},
+    watch::Watch,
+};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use levada_connector_kit::jdbc::Backend;
+use sqlx::{
+    AssertSqlSafe, Column as _, Connection as _, Executor as _, MySqlConnection, Row as _, SqlSafeStr as _,
+    SqliteConnection, Statement as _, TypeInfo as _, ValueRef as _,
+    mysql::{MySqlRow, MySqlTypeInfo},
+    raw_sql,
+    sqlite::SqliteRow,
+};
+use std::time::Duration;
+
+pub(crate) enum Client {
+    MySql(MySqlConnection),
+    Sqlite(SqliteConnection),
+}
+
+pub(crate) struct Connection {
+    client: Client,
+    watch: Watch,
+    /// What the server is, whatever the URL's scheme says.
+    pub backend: Backend,
+    /// The size limit of one request.
+    pub max_packet_bytes: usize,
+}
+
+/// A value as the database returned it. MySQL returns every value as bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cell<'a> {
+    Null,
+    Integer(i64),
+    Real(f64),
+    Bytes(&'a [u8]),
+}
+
+pub(crate) enum Row {
+    MySql(MySqlRow),
+    Sqlite(SqliteRow),
+}
+
+/// The rows of a running query.
+pub(crate) struct Cursor<'a> {
+    rows: BoxStream<'a, Result<Row, sqlx::Error>>,
+    watch: &'a Watch,
+    action: &'a str,
+}
+
+impl Connection {
+    pub(crate) fn new(client: Client, backend: Backend, watch: Watch) -> Self {
+        // SQLite's limit for one statement.
+        Self { client, watch, backend, max_packet_bytes: 1_000_000_000 }
+    }
+
+    pub(crate) fn is_sqlite(&self) -> bool {
+        self.backend == Backend::Sqlite
+    }
+
+    /// Runs statements and returns how many rows they matched. `action` describes a failure.
+    pub(crate) async fn run(&mut self, action: &str, sql: impl Into<String>) -> Result<u64> {
+        let sql = raw_sql(AssertSqlSafe(sql.into()));
+        let done = match &mut self.client {
+            Client::MySql(client) => self.watch.wait(client.execute(sql)).await?.map(|done| done.rows_affected()),
+            Client::Sqlite(client) => self.watch.wait(client.execute(sql)).await?.map(|done| done.rows_affected()),
+        };
+        done.map_err(|error| Error::of(action, error))
+    }
+
+    /// Begins a transaction that writes. SQLite takes its lock at once, because it cannot wait for it after a read.
+    pub(crate) async fn begin(&mut self) -> Result<()> {
+        let sql = if self.is_sqlite() { "BEGIN IMMEDIATE" } else { "BEGIN" };
+        self.run("a transaction cannot begin", sql).await.map(drop)
+    }
+
+    /// Starts a query whose rows are streamed.
+    pub(crate) fn query<'a>(&'a mut self, action: &'a str, sql: String) -> Cursor<'a> {
+        let sql = raw_sql(AssertSqlSafe(sql));
+        let rows = match &mut self.client {
+            Client::MySql(client) => client.fetch(sql).map_ok(Row::MySql).boxed(),
+            Client::Sqlite(client) => client.fetch(sql).map_ok(Row::Sqlite).boxed(),
+        };
+        Cursor { rows, watch: &self.watch, action }
+    }
+
+    /// All rows of a small result.
+    pub(crate) async fn rows(&mut self, action: &str, sql: impl Into<String>) -> Result<Vec<Row>> {
+        let (mut cursor, mut rows) = (self.query(action, sql.into()), Vec::new());
+        while let Some(row) = cursor.next().await? {
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
+    /// Has the database check one statement, privileges included, without running it. Returns MySQL's result columns.
+    pub(crate) async fn prepare(&mut self, action: &str, sql: String) -> Result<Vec<(String, MySqlTypeInfo)>> {
+        let sql = AssertSqlSafe(sql).into_sql_str();
+        let columns = match &mut self.client {
+            Client::MySql(client) => {
+                let prepared = self.watch.wait(client.prepare(sql)).await?;
+                // A cached statement would keep its columns after a table has changed.
+                self.watch.wait(client.clear_cached_statements()).await?.and(prepared).map(|statement| {
+                    statement
+                        .columns()
+                        .iter()
+                        .map(|column| (column.name().to_owned(), column.type_info().clone()))
+                        .collect()
+                })
+            }
+            Client::Sqlite(client) => self.watch.wait(client.prepare(sql)).await?.map(|_| Vec::new()),
+        };
+        columns.map_err(|error| Error::of(action, error))
+    }
+
+    /// Closes gracefully: MySQL logs a dropped connection, and SQLite folds its WAL into the file.
+    pub(crate) async fn close(self) {
+        let closed = match self.client {
+            Client::MySql(client) => client.close().boxed(),
+            Client::Sqlite(client) => client.close().boxed(),
+        };
+        if !matches!(tokio::time::timeout(Duration::from_secs(5), closed).await, Ok(Ok(()))) {
+            tracing::debug!("a connection did not close gracefully");
+        }
+    }
+}
+
+impl Cursor<'_> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Row>> {
+        // Most rows are buffered already and need no timer.
+        let next = match self.rows.next().now_or_never() {
+            Some(next) => next,
+            None => self.watch.wait(self.rows.next()).await?,
+        };
+        next.transpose().map_err(|error| Error::of(self.action, error))
+    }
+}
+
+impl Row {
+    /// The value of a column; null if there is no such column.
+    pub(crate) fn cell(&self, index: usize) -> Cell<'_> {
+        let cell = match self {
+            Self::MySql(row) => {
+                row.try_get_unchecked::<Option<&[u8]>, _>(index).map(|bytes| bytes.map_or(Cell::Null, Cell::Bytes))
+            }
+            Self::Sqlite(row) => row.try_get_raw(index).and_then(|value| match value.type_info().name() {
+                _ if value.is_null() => Ok(Cell::Null),
+                "INTEGER" => row.try_get_unchecked(index).map(Cell::Integer),
+                "REAL" => row.try_get_unchecked(index).map(Cell::Real),
+                _ => row.try_get_unchecked(index).map(Cell::Bytes),
+            }),
+        };
+        cell.unwrap_or(Cell::Null)
+    }
+
+    /// A string of the catalog; empty for null.
+    pub(crate) fn text(&self, index: usize) -> String {
+        if let Cell::Bytes(bytes) = self.cell(index) {
+            String::from_utf8_lossy(bytes).into_owned()
+        } else {
+            String::new()
+        }
+    }
+
+    pub(crate) fn number(&self, index: usize) -> Option<i64> {
+        self.cell(index).integer()
+    }
+
+    pub(crate) fn is_null(&self, index: usize) -> bool {
+        matches!(self.cell(index), Cell::Null)
+    }
+}
+
+impl<'a> Cell<'a> {
+    pub(crate) fn text(self) -> Option<&'a str> {
+        if let Self::Bytes(bytes) = self { std::str::from_utf8(bytes).ok() } else { None }
+    }
+
+    pub(crate) fn integer(self) -> Option<i64> {
+        if let Self::Integer(number) = self { Some(number) } else { self.text()?.parse().ok() }
+    }
+}

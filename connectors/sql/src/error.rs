@@ -1,0 +1,146 @@
+//! Errors, and what each error of a database means for the work that caused it.
+
+use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_connector_kit::jdbc::sink::columns::Mismatch;
+use sqlx::mysql::MySqlDatabaseError;
+
+pub(crate) const URL_KEY: &str = "connection.url";
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// What to do about an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// A row is invalid.
+    Row,
+    /// The same work may succeed later.
+    Transient,
+    /// A table or column is not what the statement expects.
+    Schema,
+    /// The user lacks a privilege.
+    Denied,
+    /// Only the user can fix it.
+    Permanent,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// The database rejected a statement.
+    #[error("{action}: {message} (error {code})")]
+    Database { action: String, message: String, code: u32, class: Class },
+    /// There is no connection, or it broke.
+    #[error("{action}: {source}")]
+    Connection { action: String, source: sqlx::Error },
+    #[error("{address} did not respond within {seconds} s")]
+    Timeout { address: String, seconds: u64 },
+    /// The value of a key does not work.
+    #[error("{key}: {message}")]
+    Setup { key: &'static str, message: String },
+    /// A record does not fit its table, or a value its schema.
+    #[error("{0}")]
+    Record(String),
+    #[error("table {0} was altered while a batch was written")]
+    Altered(String),
+    #[error(transparent)]
+    Runtime(#[from] ConnectorError),
+}
+
+impl From<Mismatch> for Error {
+    fn from(mismatch: Mismatch) -> Self {
+        Self::Record(mismatch.0)
+    }
+}
+
+impl Error {
+    pub(crate) fn setup(key: &'static str, message: impl Into<String>) -> Self {
+        Self::Setup { key, message: message.into() }
+    }
+
+    /// Classifies an error of `sqlx`. `action` says what failed.
+    pub(crate) fn of(action: &str, source: sqlx::Error) -> Self {
+        let action = action.to_owned();
+        let Some(error) = source.as_database_error() else { return Self::Connection { action, source } };
+        let state = error.code().unwrap_or_default();
+        let (code, class) = match error.try_downcast_ref::<MySqlDatabaseError>() {
+            Some(error) => (error.number().into(), mysql_class(error.number(), &state)),
+            None => {
+                let code = state.parse().unwrap_or(0);
+                (code, sqlite_class(code))
+            }
+        };
+        let fix = match (class, code) {
+            (Class::Denied, _) => "; GRANT that privilege to the connection's user",
+            (_, 1046) => "; name a database in connection.url",
+            _ => "",
+        };
+        Self::Database { action, message: format!("{}{fix}", error.message()), code, class }
+    }
+
+    pub(crate) fn class(&self) -> Class {
+        match self {
+            Self::Database { class, .. } => *class,
+            Self::Connection { .. } | Self::Timeout { .. } | Self::Altered(_) => Class::Transient,
+            Self::Record(_) => Class::Row,
+            Self::Setup { .. } | Self::Runtime(_) => Class::Permanent,
+        }
+    }
+
+    /// The database's own number for it.
+    pub(crate) fn code(&self) -> Option<u32> {
+        if let Self::Database { code, .. } = self { Some(*code) } else { None }
+    }
+
+    /// The key to blame, which is `otherwise` unless the error names one, and the message.
+    pub(crate) fn finding(self, otherwise: &'static str) -> (&'static str, String) {
+        match self {
+            Self::Setup { key, message } => (key, message),
+            other => (otherwise, other.to_string()),
+        }
+    }
+}
+
+impl From<Error> for ConnectorError {
+    fn from(error: Error) -> Self {
+        let kind = match error.class() {
+            Class::Row => ErrorKind::Data,
+            Class::Transient => ErrorKind::Retriable,
+            Class::Schema | Class::Denied | Class::Permanent => ErrorKind::Config,
+        };
+        match error {
+            Error::Runtime(error) => error,
+            error => Self::new(kind, error.to_string()),
+        }
+    }
+}
+
+fn mysql_class(number: u16, state: &str) -> Class {
+    match number {
+        // Truncation, no default, a bad string or geometry, no partition, a failed check, a row that is too large.
+        1265 | 1364 | 1366 | 1369 | 1411 | 1416 | 1526 | 1644 | 3643 | 3819 | 1118 => Class::Row,
+        // A name that the database does not accept for a table or column.
+        1059 | 1060 | 1103 | 1166 | 1300 => Class::Row,
+        // Locks, limits, a full disk, a killed statement or connection, a server that is read-only during a failover.
+        1205 | 1213 | 1203 | 1226 | 1021 | 1114 | 1317 | 1927 | 1969 | 3024 | 4031 | 1290 | 1792 | 1836 | 1180
+        | 1412 => Class::Transient,
+        1040 => Class::Transient,
+        1146 | 1054 => Class::Schema,
+        1044 | 1142 | 1143 | 1227 => Class::Denied,
+        _ => match state.get(..2).unwrap_or_default() {
+            "22" | "23" => Class::Row,
+            "08" | "40" => Class::Transient,
+            _ => Class::Permanent,
+        },
+    }
+}
+
+fn sqlite_class(extended: u32) -> Class {
+    match extended & 0xff {
+        // TOOBIG, CONSTRAINT, MISMATCH.
+        18..=20 => Class::Row,
+        // BUSY, LOCKED, IOERR, FULL, PROTOCOL, SCHEMA.
+        5 | 6 | 10 | 13 | 15 | 17 => Class::Transient,
+        // ERROR, which includes unknown tables and columns.
+        1 => Class::Schema,
+        _ => Class::Permanent,
+    }
+}

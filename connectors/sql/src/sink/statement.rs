@@ -1,0 +1,162 @@
+//! The literals of one record, and the SQL around them.
+
+use super::{
+    plan::{Plan, PlanColumn},
+    target::Target,
+};
+use crate::error::{Error, Result};
+use levada_connector_api::{SinkRecord, Value};
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::event::{Change, unsent},
+};
+
+/// The values of one record. Its buffers are reused for the next.
+#[derive(Default)]
+pub(super) struct Values {
+    /// The plan's columns that the record sets, key columns first.
+    pub columns: Vec<usize>,
+    /// Their literals, each followed by a comma.
+    literals: Vec<u8>,
+    ends: Vec<usize>,
+    scratch: Vec<u8>,
+}
+
+impl Values {
+    /// Encodes a record; only its key if it is a deletion. A column whose value the source was not sent is left out.
+    pub(super) fn encode(
+        &mut self,
+        target: &Target,
+        plan: &Plan,
+        record: &SinkRecord,
+        change: &Change<'_>,
+    ) -> Result<()> {
+        let row = if let Change::Row(row) = change { Some(*row) } else { None };
+        if row.is_some_and(|row| row.values.len() != plan.width) {
+            return Err(Error::Record("the record does not have as many values as its schema has fields".to_owned()));
+        }
+        self.columns.clear();
+        self.literals.clear();
+        self.ends.clear();
+        let count = if matches!(change, Change::Delete) { plan.key_count } else { plan.columns.len() };
+        let (unsent, mut own) = (unsent(record), Value::Null);
+        for (index, column) in plan.columns.iter().enumerate().take(count) {
+            let value = match column.source.read(record, row, &mut own) {
+                value if !column.key && (target.placeholder.is(value) || column.source.is_among(&unsent, row)) => {
+                    continue;
+                }
+                Value::Null => column.default.as_ref().unwrap_or(&Value::Null),
+                value => value,
+            };
+            let place = || format!("column {} of table {}", plan.table.columns[column.target].name, plan.table.name);
+            match value {
+                Value::Null if column.key => return Err(Error::Record(format!("key {} has no value", place()))),
+                Value::Null => self.literals.extend_from_slice(b"NULL"),
+                value => column.encoder.write(value, &mut self.scratch, &mut self.literals).map_err(|reason| {
+                    Error::Record(format!("the value for {} cannot be written: {reason}", place()))
+                })?,
+            }
+            self.ends.push(self.literals.len());
+            self.literals.push(b',');
+            self.columns.push(index);
+        }
+        if self.columns.is_empty() {
+            return Err(Error::Record(format!("the record has no value for a column of table {}", plan.table.name)));
+        }
+        Ok(())
+    }
+
+    /// Replaces each literal by `?`.
+    pub(super) fn mask(&mut self) {
+        self.literals = b"?,".repeat(self.columns.len());
+        self.ends = (0..self.columns.len()).map(|index| index * 2 + 1).collect();
+    }
+
+    fn cells<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a PlanColumn, &'a [u8])> {
+        let starts = std::iter::once(0).chain(self.ends.iter().map(|end| end + 1));
+        let literals = starts.zip(&self.ends).map(|(start, end)| &self.literals[start..*end]);
+        self.columns.iter().map(|index| &plan.columns[*index]).zip(literals)
+    }
+
+    /// Whether a new row would lack a required column.
+    pub(super) fn is_partial(&self, plan: &Plan) -> bool {
+        let is_set = |target: usize| self.columns.iter().any(|index| plan.columns[*index].target == target);
+        plan.table.columns.iter().enumerate().any(|(index, column)| column.is_required() && !is_set(index))
+    }
+
+    /// Appends `(1,'a')`.
+    pub(super) fn tuple(&self, out: &mut Vec<u8>) {
+        out.push(b'(');
+        out.extend_from_slice(self.literals.strip_suffix(b",").unwrap_or_default());
+        out.push(b')');
+    }
+
+    /// Appends the condition for the row with exactly this key.
+    pub(super) fn condition(&self, plan: &Plan, out: &mut Vec<u8>) {
+        for (index, (column, literal)) in self.cells(plan).take(plan.key_count).enumerate() {
+            let name = column.quoted.as_bytes();
+            append(out, &[if index == 0 { b"" } else { b" AND " }, name, b"=", literal]);
+            if column.loose {
+                append(
+                    out,
+                    &[b" AND CAST(CONVERT(", name, b" USING utf8mb4) AS BINARY)=CAST(", literal, b" AS BINARY)"],
+                );
+            }
+        }
+    }
+
+    /// Appends an `UPDATE` of the row.
+    pub(super) fn update(&self, plan: &Plan, out: &mut Vec<u8>) {
+        append(out, &[b"UPDATE ", plan.table.sql.as_bytes(), b" SET "]);
+        // A row of key columns only assigns its key, which still tells whether it exists.
+        let skipped = if self.columns.len() > plan.key_count { plan.key_count } else { 0 };
+        for (index, (column, literal)) in self.cells(plan).skip(skipped).enumerate() {
+            append(out, &[if index == 0 { b"" } else { b", " }, column.quoted.as_bytes(), b"=", literal]);
+        }
+        out.extend_from_slice(b" WHERE ");
+        self.condition(plan, out);
+    }
+
+    /// `INSERT` up to its first row.
+    pub(super) fn insert_head(&self, plan: &Plan) -> String {
+        let names: Vec<_> = self.cells(plan).map(|(column, _)| column.quoted.as_str()).collect();
+        format!("INSERT INTO {} ({}) VALUES ", plan.table.sql, names.join(", "))
+    }
+
+    /// What follows the rows of an upsert. It keeps the columns that the record lacks, which `INSERT OR REPLACE` would reset.
+    pub(super) fn upsert_tail(&self, backend: Backend, plan: &Plan) -> String {
+        let keys = &plan.columns[..plan.key_count];
+        let others = self.cells(plan).skip(plan.key_count).map(|(column, _)| &column.quoted);
+        if backend == Backend::Sqlite {
+            let keys: Vec<_> = keys.iter().map(|key| key.quoted.as_str()).collect();
+            let set: Vec<_> = others.map(|name| format!("{name}=excluded.{name}")).collect();
+            let action = if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {}", set.join(", ")) };
+            return format!(" ON CONFLICT ({}) DO {action}", keys.join(", "));
+        }
+        let mut set: Vec<_> = others.map(|name| format!("{name}=VALUES({name})")).collect();
+        let first = keys.first().map_or("", |key| &key.quoted);
+        if plan.may_collide {
+            // The clause fires on any unique index, and on keys that only the collation takes for equal. If it has hit another
+            // row, an integer overflow fails the statement, and the writer retries that record with an UPDATE and an INSERT.
+            let same = |PlanColumn { quoted, loose, .. }: &PlanColumn| {
+                if *loose {
+                    format!("CAST({quoted} AS BINARY)=CAST(VALUES({quoted}) AS BINARY)")
+                } else {
+                    format!("{quoted}=VALUES({quoted})")
+                }
+            };
+            let same = keys.iter().map(same).collect::<Vec<_>>().join(" AND ");
+            let overflow = format!("~0 + (COALESCE(LENGTH({first}), 0) + 1)");
+            set.insert(0, format!("{first}=IF(IF({same}, 1, {overflow}), {first}, {first})"));
+        } else if set.is_empty() {
+            set.push(format!("{first}={first}"));
+        }
+        format!(" ON DUPLICATE KEY UPDATE {}", set.join(", "))
+    }
+}
+
+fn append(out: &mut Vec<u8>, parts: &[&[u8]]) {
+    for part in parts {
+        out.extend_from_slice(part);
+    }
+}

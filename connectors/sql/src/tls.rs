@@ -1,0 +1,100 @@
+//! TLS for MySQL and MariaDB, from the URL parameters of their Java drivers.
+
+use crate::error::{Error, Result, URL_KEY};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use levada_connector_kit::{jdbc::JdbcUrl, local_files};
+use levada_tls::KeyStore;
+use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+use std::{fs::File, io::Read as _, path::Path};
+
+/// The largest certificate file or key store (invariant 9).
+const MAX_FILE_BYTES: u64 = 16 << 20;
+/// Parameters that name a file, each with the parameter of its password.
+const TRUST_STORES: [(&str, &str); 4] = [
+    ("sslrootcert", ""),
+    ("serverSslCert", ""),
+    ("trustCertificateKeyStoreUrl", "trustCertificateKeyStorePassword"),
+    ("trustStore", "trustStorePassword"),
+];
+const KEY_STORES: [(&str, &str); 2] =
+    [("clientCertificateKeyStoreUrl", "clientCertificateKeyStorePassword"), ("keyStore", "keyStorePassword")];
+
+/// Adds the mode, the trusted certificates and the client certificate.
+pub(crate) fn configure(url: &JdbcUrl, options: MySqlConnectOptions) -> Result<MySqlConnectOptions> {
+    let mut options = options.ssl_mode(mode(url)?);
+    if let Some((_, store)) = key_store(url, &TRUST_STORES)? {
+        options = options.ssl_ca_from_pem(pem("CERTIFICATE", &store.certificates).into_bytes());
+    }
+    if let Some((name, store)) = key_store(url, &KEY_STORES)? {
+        let (chain, key) =
+            store.identity.ok_or_else(|| Error::setup(URL_KEY, format!("its {name} has no private key")))?;
+        // In PKCS#8, a sequence follows the version. In SEC1 it is an octet string, and in PKCS#1 an integer.
+        let der = key.secret_der();
+        let header = der.get(1).map_or(2, |length| if *length < 0x80 { 2 } else { 2 + usize::from(length & 0x7f) });
+        let label = match der.get(header + 3) {
+            Some(0x04) => "EC PRIVATE KEY",
+            Some(0x02) => "RSA PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        return Ok(options
+            .ssl_client_cert_from_pem(pem("CERTIFICATE", &chain))
+            .ssl_client_key_from_pem(pem(label, &[der])));
+    }
+    match (url.get("sslcert"), url.get("sslkey")) {
+        (None, None) => Ok(options),
+        (Some(cert), Some(key)) => {
+            Ok(options.ssl_client_cert_from_pem(read("sslcert", cert)?).ssl_client_key_from_pem(read("sslkey", key)?))
+        }
+        _ => Err(Error::setup(URL_KEY, "a client certificate needs both sslcert and sslkey")),
+    }
+}
+
+fn mode(url: &JdbcUrl) -> Result<MySqlSslMode> {
+    let flag = |name: &str| url.get(name).map(|value| !["false", "no", "0"].contains(&&*value.to_ascii_lowercase()));
+    // Also in libpq's spelling, so that a request for TLS is never ignored.
+    if let Some(mode) = url.get("sslMode").or_else(|| url.get("sslmode")) {
+        return match &*mode.to_ascii_lowercase().replace('-', "_") {
+            "disabled" | "disable" => Ok(MySqlSslMode::Disabled),
+            "preferred" | "prefer" => Ok(MySqlSslMode::Preferred),
+            "required" | "require" | "trust" => Ok(MySqlSslMode::Required),
+            "verify_ca" => Ok(MySqlSslMode::VerifyCa),
+            "verify_identity" | "verify_full" => Ok(MySqlSslMode::VerifyIdentity),
+            _ => Err(Error::setup(
+                URL_KEY,
+                "its sslMode must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY",
+            )),
+        };
+    }
+    let is_mariadb = url.backend == levada_connector_kit::jdbc::Backend::MariaDb;
+    Ok(match flag("useSSL").or_else(|| flag("useSsl")) {
+        Some(false) => MySqlSslMode::Disabled,
+        _ if flag("verifyServerCertificate") == Some(true) => MySqlSslMode::VerifyCa,
+        Some(true) if !is_mariadb || flag("trustServerCertificate") == Some(true) => MySqlSslMode::Required,
+        Some(true) if flag("disableSslHostnameVerification") == Some(true) => MySqlSslMode::VerifyCa,
+        Some(true) => MySqlSslMode::VerifyIdentity,
+        None if flag("requireSSL") == Some(true) => MySqlSslMode::Required,
+        None => MySqlSslMode::Preferred,
+    })
+}
+
+/// The store of the first of these parameters that the URL has.
+fn key_store(url: &JdbcUrl, parameters: &[(&'static str, &str)]) -> Result<Option<(&'static str, KeyStore)>> {
+    let given = parameters.iter().find_map(|(name, password)| Some((*name, url.get(name)?, url.get(password))));
+    let Some((name, path, password)) = given else { return Ok(None) };
+    let store = KeyStore::parse(&read(name, path)?, password.unwrap_or_default(), "");
+    store.map(|store| Some((name, store))).map_err(|reason| Error::setup(URL_KEY, format!("{name} {path}: {reason}")))
+}
+
+fn read(parameter: &str, path: &str) -> Result<Vec<u8>> {
+    let path = path.strip_prefix("file://").or_else(|| path.strip_prefix("file:")).unwrap_or(path);
+    let mut bytes = Vec::new();
+    local_files::open(Path::new(path), File::options().read(true))
+        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
+        .map_err(|error| Error::setup(URL_KEY, format!("{parameter} {path} cannot be read: {error}")))?;
+    Ok(bytes)
+}
+
+fn pem(label: &str, items: &[impl AsRef<[u8]>]) -> String {
+    let block = |der| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----", BASE64_STANDARD.encode(der));
+    items.iter().map(block).collect::<Vec<_>>().join("\n") + "\n"
+}

@@ -1,0 +1,47 @@
+//! Bounds each wait for the database, and reports a long one in the task's health (invariant 11).
+
+use crate::error::{Error, Result};
+use levada_connector_api::Problem;
+use levada_connector_kit::problems::Problems;
+use std::{pin::pin, sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// The wait after which the task counts as stalled.
+const SLOW: Duration = Duration::from_secs(6);
+const PART: &str = "response";
+
+#[derive(Clone)]
+pub(crate) struct Watch {
+    pub problems: Arc<Problems>,
+    /// The server or file, for messages.
+    pub address: Arc<str>,
+    pub limit: Duration,
+}
+
+impl Watch {
+    pub(crate) async fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        let mut work = pin!(work);
+        if let Ok(done) = timeout(SLOW.min(self.limit), &mut work).await {
+            return Ok(done);
+        }
+        let text = format!(
+            "{} has not responded for {} s. Check that it is reachable, that no other transaction holds a lock, and that the \
+             statement can use an index",
+            self.address,
+            SLOW.as_secs()
+        );
+        self.problems.set(PART, vec![Problem::stalled(text)]);
+        let done = timeout(self.limit.saturating_sub(SLOW), work).await;
+        self.problems.set(PART, Vec::new());
+        done.map_err(|_| Error::Timeout { address: self.address.to_string(), seconds: self.limit.as_secs() })
+    }
+}
+
+/// Runs a validation's requests from a thread without a runtime.
+pub(crate) fn briefly<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    const LIMIT: Duration = Duration::from_secs(20);
+    let runtime = levada_connector_kit::jdbc::runtime()?;
+    let done = runtime.block_on(async { timeout(LIMIT, Box::pin(work)).await });
+    runtime.shutdown_timeout(Duration::from_millis(100));
+    done.unwrap_or_else(|_| Err(Error::Timeout { address: "the database".to_owned(), seconds: LIMIT.as_secs() }))
+}
