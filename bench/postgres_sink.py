@@ -1,4 +1,4 @@
-"""PostgreSQL's sink: upserts of change events beside Debezium's JDBC sink on Apache Connect, and COPY as the ideal.
+"""The JDBC sink: upserts of change events into PostgreSQL and MariaDB beside Debezium's JDBC sink on Apache Connect, and COPY as the ideal.
 
 The events are those of a snapshot of a table with 8 columns, JSON with schemas; both sinks read the same bytes. Each table is
 filled twice: once empty, once over the rows that are there. CPU is that of the worker and the broker together."""
@@ -9,6 +9,7 @@ import confluent_kafka
 from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
 
 import admin
+import mariadb
 import postgres
 import postgres_bench
 
@@ -50,14 +51,29 @@ def written(server, table, since):
     return int(server.sql(f"SELECT count(*) FROM {table} WHERE xmin::text::bigint >= {since}"))
 
 
+def on_postgres(server, table):
+    """Returns a function that counts the rows written from now on."""
+    since = server.sql("SELECT txid_current()")
+    return lambda: written(server, table, since)
+
+
+def on_mariadb(server, table):
+    """The same. MariaDB has no xmin, so existing rows get a mark that the upsert overwrites."""
+    server.sql(f"UPDATE copy.{table} SET qty = -1", check=False)
+    return lambda: int(server.sql(f"SELECT count(*) FROM copy.{table} WHERE qty >= 0", check=False) or 0)
+
+
 def fill(who, variant, worker, pids, server, table, options, **more):
+    is_mariadb = isinstance(server, mariadb.Server)
+    if is_mariadb:
+        variant, more = f"MariaDB, {variant}", {"connection.url": server.url, "connection.username": "bench", **more}
     for again in (False, True):
-        name = f"{table}-{int(again)}"
-        since = server.sql("SELECT txid_current()")
+        name = f"{table}-{server.port}-{int(again)}"
+        count = (on_mariadb if is_mariadb else on_postgres)(server, table)
         before, start = cpu_seconds(*pids), time.monotonic()
         config = sink(server, table, **{"consumer.override.auto.offset.reset": "earliest", **more})
         postgres_bench.expect(worker.create(name, config), 201)
-        while written(server, table, since) < options.upserts:
+        while count() < options.upserts:
             status = worker.get(f"/connectors/{name}/status")
             if time.monotonic() - start > LIMIT or '"FAILED"' in status.text:
                 raise SystemExit(f"not all rows after {time.monotonic() - start:.0f} s: {status}")
@@ -97,12 +113,15 @@ def main(options):
     home = fresh("postgres-sink")
     postgres_bench.open_above(home)
     server = postgres.Server(home / "pg", shared_buffers="512MB", max_wal_size="4GB", max_replication_slots="10")
-    node = peer = None
+    node = peer = maria = None
     try:
+        maria = mariadb.Server(home / "mariadb", "--innodb-buffer-pool-size=512M", "--innodb-log-file-size=512M")
+        maria.sql("CREATE USER bench@localhost IDENTIFIED BY 'x'; GRANT ALL ON copy.* TO bench@localhost")
         node = daemon("postgres-sink-levada", AT_LEAST_ONCE)
         produce(server, node, options)
         worker = connect.Connect(node.rest_url)
         fill("Levada", "defaults", worker, [node.pid], server, "levada", options)
+        fill("Levada", "defaults", worker, [node.pid], maria, "levada", options)
         ideal(server, options)
         if options.peer:
             os.environ["PEER_PLUGINS"] = str(levada.TOOLS / "debezium")
@@ -115,7 +134,10 @@ def main(options):
             tuned = {"batch.size": "5000", "consumer.override.max.poll.records": "5000", "consumer.override.max.partition.fetch.bytes": "16777216",
                      "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/postgres?reWriteBatchedInserts=true"}
             fill("Debezium", "tuned", worker, peer.pids(), server, "tuned", options, **tuned)
+            fill("Debezium", "defaults", worker, peer.pids(), maria, "debezium", options)
+            tuned["connection.url"] = f"{maria.url}?useBulkStmts=true"
+            fill("Debezium", "tuned", worker, peer.pids(), maria, "tuned", options, **tuned)
     finally:
-        for started in (node, peer, server):
+        for started in (node, peer, server, maria):
             if started is not None:
                 started.stop()

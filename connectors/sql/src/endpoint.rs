@@ -112,7 +112,7 @@ impl Endpoint<'_> {
         }
         let action = format!("{} cannot be opened", path.display());
         let opened = async {
-            let client = watch.wait(options.connect()).await?.map_err(|error| Error::of(&action, error))?;
+            let client = watch.wait(Box::pin(options.connect())).await?.map_err(|error| Error::of(&action, error))?;
             let mut connection = Connection::new(Client::Sqlite(client), Backend::Sqlite, watch.clone());
             connection.rows(&action, "SELECT count(*) FROM sqlite_schema").await?;
             Ok(connection)
@@ -139,7 +139,7 @@ impl Endpoint<'_> {
             let (host, port) = split_port(address).unwrap_or((address, "3306"));
             let options = options.clone().host(host.trim_matches(['[', ']'])).port(port.parse().unwrap_or(3306));
             let attempt = Watch { address: Arc::from(address), limit, ..watch.clone() };
-            let connected = attempt.wait(options.connect()).await;
+            let connected = attempt.wait(Box::pin(options.connect())).await;
             match connected.and_then(|client| client.map_err(|error| self.explain(address, error))) {
                 Ok(client) => {
                     let mut connection = Connection::new(Client::MySql(client), self.url.backend, watch.clone());

@@ -25,12 +25,15 @@ pub(super) async fn columns(connection: &mut Connection, settings: &Settings, ta
         None if connection.is_sqlite() => of_sqlite_query(connection, target).await?,
         None => of_mysql_query(connection, target).await?,
     };
-    // SQLite knows no type for an expression, so its first value decides.
-    for column in columns.iter_mut().filter(|column| column.kind.kind == Kind::Any) {
+    // SQLite knows no type for an expression, so its first value decides. A view calls such a column a BLOB.
+    let is_view = connection.is_sqlite() && target.table.is_none();
+    for column in
+        columns.iter_mut().filter(|column| column.kind.kind == Kind::Any || is_view && column.kind.kind == Kind::Blob)
+    {
         let name = format!("_q.{}", Backend::Sqlite.quote(&column.name));
         let sql = format!("SELECT typeof({name}) FROM {} AS _q WHERE {name} IS NOT NULL LIMIT 1", target.from);
         let found = connection.rows(&target.action(), sql).await?.first().map(|row| row.text(0));
-        column.kind = ColumnType::parse(Backend::Sqlite, found.as_deref().unwrap_or("text"));
+        column.kind = ColumnType::parse(Backend::Sqlite, found.as_deref().unwrap_or(&column.kind.declared));
     }
     Ok(columns)
 }

@@ -70,9 +70,9 @@ async fn examine(connection: &mut Connection, settings: &Settings, config: &Conf
 }
 
 async fn examine_target(connection: &mut Connection, settings: &Settings, target: &Target) -> Result<Vec<Finding>> {
-    // First, because the catalog hides the columns that the user may not read.
-    connection.prepare(&target.action(), format!("SELECT * FROM {} AS _q", target.from)).await?;
     let columns = describe::columns(connection, settings, target).await?;
+    // The catalog hides the columns that the user may not read.
+    connection.prepare(&target.action(), format!("SELECT * FROM {} AS _q", target.from)).await?;
     if let Err(findings) = select::keys(settings, target, &columns) {
         return Ok(findings);
     }

@@ -96,6 +96,9 @@ fn default(backend: Backend, target: &Target, field: &FieldSelection, column: &C
         .write(value, &mut Vec::new(), &mut literal)
         .ok()?;
     let literal = String::from_utf8(literal).ok()?;
+    // MariaDB cannot read back a stored default that is a hexadecimal string with an introducer.
+    let literal =
+        literal.strip_prefix("_utf8mb4 ").map(|hex| format!("CONVERT({hex} USING utf8mb4)")).unwrap_or(literal);
     // MySQL takes only an expression as the default of a large type.
     let is_expression = if backend == Backend::Sqlite {
         literal.starts_with("CAST")

@@ -113,7 +113,7 @@ impl Encoder {
                     Value::Boolean(value) => text.push(b'0' + u8::from(*value)),
                     // The server compares a FLOAT with a literal as a DOUBLE.
                     Value::Float32(value) if self.column == Kind::Float => {
-                        number::float(f64::from(*value), f64::from(*value), text)
+                        number::float(f64::from(*value), f64::from(*value), text);
                     }
                     Value::Float32(value) => number::float(f64::from(*value), *value, text),
                     Value::Float64(value) => number::float(*value, *value, text),

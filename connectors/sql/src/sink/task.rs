@@ -76,7 +76,7 @@ impl SinkTask for SqlSinkTask {
         loop {
             match running.attempt(Work::Store(&[])) {
                 Err(error) if error.kind == ErrorKind::Retriable => {
-                    tracing::warn!(%error, "partitions cannot be claimed yet")
+                    tracing::warn!(%error, "partitions cannot be claimed yet");
                 }
                 done => return done,
             }

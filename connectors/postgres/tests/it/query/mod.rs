@@ -6,6 +6,7 @@ mod health;
 mod large;
 mod modes;
 mod names;
+mod preview;
 mod queries;
 mod type_table;
 mod world;

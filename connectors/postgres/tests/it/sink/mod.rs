@@ -10,6 +10,7 @@ mod large_values;
 mod modes;
 mod names;
 mod native_types;
+mod preview;
 mod round_trip;
 mod tables;
 mod world;

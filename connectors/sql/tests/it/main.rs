@@ -1,0 +1,38 @@
+//! The sink and the query source on real databases: SQLite and MariaDB, and MySQL in `make test-long`.
+
+/// Runs each of these scenarios, functions of a [`database::Database`], on every server or on every database.
+macro_rules! scenarios {
+    (servers: $($scenario:ident),+ $(,)?) => {
+        #[test]
+        fn mariadb() {
+            let database = crate::database::Database::mariadb(&[]);
+            $(database.reset(stringify!($scenario)); $scenario(&database);)+
+        }
+
+        #[test]
+        #[ignore = "MySQL takes long to initialize"]
+        fn mysql() {
+            let Some(database) = crate::database::Database::mysql() else { return };
+            $(database.reset(stringify!($scenario)); $scenario(&database);)+
+        }
+    };
+    ($($scenario:ident),+ $(,)?) => {
+        scenarios!(servers: $($scenario),+);
+
+        #[test]
+        fn sqlite() {
+            $(eprintln!(stringify!($scenario)); $scenario(&crate::database::Database::sqlite());)+
+        }
+    };
+}
+
+mod access;
+mod bad_rows;
+mod database;
+mod exactly_once;
+mod mysql_traps;
+mod query;
+mod query_types;
+mod records;
+mod sink;
+mod sqlite_traps;

@@ -1,0 +1,134 @@
+//! The query source's modes, offsets and preview.
+
+use crate::{database::Database, records::source};
+use levada_connector_api::{PreviewLimits, Severity, SourceRecord, Value, testkit::Offsets};
+use std::time::Duration;
+
+scenarios!(
+    resumes_after_the_last_id,
+    resumes_within_one_timestamp,
+    reads_a_row_of_the_current_second_once,
+    reads_a_query,
+    skips_a_dropped_table,
+    reports_unusable_columns,
+    previews_the_first_rows,
+);
+
+fn ids(records: &[SourceRecord]) -> Vec<i64> {
+    let id = |record: &SourceRecord| match &record.value {
+        Value::Struct(row) => match row.values[0] {
+            Value::Int32(id) => id.into(),
+            Value::Int64(id) => id,
+            _ => panic!("{row:?}"),
+        },
+        other => panic!("{other:?}"),
+    };
+    records.iter().map(id).collect()
+}
+
+fn resumes_after_the_last_id(database: &Database) {
+    let numbered = if database.is_sqlite() { "AUTOINCREMENT" } else { "AUTO_INCREMENT" };
+    database.sql(&format!("CREATE TABLE t (id INTEGER PRIMARY KEY {numbered}); INSERT INTO t VALUES (3), (-1), (2)"));
+    let (keys, offsets) = ([("mode", "incrementing"), ("batch.max.rows", "2")], Offsets::default());
+    let mut run = database.source(&keys, &offsets);
+    let records = run.take(3).unwrap();
+    assert_eq!((ids(&records), &*records[0].topic), (vec![-1, 2, 3], "p-t"));
+    assert_eq!(run.pending[0].partition["table"], if database.is_sqlite() { "t" } else { "d.t" });
+    run.commit().unwrap();
+    run.stop();
+    database.sql("INSERT INTO t VALUES (4)");
+    let mut run = database.source(&keys, &offsets);
+    assert_eq!(ids(&run.take(1).unwrap()), [4]);
+    run.expect_nothing();
+}
+
+fn resumes_within_one_timestamp(database: &Database) {
+    database.sql(
+        "CREATE TABLE t (id INT NOT NULL, at DATETIME(3) NOT NULL);
+         INSERT INTO t VALUES (2, '2024-07-01 12:00:00.123'), (1, '2024-07-01T12:00:00.123'), (9, '2024-07-01 11:00:00'), (8, '2999-01-01')",
+    );
+    let keys = [
+        ("mode", "timestamp+incrementing"),
+        ("incrementing.column.name", "id"),
+        ("timestamp.column.name", "AT"),
+        ("db.timezone", "Europe/Rome"),
+    ];
+    let offsets = Offsets::default();
+    let mut run = database.source(&keys, &offsets);
+    assert_eq!(ids(&run.take(3).unwrap()), [9, 1, 2]);
+    assert_eq!(run.pending.last().unwrap().offset["timestamp"], 1_719_828_000_123_i64);
+    run.commit().unwrap();
+    run.stop();
+    database.sql("INSERT INTO t VALUES (3, '2024-07-01 12:00:00.123'); UPDATE t SET at = '2024-07-02' WHERE id = 1");
+    let mut run = database.source(&keys, &offsets);
+    assert_eq!(ids(&run.take(2).unwrap()), [3, 1]);
+    run.expect_nothing();
+}
+
+/// A column of whole seconds gives rows that are written after a poll the same time as those before it.
+fn reads_a_row_of_the_current_second_once(database: &Database) {
+    database.sql("CREATE TABLE t (id INT, at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)");
+    let keys = [("mode", "timestamp"), ("timestamp.column.name", "at"), ("timestamp.delay.interval.ms", "500")];
+    let (mut run, mut records) = (database.source(&keys, &Offsets::default()), Vec::new());
+    for id in 0..5 {
+        database.sql(&format!("INSERT INTO t (id) VALUES ({id})"));
+        records.extend(run.poll().unwrap());
+    }
+    records.extend(run.take(5 - records.len()).unwrap());
+    let mut ids = ids(&records);
+    ids.sort_unstable();
+    assert_eq!(ids, [0, 1, 2, 3, 4]);
+}
+
+fn reads_a_query(database: &Database) {
+    database
+        .sql("CREATE TABLE t (id INT, name TEXT); INSERT INTO t VALUES (2, 'b;'), (1, 'b;'), (3, 'c'), (NULL, 'b;')");
+    let query = "SELECT id * 10 AS n, name FROM t WHERE name = 'b;' -- comment";
+    let keys =
+        [("mode", "incrementing"), ("incrementing.column.name", "n"), ("query", query), ("query.suffix", "LIMIT 2")];
+    let mut run = database.source(&keys, &Offsets::default());
+    let records = run.take(2).unwrap();
+    assert_eq!((ids(&records), &*records[0].topic), (vec![10, 20], "p-"));
+    run.expect_nothing();
+}
+
+fn skips_a_dropped_table(database: &Database) {
+    database.sql("CREATE TABLE a (id INT NOT NULL); CREATE TABLE b (id INT NOT NULL); INSERT INTO b VALUES (1)");
+    let mut run = database.source(&[("mode", "incrementing"), ("incrementing.column.name", "id")], &Offsets::default());
+    run.take(1).unwrap();
+    database.sql("DROP TABLE a");
+    run.poll_until(|run| run.context.problems().iter().any(|problem| problem.severity == Severity::Degraded));
+    database.sql("INSERT INTO b VALUES (2)");
+    assert_eq!(ids(&run.take(1).unwrap()), [2]);
+}
+
+fn reports_unusable_columns(database: &Database) {
+    database.sql("CREATE TABLE t (id INT, name TEXT NOT NULL); INSERT INTO t VALUES (1, 'yesterday')");
+    for (mode, key, value, reason) in [
+        ("incrementing", "incrementing.column.name", "id", "must be NOT NULL"),
+        ("incrementing", "incrementing.column.name", "", "no auto-increment column"),
+        (
+            "timestamp",
+            "timestamp.column.name",
+            "name",
+            if database.is_sqlite() { "ISO 8601" } else { "DATETIME or TIMESTAMP" },
+        ),
+        ("bulk", "query", "SELECT nosuch FROM t", "nosuch"),
+    ] {
+        let errors =
+            source().info().config_def.check(&database.source_config(&[("mode", mode), (key, value)])).unwrap_err().0;
+        assert!(errors[0].key == key && errors[0].message.contains(reason), "{errors:?}");
+    }
+}
+
+fn previews_the_first_rows(database: &Database) {
+    let journal = if database.is_sqlite() { "PRAGMA journal_mode = WAL;" } else { "" };
+    database.sql(&format!(
+        "{journal} CREATE TABLE a (id INT NOT NULL); CREATE TABLE b (id INT NOT NULL); INSERT INTO a VALUES (2), (1); INSERT INTO b VALUES (4), (3)"
+    ));
+    let files = || std::fs::read_dir(database.home.path()).unwrap().count();
+    let (before, config) =
+        (files(), database.source_config(&[("mode", "incrementing"), ("incrementing.column.name", "id")]));
+    let records = source().preview(&config, &PreviewLimits::new(3, 1 << 20, Duration::from_secs(60))).unwrap().unwrap();
+    assert_eq!((ids(&records), &*records[2].topic, files()), (vec![1, 2, 3], "p-b", before));
+}

@@ -1,0 +1,190 @@
+//! The sink's modes, tables and types.
+
+use crate::{database::Database, records::*};
+use levada_connector_api::{
+    PreviewLimits, Schema, SchemaType, SinkRecord, Value, logical,
+    testkit::{self, GroupOffsets, SinkRun},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+scenarios!(
+    applies_changes_in_order,
+    inserts_and_updates,
+    applies_change_events,
+    creates_and_extends_tables,
+    keeps_every_type,
+    keeps_distinct_keys_apart,
+    shifts_instants_to_the_zone,
+    stores_plain_json,
+);
+
+fn applies_changes_in_order(database: &Database) {
+    let mut sink = database.sink(&[&UPSERT[..], &CREATE].concat());
+    let (mut expected, mut seed) = (BTreeMap::new(), 7u32);
+    // More than one request of 1 MB, with a long run of deletes at the end.
+    let change = |offset| {
+        seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        let id = (seed >> 16) as i32 % 900;
+        if offset > 3000 || offset > 0 && seed >> 29 == 0 {
+            expected.remove(&id);
+            return tombstone(offset, id);
+        }
+        expected.insert(id, format!("{id}|{offset:0>500}"));
+        row(offset, id, &format!("{offset:0>500}"))
+    };
+    sink.put(&(0..4100).map(change).collect::<Vec<_>>()).unwrap();
+    assert_rejected(&sink, &[]);
+    assert!(expected.len() > 100);
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY id"), expected.into_values().collect::<Vec<_>>());
+}
+
+fn inserts_and_updates(database: &Database) {
+    database.sql("CREATE TABLE t (id INT, NAME TEXT)");
+    database.sink(&[("pk.mode", "record_key")]).put(&[row(0, 1, "a"), row(1, 1, "a"), row(2, 2, "b")]).unwrap();
+    let mut sink = database.sink(&[("pk.mode", "record_key"), ("insert.mode", "update")]);
+    sink.put(&[row(0, 2, "x"), row(1, 3, "missing"), row(2, 2, "y")]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY id"), ["1|a", "1|a", "2|y"]);
+    let error = database.sink(&UPSERT).put(&[row(0, 1, "a")]).unwrap_err();
+    assert!(error.message.contains("unique index on (id)"), "{error}");
+}
+
+fn applies_change_events(database: &Database) {
+    const UNSENT: &str = "__debezium_unavailable_value";
+    database.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT, body TEXT NOT NULL, note TEXT)");
+    let event = |offset: i64, op, id, body, note| {
+        let after =
+            structure("after", &[int("id", id), int("n", offset as i32), text("body", body), text("note", note)]);
+        record(offset, &[int("id", id)], &[after, structure("source", &[text("table", "t")]), text("op", op)])
+    };
+    let keys = [
+        ("insert.mode", "upsert"),
+        ("primary.key.mode", "record_key"),
+        ("delete.enabled", "true"),
+        ("truncate.enabled", "true"),
+    ];
+    let mut sink =
+        SinkRun::start(&mut *debezium(), database.config(&keys), &[partition()], &GroupOffsets::new()).unwrap();
+    sink.put(&[
+        event(0, "r", 9, "gone", ""),
+        event(1, "t", 0, "", ""),
+        event(2, "c", 1, "large", "kept"),
+        event(3, "c", 2, "b", ""),
+        event(4, "u", 1, "larger", UNSENT),
+        event(5, "u", 1, UNSENT, UNSENT),
+        event(6, "d", 2, "", ""),
+        tombstone(7, 2),
+    ])
+    .unwrap();
+    assert_eq!(database.sql("SELECT * FROM t"), ["1|5|larger|kept"]);
+}
+
+fn creates_and_extends_tables(database: &Database) {
+    database.sql("CREATE TABLE other (id INT)");
+    let error = database.sink(&UPSERT).put(&[row(0, 1, "a")]).unwrap_err();
+    assert!(error.message.contains("auto.create=true"), "{error}");
+    let mut sink = database.sink(&[&UPSERT[..], &CREATE].concat());
+    let required = Schema::new(SchemaType::String);
+    let defaulted =
+        ("we`ird", Schema { default: Some(Value::string("it's\\")), ..required.clone() }, Value::string("w"));
+    let wider = record(1, &[int("id", 2)], &[text("name", "b"), int("age", 7), defaulted]);
+    let impossible = record(2, &[int("id", 3)], &[("must", required, Value::string("x"))]);
+    // The last one lacks the new columns, which keep their values.
+    sink.put(&[row(0, 1, "a"), wider, impossible, row(3, 2, "c")]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY id"), ["1|a|NULL|it's\\", "2|c|7|w"]);
+    assert_rejected(&sink, &[(2, "required without a default")]);
+    database.sql("DROP TABLE t");
+    sink.put(&[row(4, 5, "again")]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t"), ["5|again"]);
+}
+
+fn keeps_every_type(database: &Database) {
+    use SchemaType::*;
+    let time = |name, logical: &str, kind, value| named(name, &format!("io.debezium.time.{logical}"), kind, value);
+    let long = "-12345678901234567890123456789.0123456789";
+    let tricky = "ü😀 '\\'' \0 ?; --";
+    let list = Value::Array(vec![Value::string("a\""), Value::Null]);
+    let cases = [
+        (field("a", Boolean, Value::Boolean(true)), "1"),
+        (field("b", Int8, Value::Int8(-128)), "-128"),
+        (field("c", Int64, Value::Int64(i64::MIN)), "-9223372036854775808"),
+        (field("d", Float32, Value::Float32(0.1)), "0.1"),
+        (field("e", Float64, Value::Float64(-1.25)), "-1.25"),
+        (decimal("f", long), long),
+        (text("g", tricky), tricky),
+        (text("h", "007"), "007"),
+        (field("i", Bytes, Value::Bytes("\0'\\".into())), "\0'\\"),
+        (named("j", logical::DATE, Int32, Value::Int32(19_782)), "2024-02-29"),
+        (time("k", "MicroTime", Int64, Value::Int64(38_096_000_007)), "10:34:56.000007"),
+        (time("l", "MicroTimestamp", Int64, Value::Int64(-1)), "1969-12-31 23:59:59.999999"),
+        (
+            time("m", "ZonedTimestamp", String, Value::string("2040-02-29T12:34:56.123456+02:00")),
+            "2040-02-29 10:34:56.123456",
+        ),
+        (("n", Schema::array(Arc::new(Schema::new(String).optional())), list), r#"["a\"",null]"#),
+        (field("o", String, Value::Null), "NULL"),
+    ];
+    let mut sink = database.sink(&CREATE);
+    sink.put(&[record(0, &[], &cases.clone().map(|(field, _)| field))]).unwrap();
+    assert_rejected(&sink, &[]);
+    // MySQL reformats JSON.
+    assert_eq!(database.sql("SELECT * FROM t")[0].replace(", null", ",null"), cases.map(|(_, shown)| shown).join("|"));
+}
+
+fn keeps_distinct_keys_apart(database: &Database) {
+    let mut sink = database.sink(&[&UPSERT[..], &CREATE].concat());
+    let keyed = |(offset, key)| record(offset, &[text("k", key)], &[int("n", offset as i32)]);
+    let mut records: Vec<_> = (0..).zip(["a", "A", "a ", "ä", "\\", "a"]).map(keyed).collect();
+    records.push(record(6, &[text("k", "A")], &[]));
+    sink.put(&records).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY n"), ["a |2", "ä|3", "\\|4", "a|5"]);
+}
+
+fn shifts_instants_to_the_zone(database: &Database) {
+    database.sql("CREATE TABLE t (local DATETIME, instant TIMESTAMP NULL, wall DATETIME, n BIGINT)");
+    let at = |name, logical| named(name, logical, SchemaType::Int64, Value::Int64(1_720_000_000_000));
+    let fields = [
+        at("local", logical::TIMESTAMP),
+        at("instant", logical::TIMESTAMP),
+        at("wall", "io.debezium.time.Timestamp"),
+        at("n", logical::TIMESTAMP),
+    ];
+    database.sink(&[("db.timezone", "Europe/Rome")]).put(&[record(0, &[], &fields)]).unwrap();
+    let hour = if database.is_sqlite() { 11 } else { 9 };
+    assert_eq!(
+        database.sql("SELECT * FROM t"),
+        [format!("2024-07-03 11:46:40|2024-07-03 {hour:02}:46:40|2024-07-03 09:46:40|1720000000000")]
+    );
+}
+
+fn stores_plain_json(database: &Database) {
+    let object = Value::Map(vec![(Value::string("n"), Value::Int64(1)), (Value::string("s"), Value::string("x"))]);
+    let mut sink = database.sink(&[("auto.create", "true"), ("schemaless.schema.infer", "true"), ("pk.mode", "kafka")]);
+    sink.put(&[testkit::record("t", 0, 5, object)]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t"), ["t|0|5|1|x"]);
+}
+
+#[test]
+fn previews_tables_and_statements_without_a_database() {
+    let database = Database::sqlite();
+    let limits = PreviewLimits::new(10, 1 << 20, Duration::from_secs(60));
+    let keyless = SinkRecord { key: Value::Null, ..row(3, 0, "") };
+    let records = [row(0, 1, "a"), tombstone(1, 1), row(2, 2, "b"), keyless];
+    let preview = |keys: &[_]| {
+        confluent()
+            .preview(&database.config(&[&UPSERT[..], &CREATE, keys].concat()), &records, &limits)
+            .unwrap()
+            .unwrap()
+    };
+    let writes = preview(&[]);
+    assert_eq!((&*writes[0].records, &*writes[0].target), (&[0, 2][..], "t"));
+    assert_eq!(
+        writes[0].detail,
+        "-- If the table does not exist:\nCREATE TABLE IF NOT EXISTS `t` (`id` INTEGER NOT NULL, `name` TEXT, PRIMARY KEY (`id`));\n\
+         INSERT INTO `t` (`id`, `name`) VALUES (?,?) ON CONFLICT (`id`) DO UPDATE SET `name`=excluded.`name`"
+    );
+    assert_eq!(writes[1].detail, "DELETE FROM `t` WHERE `id`=?");
+    assert!(writes[2].error.as_ref().unwrap().contains("key column id"), "{writes:?}");
+    let writes = preview(&[("connection.url", "jdbc:mariadb://127.0.0.1/d?user=u")]);
+    assert!(writes[0].detail.ends_with("ON DUPLICATE KEY UPDATE `name`=VALUES(`name`)"), "{writes:?}");
+    assert_eq!(std::fs::read_dir(database.home.path()).unwrap().count(), 0);
+}
