@@ -49,8 +49,8 @@ pub struct BoundListener {
     pub address: SocketAddr,
     /// What clients are told.
     pub advertised: Endpoint,
-    socket: TcpListener,
-    tls: Option<Arc<TlsListener>>,
+    pub(super) socket: TcpListener,
+    pub(super) tls: Option<Arc<TlsListener>>,
 }
 
 /// Bind all listeners of a configuration. Nothing is accepted yet; clients that connect wait.
@@ -129,7 +129,7 @@ impl Server {
     pub async fn stopped(mut self) {
         let all = async { while self.acceptors.join_next().await.is_some() {} };
         if timeout(STOP_PATIENCE, all).await.is_err() {
-            tracing::warn!("connections did not finish in time and are cut");
+            tracing::warn!("connections did not finish in time and are closed");
         }
     }
 }
@@ -187,7 +187,7 @@ impl Acceptor {
                 let (total, by_files) = (census.total, self.descriptors);
                 tracing::warn!(
                     %peer, total, here, by_files, left_out,
-                    "connection refused: there are as many as max.connections, max.connections.per.ip or the limit of open files allow"
+                    "connection rejected: max.connections, max.connections.per.ip or the open file limit is reached"
                 );
             }
             return None;
