@@ -10,7 +10,7 @@ use levada_connector_api::{
     PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     config::{KeyError, Rule},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// The part of the sink that depends on the database.
 pub trait SinkDriver: Sync {
@@ -20,7 +20,7 @@ pub trait SinkDriver: Sync {
     /// Asks the database for problems that may be transient or affect only some records.
     fn advise_sink(&self, dialect: Dialect, config: &Config) -> Vec<KeyError>;
 
-    /// A task that is not started yet.
+    /// A task that is not started yet. It commits what it accepts in `put`, and keeps no thread-local state.
     fn sink_task(&self, dialect: Dialect) -> Box<dyn SinkTask>;
 
     /// Changes the table of offsets.
@@ -152,6 +152,15 @@ impl SinkTask for RoutedTask {
 
     fn close(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<()> {
         self.task()?.close(partitions, lost)
+    }
+
+    /// Every driver commits in `put`, so `pre_commit` is cheap.
+    fn commit_interval(&self) -> Option<Duration> {
+        Some(Duration::from_secs(1))
+    }
+
+    fn is_movable(&self) -> bool {
+        true
     }
 
     fn stop(&mut self) {
