@@ -49,12 +49,12 @@ start() { # start DATA-DIR
     kill -0 "$PID" 2>/dev/null || fail "the daemon ended while starting"
     sleep 0.02
   done
-  fail "the daemon does not answer"
+  fail "the daemon does not respond"
 }
 
 stop() {
   kill -TERM "$PID"
-  wait "$PID" || fail "the daemon did not stop in order (exit $?)"
+  wait "$PID" || fail "the daemon did not shut down gracefully (exit $?)"
   PID=
 }
 
@@ -122,7 +122,7 @@ settled
 COPY=$(sha256sum <packages.copy.txt | cut -d' ' -f1)
 printf 'sha256 %s (copy)\n' "$COPY"
 [ "$COPY" = "$SUM" ] || fail "the copy differs from the original: $(cmp packages.txt packages.copy.txt 2>&1)"
-printf 'byte-identical across kill -9: no line lost, none doubled, with the default settings\n'
+printf 'byte-identical across kill -9: no line lost, none duplicated, with the default settings\n'
 printf '%s records in %s s with the crash, peak memory after it %s MB\n' "$RECORDS" \
   "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" "$(peak_memory)"
 stop

@@ -5,7 +5,7 @@ PGBIN=$(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | sort -V | tail -1)
 PGPORT=$(free_port)
 PGHOME=$(mktemp -d /tmp/levada-demo.XXXXXX)
 
-# The server refuses to run as root.
+# The server does not run as root.
 as_postgres() {
   if [ "$(id -u)" = 0 ]; then setpriv --reuid=postgres --regid=postgres --init-groups "$@"; else "$@"; fi
 }
@@ -69,6 +69,25 @@ arrives() { # arrives COLUMNS: until the copy equals the original
   printf '%s in both databases\n' "$want"
 }
 
+route_orders() { # the topics must hold the rows and values that SQL computes
+  local end=$((SECONDS + 120)) country want
+  sql shop "CREATE TABLE orders (id int PRIMARY KEY, country text NOT NULL, amount numeric(10, 2) NOT NULL, tax numeric(10, 2) NOT NULL);
+    INSERT INTO orders SELECT n, (ARRAY['DE', 'FR', 'US'])[1 + n % 3], n * 7919 % 20000 / 100.0, n % 1900 / 100.0 FROM generate_series(1, 3000) n"
+  grep -E '"transforms\.[a-z]+\.(condition|fields\.net|topic)"' "$EXAMPLES/postgres/big-orders.json"
+  sed "s/\"5432\"/\"$PGPORT\"/" "$EXAMPLES/postgres/big-orders.json" |
+    curl -sSf -o /dev/null -H 'Content-Type: application/json' --data @- "http://$REST/connectors" || fail "posting postgres/big-orders.json"
+  for country in DE FR US; do
+    want=$(sql shop "SELECT id || ' ' || amount - tax FROM orders WHERE amount > 100 AND country = '$country' ORDER BY id")
+    until [ "$("$LEVADA" consume "orders.$country" --url "http://$REST" --bootstrap "$KAFKA" --format '%v\n' 2>/dev/null |
+      sed -E 's/.*"id":([0-9]+).*"net":([0-9.]+).*/\1 \2/' | sort -n)" = "$want" ]; do
+      [ $SECONDS -lt $end ] || fail "orders.$country differs from what SQL computes: $(curl -s "http://$REST/v1/connectors")"
+      sleep 0.1
+    done
+    printf 'orders.%s: %s of 3000 orders, with the net amounts that SQL computes\n' "$country" "$(wc -l <<<"$want")"
+  done
+  curl -sf -o /dev/null -X DELETE "http://$REST/connectors/big-orders" || fail "deleting big-orders"
+}
+
 say "Run 3: PostgreSQL -> topic -> PostgreSQL"
 start_postgres
 fill
@@ -99,5 +118,8 @@ start run3
 printf 'killed with kill -9, changed meanwhile, started again\n'
 arrives "$COLUMNS_NOW, rating"
 TABLE=$(sql shop "SELECT count(*) || ' ' || sum(size) FROM packages") # for the third act
+
+say "Run 3, continued: orders filtered and routed by expressions"
+route_orders
 stop
 end_postgres

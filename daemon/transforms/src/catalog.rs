@@ -1,6 +1,6 @@
 //! All transform classes by name, and how an instance is made of a configuration.
 
-use super::{ConnectRecord, Part, Plugin, Transform, apache, cel, debezium};
+use super::{ConnectRecord, Part, Plugin, Transform, aiven, apache, cel, confluent, debezium};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
 };
@@ -74,19 +74,20 @@ impl std::fmt::Debug for Class {
 /// Every class, in the order of their names.
 pub fn classes() -> Vec<Class> {
     let mut all = apache::classes();
-    all.extend(cel::classes());
-    all.extend(debezium::classes());
+    all.extend([aiven::classes(), cel::classes(), confluent::classes(), debezium::classes()].concat());
     all.sort_by_key(|class| class.name);
     all
 }
 
 /// The class of a name.
 pub fn find(name: &str) -> Option<Class> {
-    let all = classes();
-    let exact = all.iter().find(|class| class.name == name);
-    // `Filter` is Apache's and Debezium's; a short name means Apache's.
-    let short = || all.iter().filter(|class| class.is_called(name)).min_by_key(|class| class.name.starts_with("io."));
-    exact.or_else(short).copied()
+    let mut named = classes();
+    named.retain(|class| class.is_called(name));
+    match named[..] {
+        [only] => Some(only),
+        // A simple name that several vendors use means Apache's class. Otherwise it is ambiguous, since their keys differ.
+        _ => named.into_iter().find(|class| class.name.starts_with("org.apache.")),
+    }
 }
 
 /// An instance with its class.
@@ -138,6 +139,7 @@ mod tests {
         assert_eq!(name("Filter"), Some("org.apache.kafka.connect.transforms.Filter"));
         assert_eq!(name("ExtractNewRecordState"), Some("io.debezium.transforms.ExtractNewRecordState"));
         assert_eq!(name("org.apache.kafka.connect.transforms.Cast"), None);
+        assert_eq!(name("TombstoneHandler"), None, "Aiven's or Confluent's");
         assert_eq!(name(""), None);
     }
 

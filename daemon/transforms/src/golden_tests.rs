@@ -1,5 +1,5 @@
-//! Our transforms against what the Java classes make of the same records: cases in `tests/data/transform-cases.json`,
-//! answers captured by `tests/data/TransformGoldens.java`.
+//! Our transforms against the results of the Java classes for the same records: cases in `tests/data/*-cases.json`, results
+//! recorded by `tests/data/TransformGoldens.java`.
 
 use super::{Part, build::Chained, find};
 use bytes::Bytes;
@@ -7,9 +7,6 @@ use levada_connector_api::{Config, Header, Headers, Result, Schema, SinkRecord, 
 use levada_converters::{Converter, JsonConverter, SchemaAndValue};
 use serde_json::{Map, Value as Json, json};
 use std::{collections::BTreeMap, sync::Arc};
-
-const CASES: &str = include_str!("../tests/data/transform-cases.json");
-const GOLDENS: &str = include_str!("../tests/data/transform-goldens.jsonl");
 
 fn converter() -> JsonConverter {
     let config = [("schemas.enable", "true"), ("replace.null.with.default", "false")];
@@ -113,10 +110,10 @@ fn without_dates(value: &mut Json, target: &str) {
     }
 }
 
-/// Java's answers by the names of the cases. Large schemas stand on lines of their own.
-fn goldens() -> BTreeMap<String, Json> {
+/// Java's results by the names of the cases. Large schemas stand on lines of their own.
+fn goldens(lines: &str) -> BTreeMap<String, Json> {
     let (mut schemas, mut goldens) = (Map::new(), BTreeMap::new());
-    for line in GOLDENS.lines() {
+    for line in lines.lines() {
         let mut golden: Json = serde_json::from_str(line).unwrap();
         if let Some(name) = golden["schema"].as_str() {
             schemas.insert(name.to_owned(), golden["is"].clone());
@@ -155,7 +152,7 @@ const DIFFERENT: [(&str, &str); 14] = [
     ("parse-17", "the year 24, when Java's calendar is still the Julian one"),
 ];
 
-/// Whether two answers are the same. A float may be written with more digits than it has.
+/// Whether two results are the same. A float may be written with more digits than it has.
 fn equal(ours: &Json, java: &Json) -> bool {
     match (ours, java) {
         (Json::Number(a), Json::Number(b)) if a.is_f64() || b.is_f64() => {
@@ -169,18 +166,18 @@ fn equal(ours: &Json, java: &Json) -> bool {
     }
 }
 
-fn differs(name: &str) -> bool {
-    DIFFERENT.iter().any(|(pattern, _)| match pattern.strip_suffix('*') {
+fn differs(different: &[(&str, &str)], name: &str) -> bool {
+    different.iter().any(|(pattern, _)| match pattern.strip_suffix('*') {
         Some(prefix) => name.starts_with(prefix),
         None => name == *pattern,
     })
 }
 
-#[test]
-fn transforms_do_what_javas_do() {
-    let file: Json = serde_json::from_str(CASES).unwrap();
+/// Compares all cases, and returns their number.
+fn compare(cases: &str, recorded: &str, different: &[(&str, &str)]) -> usize {
+    let file: Json = serde_json::from_str(cases).unwrap();
     let cases = Cases { converter: converter(), schemas: file["schemas"].as_object().unwrap().clone() };
-    let goldens = goldens();
+    let goldens = goldens(recorded);
     let (mut seen, mut wrong) = (0, Vec::new());
     for case in file["cases"].as_array().unwrap() {
         let name = case["name"].as_str().unwrap();
@@ -196,11 +193,54 @@ fn transforms_do_what_javas_do() {
             (Ok(result), None) => equal(result, &golden["result"]),
             (result, error) => result.is_err() && error.is_some(),
         };
-        if same == differs(name) {
+        if same == differs(different, name) {
             wrong.push(format!("{name} {}\n  java {golden}\n  ours {result:?}", case["config"]));
         }
         seen += 1;
     }
     assert!(wrong.is_empty(), "{} of {seen} cases:\n{}", wrong.len(), wrong.join("\n"));
-    assert!(seen > 900);
+    seen
+}
+
+#[test]
+fn transforms_do_what_javas_do() {
+    let (cases, recorded) =
+        (include_str!("../tests/data/transform-cases.json"), include_str!("../tests/data/transform-goldens.jsonl"));
+    assert!(compare(cases, recorded, &DIFFERENT) > 900);
+}
+
+#[test]
+fn transforms_do_what_debeziums_do() {
+    let (cases, recorded) =
+        (include_str!("../tests/data/debezium-cases.json"), include_str!("../tests/data/debezium-goldens.jsonl"));
+    let different = [
+        ("outbox-truncate", "Debezium fails; ours drops it, as it does a delete"),
+        ("outbox-timestamp-zoned", "Debezium fails on a timestamptz column"),
+        (
+            "outbox-expand-top-array-*",
+            "Debezium produces a string with the schema of an array, which no converter writes",
+        ),
+        ("outbox-expand-widened-*", "as above, with the schema of a struct"),
+        ("outbox-sink", "Debezium fails in a sink"),
+        ("outbox-missing-old-*", "Debezium 3.6 ignores the older key"),
+        ("zone-include-8", "Debezium rejects a second item with three parts"),
+        ("zone-exclude-8", "as above"),
+        ("header-null-parent", "Debezium makes the null struct required, which no converter writes"),
+    ];
+    assert!(compare(cases, recorded, &different) > 300);
+}
+
+#[test]
+fn transforms_do_what_aivens_do() {
+    let (cases, recorded) =
+        (include_str!("../tests/data/aiven-cases.json"), include_str!("../tests/data/aiven-goldens.jsonl"));
+    let different = [
+        ("hash-map", "Aiven's needs a schema"),
+        ("timestamp-micros", "Aiven's reads Debezium's microseconds as milliseconds"),
+        ("filter-struct-i-5", "Aiven's parses 5 as a byte, which equals no wider integer"),
+        ("filter-map-i-5", "as above"),
+        ("filter-struct-d-1.5", "Aiven's parses 1.5 as a float, which equals no double"),
+        ("filter-map-d-1.5", "as above"),
+    ];
+    assert!(compare(cases, recorded, &different) > 150);
 }

@@ -6,10 +6,12 @@
 //! sources and sinks. Their behaviour is that of the Java classes of the same names, to which golden
 //! cases hold them (`tests/data/TransformGoldens.java`).
 
+mod aiven;
 mod apache;
 mod build;
 mod catalog;
 mod cel;
+mod confluent;
 mod debezium;
 mod expression;
 mod field_path;
@@ -17,6 +19,8 @@ mod field_path;
 mod golden_tests;
 pub mod predicate;
 mod record;
+#[cfg(test)]
+mod reference_tests;
 mod schemas;
 #[cfg(test)]
 mod testing;

@@ -23,11 +23,17 @@ pub trait ConnectRecord: Clone + Send + 'static {
     /// Partition; `None` where the partitioner is to choose.
     fn partition(&self) -> Option<i32>;
 
+    /// Changes the partition of a source record. A sink record keeps its own, because its offset belongs to it.
+    fn set_partition(&mut self, partition: Option<i32>);
+
     /// Offset, which only a sink's record has.
     fn offset(&self) -> Option<i64>;
 
     /// Milliseconds since the epoch; `None` where there is none.
     fn timestamp(&self) -> Option<i64>;
+
+    /// Changes the timestamp.
+    fn set_timestamp(&mut self, timestamp: Option<i64>);
 
     /// Headers.
     fn headers(&self) -> &Headers;
@@ -101,6 +107,14 @@ impl ConnectRecord for SourceRecord {
     fn timestamp(&self) -> Option<i64> {
         self.timestamp
     }
+
+    fn set_partition(&mut self, partition: Option<i32>) {
+        self.partition = partition;
+    }
+
+    fn set_timestamp(&mut self, timestamp: Option<i64>) {
+        self.timestamp = timestamp;
+    }
 }
 
 impl ConnectRecord for SinkRecord {
@@ -123,5 +137,11 @@ impl ConnectRecord for SinkRecord {
 
     fn timestamp(&self) -> Option<i64> {
         Some(self.timestamp).filter(|timestamp| *timestamp >= 0)
+    }
+
+    fn set_partition(&mut self, _: Option<i32>) {}
+
+    fn set_timestamp(&mut self, timestamp: Option<i64>) {
+        self.timestamp = timestamp.unwrap_or(-1);
     }
 }

@@ -70,6 +70,31 @@ pub(super) fn add_field(schema: &mut Schema, name: &str, field: Arc<Schema>) -> 
     Ok(())
 }
 
+/// Replaces the schema of a field, or adds the field.
+pub(super) fn set_field(schema: &mut Schema, name: &str, field: Arc<Schema>) {
+    match schema.fields.iter_mut().find(|existing| existing.name == name) {
+        Some(existing) => existing.schema = field,
+        None => schema.fields.push(Field { name: name.to_owned(), schema: field }),
+    }
+}
+
+/// The schema of a value that has none, unless it is a container. Null counts as a string.
+pub(super) fn primitive_schema(value: &Value) -> Option<Arc<Schema>> {
+    let kind = match value {
+        Value::Null | Value::String(_) => SchemaType::String,
+        Value::Boolean(_) => SchemaType::Boolean,
+        Value::Int8(_) => SchemaType::Int8,
+        Value::Int16(_) => SchemaType::Int16,
+        Value::Int32(_) => SchemaType::Int32,
+        Value::Int64(_) => SchemaType::Int64,
+        Value::Float32(_) => SchemaType::Float32,
+        Value::Float64(_) => SchemaType::Float64,
+        Value::Bytes(_) => SchemaType::Bytes,
+        Value::Array(_) | Value::Map(_) | Value::Struct(_) => return None,
+    };
+    Some(Arc::new(Schema { optional: value.is_null(), ..Schema::new(kind) }))
+}
+
 /// A schema of a logical type, version 1 as all of Connect's own.
 pub(super) fn logical(kind: SchemaType, name: &str, optional: bool) -> Schema {
     Schema { version: Some(1), optional, ..Schema::new(kind).named(name) }

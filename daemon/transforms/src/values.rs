@@ -9,6 +9,24 @@ pub(super) fn entry<'a>(map: &'a [(Value, Value)], name: &str) -> Option<&'a Val
     map.iter().find(|(key, _)| is_name(key, name)).map(|(_, value)| value)
 }
 
+/// A struct's field as Java's `Struct.get` reads it: null is replaced with the field's default.
+pub(super) fn get<'a>(parent: &'a Struct, name: &str) -> Option<(&'a Field, &'a Value)> {
+    let (index, field) = parent.schema.field(name)?;
+    match (parent.values.get(index)?, &field.schema.default) {
+        (Value::Null, Some(default)) => Some((field, default)),
+        (value, _) => Some((field, value)),
+    }
+}
+
+/// A struct's field with its schema, or a map's entry.
+pub(super) fn member<'a>(parent: &'a Value, name: &str) -> Option<(Option<&'a Arc<Schema>>, &'a Value)> {
+    match parent {
+        Value::Struct(fields) => get(fields, name).map(|(field, value)| (Some(&field.schema), value)),
+        Value::Map(entries) => entry(entries, name).map(|value| (None, value)),
+        _ => None,
+    }
+}
+
 /// Sets the value of a name in a map.
 pub(super) fn put(map: &mut Vec<(Value, Value)>, name: &str, value: Value) {
     match map.iter_mut().find(|(key, _)| is_name(key, name)) {

@@ -19,7 +19,7 @@ const TRANSFORM: Kind =
     Kind { list: "transforms", group: "Transforms", noun: "transformation", title: "Transformation" };
 const PREDICATE: Kind = Kind { list: "predicates", group: "Predicates", noun: "predicate", title: "Predicate" };
 
-/// Adds the keys of all aliases with what is wrong with them; what comes back are likely slips.
+/// Adds the keys of all aliases with their errors, and returns warnings about unknown keys.
 pub(super) fn check(items: &mut Items, config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     for alias in aliases(items, config, &TRANSFORM) {
@@ -31,7 +31,7 @@ pub(super) fn check(items: &mut Items, config: &Config) -> Vec<String> {
     warnings
 }
 
-/// The aliases of a list; one that stands twice is an error of the list.
+/// The aliases of a list; a duplicate is an error of the list.
 fn aliases(items: &mut Items, config: &Config, kind: &Kind) -> Vec<String> {
     let mut seen: Vec<String> = Vec::new();
     for alias in levada_transforms::aliases(config, kind.list) {
@@ -116,8 +116,8 @@ fn class_key(kind: &Kind, alias: &str) -> Key {
     }
 }
 
-/// Adds keys under their full names, in a group of the alias's own; whether none of them is wrong. Keys of a known class
-/// that it does not have are slips.
+/// Adds keys under their full names, in a group of the alias's own; returns whether all are valid. Keys that
+/// the class does not have become warnings.
 fn add(
     items: &mut Items,
     config: &Config,

@@ -10,7 +10,7 @@ use levada_connector_api::{
 };
 use std::sync::Arc;
 
-/// Nesting beyond which a record is refused (invariant 9).
+/// Nesting beyond which a record is rejected (invariant 9).
 const MAX_DEPTH: usize = 128;
 
 #[derive(Debug, ConnectorConfig)]

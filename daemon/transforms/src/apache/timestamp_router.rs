@@ -18,7 +18,7 @@ pub(super) struct Config {
 pub(super) struct TimestampRouter {
     topic_format: String,
     timestamp_format: SimpleDate,
-    /// The last answer: records of one topic and day come in rows.
+    /// The last result: consecutive records usually share topic and day.
     last: Option<(Arc<str>, String, Arc<str>)>,
 }
 

@@ -8,7 +8,7 @@ use crate::{
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
 
 #[derive(Debug, ConnectorConfig)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// A CEL expression, such as `value.amount > 100`. Records for which it is false are dropped.
     #[config(importance = "high", width = "long")]
     condition: String,
@@ -17,17 +17,22 @@ pub(super) struct Config {
     tombstones: NullHandling,
 }
 
-pub(super) struct CelFilter {
+pub(crate) struct CelFilter {
     condition: Expression,
     tombstones: NullHandling,
+}
+
+impl CelFilter {
+    pub(crate) fn compile(condition: &str, dialect: Dialect, tombstones: NullHandling) -> Result<Self, KeyError> {
+        Ok(Self { condition: compile("condition", condition, dialect, Some(Kind::Bool))?, tombstones })
+    }
 }
 
 impl Plugin for CelFilter {
     type Config = Config;
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
-        let condition = compile("condition", &config.condition, Dialect::Cel, Some(Kind::Bool))?;
-        Ok(Self { condition, tombstones: config.tombstones })
+        Self::compile(&config.condition, Dialect::Cel, config.tombstones)
     }
 
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {

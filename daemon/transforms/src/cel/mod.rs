@@ -7,6 +7,8 @@ mod shared;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use filter::CelFilter;
+pub(crate) use route::CelRoute;
 pub(crate) use shared::{NullHandling, compile, record_error};
 
 use super::Class;
@@ -14,8 +16,8 @@ use super::Class;
 /// All of them.
 pub(super) fn classes() -> Vec<Class> {
     vec![
-        Class::whole::<filter::CelFilter>("CelFilter"),
-        Class::whole::<route::CelRoute>("CelRoute"),
+        Class::whole::<CelFilter>("CelFilter"),
+        Class::whole::<CelRoute>("CelRoute"),
         Class::whole::<set::CelSet>("CelSet"),
     ]
 }

@@ -9,7 +9,7 @@ use crate::{
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
 
 #[derive(Debug, ConnectorConfig)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// A CEL expression that returns the topic, such as `'orders.' + value.country`. Null leaves the topic unchanged.
     #[config(importance = "high", width = "long")]
     topic: String,
@@ -18,26 +18,43 @@ pub(super) struct Config {
     tombstones: NullHandling,
 }
 
-pub(super) struct CelRoute {
+pub(crate) struct CelRoute {
+    /// The configuration key of the expression.
+    key: &'static str,
     topic: Expression,
     tombstones: NullHandling,
     names: TopicNames,
+}
+
+impl CelRoute {
+    pub(crate) fn compile(
+        key: &'static str,
+        source: &str,
+        dialect: Dialect,
+        tombstones: NullHandling,
+    ) -> Result<Self, KeyError> {
+        Ok(Self {
+            key,
+            topic: compile(key, source, dialect, Some(Kind::String))?,
+            tombstones,
+            names: TopicNames::default(),
+        })
+    }
 }
 
 impl Plugin for CelRoute {
     type Config = Config;
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
-        let topic = compile("topic", &config.topic, Dialect::Cel, Some(Kind::String))?;
-        Ok(Self { topic, tombstones: config.tombstones, names: TopicNames::default() })
+        Self::compile("topic", &config.topic, Dialect::Cel, config.tombstones)
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         if record.is_tombstone() && self.tombstones != NullHandling::Evaluate {
             return Ok((self.tombstones == NullHandling::Keep).then_some(record));
         }
-        if let Some(name) = self.topic.string(&record).map_err(|error| record_error("topic", &error))? {
-            let topic = self.names.get(&name, &record, "topic")?;
+        if let Some(name) = self.topic.string(&record).map_err(|error| record_error(self.key, &error))? {
+            let topic = self.names.get(&name, &record, self.key)?;
             record.set_topic(topic);
         }
         Ok(Some(record))

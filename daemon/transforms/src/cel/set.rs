@@ -7,11 +7,11 @@ use super::{compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin, below,
     expression::{Dialect, Expression, declared_schema},
-    schemas::SchemaCache,
+    schemas::{SchemaCache, set_field},
     values::{Taken, put, put_struct, take},
 };
 use levada_connector_api::{
-    ConfigDef, ConnectorConfig, ConnectorError, Field, Result, Schema, Value,
+    ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, Value,
     config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},
 };
 use std::sync::Arc;
@@ -95,11 +95,7 @@ fn extended(assignments: &[Assignment], key: Option<&Arc<Schema>>, value: &Arc<S
     // A default value would lack the new fields.
     let mut extended = Schema { default: None, ..Schema::clone(value) };
     for assignment in assignments {
-        let schema = assignment.field_schema(key, value)?;
-        match extended.fields.iter_mut().find(|field| field.name == assignment.name) {
-            Some(field) => field.schema = schema,
-            None => extended.fields.push(Field { name: assignment.name.clone(), schema }),
-        }
+        set_field(&mut extended, &assignment.name, assignment.field_schema(key, value)?);
     }
     Ok(extended)
 }

@@ -18,11 +18,7 @@ pub(crate) fn compile(
     dialect: Dialect,
     expected: Option<Kind>,
 ) -> Result<Expression, KeyError> {
-    /// Bytes of the expression that an error repeats.
-    const SHOWN_BYTES: usize = 200;
     Expression::compile(source, dialect, expected).map_err(|error| {
-        let shown = &source[..source.floor_char_boundary(SHOWN_BYTES)];
-        let ellipsis = if shown.len() < source.len() { "..." } else { "" };
         let hint = match dialect {
             Dialect::Cel => "",
             Dialect::Groovy | Dialect::JavaScript => {
@@ -30,7 +26,7 @@ pub(crate) fn compile(
                  rewrite this one in CEL and set language=cel"
             }
         };
-        KeyError::invalid(key, &format!("{shown}{ellipsis}"), &format!("{error}{hint}"))
+        KeyError::invalid(key, source, &format!("{error}{hint}"))
     })
 }
 

@@ -132,6 +132,15 @@ fn set_keeps_the_schema_stable() {
 }
 
 #[test]
+fn set_drops_a_logical_type_that_the_result_may_violate() {
+    let schema =
+        json!({"type": "struct", "fields": [{"field": "id", "type": "string", "name": "io.debezium.data.Uuid"}]});
+    let input = record(&json!({"schema": schema, "payload": {"id": "1"}}));
+    let output = transform("CelSet", &[("fields.id", "'order-' + value.id")]).unwrap().apply(input).unwrap().unwrap();
+    assert_eq!(output.value_schema.unwrap().fields[0].schema.name, None);
+}
+
+#[test]
 fn set_names_what_keeps_it_from_deriving_a_type() {
     for (source, expected) in
         [("value.amount / 3", "set types.x"), ("headers.h", "set types.x"), ("value.amont + 1", "no field amont")]

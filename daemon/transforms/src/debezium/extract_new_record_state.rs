@@ -1,6 +1,6 @@
 //! `ExtractNewRecordState`: change events become rows.
 
-use super::field_reference::FieldReference;
+use super::{envelope::ENVELOPE, field_reference::FieldReference};
 use crate::{
     ConnectRecord, Part, Plugin,
     apache::ReplaceField,
@@ -12,7 +12,6 @@ use levada_connector_api::{
 };
 use std::sync::Arc;
 
-const ENVELOPE: &str = ".Envelope";
 const DELETED: &str = "__deleted";
 
 /// `delete.tombstone.handling.mode`.
@@ -35,10 +34,9 @@ enum OldDelete {
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// How to handle delete events and the tombstones after them: drop removes both; tombstone makes a null with the row's
-    /// schema of the delete, delete-to-tombstone one without a schema, and both remove the tombstone after it; rewrite
-    /// makes a row with a __deleted field of the delete and removes the tombstone, rewrite-with-tombstone keeps it.
-    /// tombstone if not given.
+    /// What happens to a delete event and the tombstone after it. `drop` removes both. `tombstone`, the default, turns the
+    /// delete into a null with the row's schema, and `delete-to-tombstone` into one without a schema. `rewrite` turns it into
+    /// the old row with `__deleted`. Only `rewrite-with-tombstone` also keeps the tombstone.
     #[config(key = "delete.tombstone.handling.mode", importance = "medium")]
     mode: Option<DeleteTombstone>,
     /// The column which determines how the events will be routed, the value will replace the topic name.
@@ -47,9 +45,8 @@ pub(super) struct Config {
     /// Adds this prefix to each field listed.
     #[config(key = "add.fields.prefix", default = "__", importance = "low")]
     fields_prefix: String,
-    /// Adds each field listed, prefixed with __ (or __struct_ if the struct is specified). Example:
-    /// version,connector,source.ts_ms would add __version, __connector and __source_ts_ms. Optionally one can also map a
-    /// new field name like version:VERSION.
+    /// Fields of the event to add to the row, each optionally with a new name: `op,source.ts_ms,lsn:position` adds `__op`,
+    /// `__source_ts_ms` and `__position`.
     #[config(key = "add.fields", default = "", importance = "low", check = check_references)]
     fields: Vec<String>,
     /// Adds this prefix to each header listed.
@@ -70,11 +67,11 @@ pub(super) struct Config {
     /// Whether null field values are replaced by source-defined defaults when rewriting the record.
     #[config(key = "replace.null.with.default", default = "true", importance = "low")]
     replace_null: bool,
-    /// Debezium 2's name for half of delete.tombstone.handling.mode: whether tombstones are removed.
+    /// Debezium 2's key for whether tombstones are removed. Prefer delete.tombstone.handling.mode.
     #[config(key = "drop.tombstones", importance = "low")]
     old_drop_tombstones: Option<bool>,
-    /// Debezium 2's name for the other half: none makes a tombstone of a delete, drop removes it, rewrite makes a row with a
-    /// __deleted field of it.
+    /// Debezium 2's key for delete events: `none` turns one into a tombstone, `drop` removes it, and `rewrite` turns it into
+    /// the old row with `__deleted`.
     #[config(key = "delete.handling.mode", importance = "low")]
     old_delete: Option<OldDelete>,
 }

@@ -1,13 +1,32 @@
 //! The transforms that come with Debezium, under their Java names.
 
+mod by_logical_table_router;
+mod envelope;
+mod extract_changed_record_state;
 mod extract_new_record_state;
 mod field_reference;
+mod header_to_value;
+mod names;
+mod outbox;
+mod partition_routing;
+mod scripting;
+mod timezone_converter;
 
 use super::Class;
 
 /// All of them.
 pub(super) fn classes() -> Vec<Class> {
-    vec![Class::whole::<extract_new_record_state::ExtractNewRecordState>(
-        "io.debezium.transforms.ExtractNewRecordState",
-    )]
+    vec![
+        Class::whole::<by_logical_table_router::ByLogicalTableRouter>("io.debezium.transforms.ByLogicalTableRouter"),
+        Class::whole::<scripting::ContentBasedRouter>("io.debezium.transforms.ContentBasedRouter"),
+        Class::whole::<extract_changed_record_state::ExtractChangedRecordState>(
+            "io.debezium.transforms.ExtractChangedRecordState",
+        ),
+        Class::whole::<extract_new_record_state::ExtractNewRecordState>("io.debezium.transforms.ExtractNewRecordState"),
+        Class::whole::<scripting::Filter>("io.debezium.transforms.Filter"),
+        Class::whole::<header_to_value::HeaderToValue>("io.debezium.transforms.HeaderToValue"),
+        Class::whole::<timezone_converter::TimezoneConverter>("io.debezium.transforms.TimezoneConverter"),
+        Class::whole::<outbox::EventRouter>("io.debezium.transforms.outbox.EventRouter"),
+        Class::whole::<partition_routing::PartitionRouting>("io.debezium.transforms.partitions.PartitionRouting"),
+    ]
 }

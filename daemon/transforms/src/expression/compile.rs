@@ -24,6 +24,9 @@ const PARSER_STACK_BYTES: usize = 64 << 20;
 /// Limits on a compiled regular expression. The cost of a match grows with the first one that it fits.
 const REGEX_BYTES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
+/// Regular expressions in one expression, which bounds their memory and the time to compile them.
+const MAX_REGEXES: usize = 16;
+
 type Compiled<T = Node> = Result<T, ExpressionError>;
 
 pub(super) fn compile(source: &str, dialect: Dialect) -> Compiled {
@@ -49,7 +52,7 @@ fn parse(source: &str, dialect: Dialect) -> Compiled {
         .enable_ident_escape_syntax(true)
         .max_recursion_depth(MAX_NESTING);
     match parser.parse_with_source_info(source) {
-        Ok((root, info)) => Compiler { info: &info, dialect, locals: Vec::new(), depth: 0 }.node(&root),
+        Ok((root, info)) => Compiler { info: &info, dialect, locals: Vec::new(), depth: 0, regexes: 0 }.node(&root),
         Err(errors) => Err(syntax_error(&errors)),
     }
 }
@@ -73,6 +76,7 @@ struct Compiler<'a> {
     /// The variables of the enclosing macros.
     locals: Vec<&'a str>,
     depth: usize,
+    regexes: usize,
 }
 
 impl<'a> Compiler<'a> {
@@ -105,7 +109,7 @@ impl<'a> Compiler<'a> {
     fn op(&mut self, expr: &'a Expr, position: Position) -> Compiled<Op> {
         let unsupported = || Fault::Syntax("messages are not supported; write a map".to_owned()).at(position);
         Ok(match expr {
-            Expr::Literal(value) => Op::Constant(literal(value).map_err(|fault| fault.at(position))?),
+            Expr::Literal(value) => Op::Constant(literal(value, self.dialect).map_err(|fault| fault.at(position))?),
             Expr::Ident(name) => self.identifier(name).map_err(|fault| fault.at(position))?,
             Expr::Select(select) => Op::Field(self.boxed(&select.operand)?, select.field.clone()),
             Expr::Call(call) => self.call(call, position)?,
@@ -166,6 +170,11 @@ impl<'a> Compiler<'a> {
                 let Op::Constant(Val::String(source)) = &pattern.op else {
                     return Err(usage("s.matches('pattern'), with a constant pattern"));
                 };
+                self.regexes += 1;
+                if self.regexes > MAX_REGEXES {
+                    let reason = format!("an expression may have at most {MAX_REGEXES}; join them with |");
+                    return Err(Fault::Regex(reason).at(position));
+                }
                 let (regex, steps) = regex(source).map_err(|fault| fault.at(pattern.position))?;
                 Op::Matches(self.boxed(text)?, regex, steps)
             }
@@ -203,7 +212,7 @@ impl<'a> Compiler<'a> {
     }
 }
 
-fn literal(value: &LiteralValue) -> Result<Val<'static>, Fault> {
+fn literal(value: &LiteralValue, dialect: Dialect) -> Result<Val<'static>, Fault> {
     Ok(match value {
         LiteralValue::Null => Val::Null,
         LiteralValue::Boolean(flag) => Val::Bool(*flag.inner()),
@@ -213,6 +222,9 @@ fn literal(value: &LiteralValue) -> Result<Val<'static>, Fault> {
             Ok(number) => Val::Int(number),
             Err(_) => Val::Decimal(Decimal::parse(&number.inner().to_string())?),
         },
+        LiteralValue::Double(number) if dialect == Dialect::Groovy => {
+            Val::Decimal(Decimal::from_double(*number.inner())?)
+        }
         LiteralValue::Double(number) => Val::Double(*number.inner()),
         LiteralValue::String(text) => Val::string(text.inner().to_owned()),
         LiteralValue::Bytes(bytes) => Val::Bytes(Cow::Owned(bytes.inner().to_vec())),

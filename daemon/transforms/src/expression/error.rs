@@ -45,7 +45,7 @@ pub(super) enum Fault {
     TooDeep,
     #[error("unknown variable {0}; use key, value, headers, topic, partition or timestamp, as in value.{0}")]
     UnknownVariable(String),
-    #[error("unknown function {0}; the transform reference lists the functions")]
+    #[error("unknown function {0}; the reference on expressions lists the functions")]
     UnknownFunction(String),
     #[error("wrong arguments; write {0}")]
     Usage(&'static str),

@@ -37,17 +37,17 @@ pub(super) struct Context {
 }
 
 impl Context {
+    pub(super) fn new(dialect: Dialect) -> Self {
+        Self { dialect, steps: 0 }
+    }
+
     pub(super) fn charge(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps = self.steps.saturating_add(steps);
-        if self.is_exhausted() { Err(Fault::TooManySteps) } else { Ok(()) }
+        if self.steps > MAX_STEPS { Err(Fault::TooManySteps) } else { Ok(()) }
     }
 
     pub(super) fn charged<'a>(&mut self, value: Val<'a>) -> Result<Val<'a>, Fault> {
         self.charge(value.steps()).map(|()| value)
-    }
-
-    fn is_exhausted(&self) -> bool {
-        self.steps > MAX_STEPS
     }
 }
 
@@ -119,7 +119,7 @@ impl Expression {
     pub(crate) fn schemaless_value<R: ConnectRecord>(&self, record: &R, declared: &Arc<Schema>) -> Evaluated<Value> {
         let typed = self.value(record, Some(declared))?;
         let Kind::Decimal(_) = Kind::of(declared) else { return Ok(typed) };
-        let mut context = Context { dialect: self.dialect, steps: 0 };
+        let mut context = Context::new(self.dialect);
         Val::from_connect(&typed, Some(declared), self.dialect)
             .and_then(|decimal| output::to_connect(&decimal, None, &mut context, 0))
             .map_err(|fault| fault.at(self.root.position))
@@ -147,7 +147,7 @@ pub(super) fn constant(node: &Node, dialect: Dialect) -> Evaluated<Option<Val<'s
 
 impl<'a> Evaluator<'a> {
     fn new(parts: Parts<'a>, dialect: Dialect) -> Self {
-        let context = Context { dialect, steps: 0 };
+        let context = Context::new(dialect);
         Self { topic: "", partition: None, timestamp: None, parts, locals: Vec::new(), context }
     }
 
@@ -168,7 +168,10 @@ impl<'a> Evaluator<'a> {
             Op::Local(index) => self.locals.get(*index).cloned().ok_or(Fault::NoEntry),
             Op::Field(operand, name) => match self.eval(operand)? {
                 Val::Map(map) => match map.field(name, &mut self.context) {
-                    Ok(None) => Err(Fault::NoField(name.clone())),
+                    // In scripts, only a struct rejects an unknown name.
+                    Ok(None) if self.context.dialect == Dialect::Cel || matches!(map, Map::Struct(_)) => {
+                        Err(Fault::NoField(name.clone()))
+                    }
                     found => found.map(|found| found.unwrap_or(Val::Null)),
                 },
                 Val::Null => Err(Fault::FieldOfNull(name.clone())),
@@ -212,9 +215,14 @@ impl<'a> Evaluator<'a> {
     }
 
     fn boolean(&mut self, node: &'a Node) -> Evaluated<bool> {
+        let is_script = self.context.dialect != Dialect::Cel;
         match self.eval(node)? {
             Val::Bool(flag) => Ok(flag),
-            Val::Null if self.context.dialect != Dialect::Cel => Ok(false),
+            // The truth values that Groovy and JavaScript agree on.
+            Val::Null if is_script => Ok(false),
+            Val::Map(Map::Struct(_)) if is_script => Ok(true),
+            Val::String(text) if is_script => Ok(!text.is_empty()),
+            Val::Int(number) if is_script => Ok(number != 0),
             other => Err(Fault::Result { expected: "bool", found: other.type_name() }.at(node.position)),
         }
     }

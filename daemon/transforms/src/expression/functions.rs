@@ -61,7 +61,7 @@ const fn function(
 
 pub(super) static NEGATE: Function = function("-", 1..=1, Returns::Argument, "-x", numbers);
 
-pub(super) static FUNCTIONS: [Function; 34] = [
+static FUNCTIONS: [Function; 34] = [
     function("size", 1..=1, Returns::Int, "size(x)", size),
     function("contains", 2..=2, Returns::Bool, "s.contains(part)", strings),
     function("startsWith", 2..=2, Returns::Bool, "s.startsWith(prefix)", strings),
@@ -97,6 +97,11 @@ pub(super) static FUNCTIONS: [Function; 34] = [
     function("getSeconds", 1..=2, Returns::Int, "t.getSeconds([zone])", time_part),
     function("getMilliseconds", 1..=2, Returns::Int, "t.getMilliseconds([zone])", time_part),
 ];
+
+#[cfg(test)]
+pub(crate) fn function_names() -> impl Iterator<Item = &'static str> {
+    FUNCTIONS.iter().map(|function| function.name)
+}
 
 pub(super) fn find(name: &str) -> Option<&'static Function> {
     FUNCTIONS.iter().find(|function| function.name == name)

@@ -79,6 +79,10 @@ impl Type {
             (Kind::Decimal(Some(_)), None) => matches!(self, Self::Null),
             (_, None) | (Kind::Double, Some(Kind::Int)) => true,
             (Kind::List | Kind::Map, _) => false,
+            // A computed string need not be a valid UUID, enum or JSON document.
+            (Kind::String, _) if current.name.is_some() => {
+                matches!(self, Self::Known(found) if found.name == current.name)
+            }
             (Kind::Timestamp(Unit::Days), Some(found)) => found == Kind::Timestamp(Unit::Days),
             (current, Some(found)) => current.name() == found.name(),
         };

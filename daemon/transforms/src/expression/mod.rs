@@ -14,6 +14,7 @@ mod error;
 mod eval;
 mod functions;
 mod infer;
+mod json_path;
 mod kind;
 mod operators;
 mod output;
@@ -26,4 +27,9 @@ mod val;
 pub use condition::{Condition, RecordView};
 pub use error::ExpressionError;
 pub(crate) use eval::{Dialect, Expression};
+#[cfg(test)]
+pub(crate) use functions::function_names;
+pub(crate) use json_path::JsonPath;
 pub(crate) use kind::{Kind, declared_schema};
+pub(crate) use time::{offset_seconds, time_zone};
+pub(crate) use val::epoch_millis;

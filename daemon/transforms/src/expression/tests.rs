@@ -117,6 +117,9 @@ fn deep_and_long_expressions_are_rejected() {
         assert!(error.contains("nested deeper"), "{}: {error}", &source[..20]);
     }
     assert!(Condition::compile(&"true || ".repeat(2000)).unwrap_err().to_string().contains("longer than"));
+    assert!(
+        Condition::compile(&["topic.matches('a')"; 17].join(" || ")).unwrap_err().to_string().contains("at most 16")
+    );
     assert_eq!(evaluate(&nested("!(", ")", 30), &Json::Null), Ok(true));
     assert_eq!(evaluate(&format!("{}true", "key.id == 1 || ".repeat(100)), &Json::Null), Ok(true));
 }

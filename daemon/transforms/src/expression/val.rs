@@ -54,6 +54,14 @@ pub(super) enum Map<'a> {
     Built(Arc<[(Val<'a>, Val<'a>)]>),
 }
 
+/// Milliseconds since the epoch, if the value is a finite timestamp or date of Connect or Debezium.
+pub(crate) fn epoch_millis(value: &Value, schema: &Schema) -> Option<i64> {
+    match Val::from_connect(value, Some(schema), Dialect::Cel) {
+        Ok(Val::Timestamp(timestamp)) => time::timestamp_in(timestamp, Unit::Millis).ok(),
+        _ => None,
+    }
+}
+
 impl<'a> Val<'a> {
     pub(super) fn str(text: &'a str) -> Self {
         Self::String(Cow::Borrowed(text))

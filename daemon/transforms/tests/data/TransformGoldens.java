@@ -1,6 +1,8 @@
 // Prints what the Java transforms make of the records in transform-cases.json: the golden file of the transform tests.
 // Needs connect-api, connect-json, connect-transforms, kafka-clients, debezium-connect-plugins and their dependencies on
 // the class path. Usage: java TransformGoldens.java transform-cases.json > transform-goldens.jsonl
+// debezium-cases.json was recorded with Debezium 3.6.3, debezium-scripting 3.5.0 and groovy-jsr223 4.0.27; aiven-cases.json with
+// Aiven's transforms-for-apache-kafka-connect, compiled from its commit 09bbd2a. Pass -Dfile.encoding=UTF-8 before Java 18.
 import com.fasterxml.jackson.databind.*;
 import com.fasterxml.jackson.databind.node.*;
 import java.io.File;

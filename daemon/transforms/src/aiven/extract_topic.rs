@@ -1,0 +1,49 @@
+//! `ExtractTopic`: takes the topic from the key, the value, or one of their fields.
+
+use crate::{
+    ConnectRecord, Part, Plugin,
+    topics::TopicExtractor,
+    values::{member, only},
+};
+use levada_connector_api::{ConnectorConfig, Result, Value, config::KeyError};
+
+#[derive(Debug, ConnectorConfig)]
+pub(super) struct Config {
+    /// The field that holds the topic. By default, it is the whole key or value.
+    #[config(default = "")]
+    field_name: String,
+    /// Whether a record without it keeps its topic. Otherwise it is an error.
+    #[config(default = "false")]
+    skip_missing_or_null: bool,
+}
+
+pub(super) struct ExtractTopic {
+    part: Part,
+    field: String,
+    extractor: TopicExtractor,
+}
+
+impl Plugin for ExtractTopic {
+    type Config = Config;
+
+    fn new(part: Part, config: Config) -> Result<Self, KeyError> {
+        Ok(Self {
+            part,
+            field: config.field_name,
+            extractor: TopicExtractor::new("field.name", config.skip_missing_or_null),
+        })
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        let (schema, value) = match record.part(self.part) {
+            (schema, whole) if self.field.is_empty() => (schema.as_ref(), whole),
+            (_, parent @ (Value::Struct(_) | Value::Map(_))) => {
+                member(parent, &self.field).unwrap_or((None, &Value::Null))
+            }
+            (_, other) => return Err(only("Struct and Map objects", "extracting the topic", other)),
+        };
+        let topic = self.extractor.topic(value, schema.map(|schema| &**schema), &record)?;
+        record.set_topic(topic);
+        Ok(Some(record))
+    }
+}

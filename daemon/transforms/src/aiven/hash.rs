@@ -1,0 +1,82 @@
+//! `Hash`: replaces a string with its hexadecimal digest.
+
+use crate::{
+    ConnectRecord, Part, Plugin,
+    values::{is_name, only},
+};
+use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, Value, config::KeyError};
+use md5::{Digest, Md5};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+enum Function {
+    #[config(name = "md5")]
+    Md5,
+    #[config(name = "sha1")]
+    Sha1,
+    #[config(name = "sha256")]
+    Sha256,
+}
+
+#[derive(Debug, ConnectorConfig)]
+pub(super) struct Config {
+    /// The string field to hash. By default, it is the whole key or value.
+    #[config(default = "")]
+    field_name: String,
+    /// The hash function. It is not salted, so values from a small set can be guessed.
+    #[config(importance = "high")]
+    function: Function,
+    /// Whether a record without the string passes unchanged. Otherwise it is an error.
+    #[config(default = "false")]
+    skip_missing_or_null: bool,
+}
+
+pub(super) struct Hash(Part, Config);
+
+impl Plugin for Hash {
+    type Config = Config;
+
+    fn new(part: Part, config: Config) -> Result<Self, KeyError> {
+        Ok(Self(part, config))
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        let Self(part, Config { field_name, function, skip_missing_or_null }) = self;
+        let target = match record.part_mut(*part).1 {
+            whole if field_name.is_empty() => Some(whole),
+            Value::Struct(fields) => {
+                let fields = Arc::make_mut(fields);
+                fields.schema.field(field_name).and_then(|(index, field)| {
+                    let value = fields.values.get_mut(index)?;
+                    // A converter would write the default in the clear.
+                    if let (Value::Null, Some(default)) = (&*value, &field.schema.default) {
+                        *value = default.clone();
+                    }
+                    Some(value)
+                })
+            }
+            Value::Map(entries) => entries.iter_mut().find(|(key, _)| is_name(key, field_name)).map(|(_, value)| value),
+            other => return Err(only("Struct and Map objects", "hashing a field", other)),
+        };
+        match target {
+            Some(Value::String(text)) => {
+                let bytes: &[u8] = text.as_bytes();
+                *text = match function {
+                    Function::Md5 => hex::encode(Md5::digest(bytes)),
+                    Function::Sha1 => hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes)),
+                    Function::Sha256 => hex::encode(digest(&SHA256, bytes)),
+                }
+                .into();
+            }
+            None | Some(Value::Null) if *skip_missing_or_null => {}
+            None | Some(Value::Null) => {
+                return Err(ConnectorError::data(
+                    "the string to hash is missing or null; correct field.name, or set skip.missing.or.null=true",
+                ));
+            }
+            Some(other) => return Err(only("strings", "hashing", other)),
+        }
+        Ok(Some(record))
+    }
+}
