@@ -405,6 +405,80 @@ paths:
         "200": {description: OK, content: {application/json: {schema: {type: object, required: [$schema, properties]}}}}
         "404": {$ref: "#/components/responses/NotFound"}
 
+  /v1/preview:
+    post:
+      operationId: previewConnector
+      summary: The first records of a configuration as read, after each transform, and as they would be written
+      description: Has no side effects. Secrets are hidden in the response. Needs the role admin.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [config]
+              properties:
+                name: {type: string}
+                config: {$ref: "#/components/schemas/ConfigInput"}
+                limit: {type: integer, minimum: 1, maximum: 1000, description: "Default: 10, or all of `input`"}
+                input:
+                  description: Records to use instead of reading. A key or value with exactly the members `schema` and `payload` has that schema.
+                  type: array
+                  items: {$ref: "#/components/schemas/PreviewRecord"}
+              additionalProperties: false
+      responses:
+        "200":
+          description: OK, even if records fail
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [kind, truncated, notes, records, writes]
+                properties:
+                  kind: {enum: [source, sink]}
+                  truncated: {type: boolean, description: Whether the time or size limit ended the preview}
+                  notes: {type: array, items: {type: string}}
+                  records:
+                    type: array
+                    items:
+                      type: object
+                      required: [input, steps, output, error]
+                      properties:
+                        input: {$ref: "#/components/schemas/PreviewRecord"}
+                        steps:
+                          type: array
+                          items:
+                            type: object
+                            required: [transform, type, outcome, record, error]
+                            properties:
+                              transform: {type: string}
+                              type: {type: string}
+                              outcome: {enum: [changed, unchanged, skipped, dropped, failed]}
+                              record: {oneOf: [{$ref: "#/components/schemas/PreviewRecord"}, {type: "null"}]}
+                              error: {type: [string, "null"]}
+                            additionalProperties: false
+                        output: {oneOf: [{$ref: "#/components/schemas/PreviewRecord"}, {type: "null"}]}
+                        error: {type: [string, "null"]}
+                      additionalProperties: false
+                  writes:
+                    type: array
+                    items:
+                      type: object
+                      required: [records, target, detail, error]
+                      properties:
+                        records: {type: array, items: {type: integer, minimum: 0}, description: Indexes into `records`}
+                        target: {type: string, description: "Topic, table, object, file or URL"}
+                        detail: {type: string}
+                        error: {type: [string, "null"]}
+                      additionalProperties: false
+                additionalProperties: false
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "409": {$ref: "#/components/responses/Conflict", x-not-provoked: too many previews at the same time}
+        "500":
+          description: The source or the topics could not be read, or the connector or a transform hung or panicked
+          x-not-provoked: it needs a failing connector
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+
   /v1/plugins:
     get:
       operationId: listPluginOrigins
@@ -1492,6 +1566,23 @@ components:
         operation: {type: string, examples: [READ, WRITE, ALL]}
         permission: {enum: [ALLOW, DENY], default: ALLOW}
         host: {type: string, default: "*"}
+      additionalProperties: false
+    PreviewRecord:
+      type: object
+      required: [value]
+      properties:
+        topic: {type: string}
+        partition: {type: [integer, "null"]}
+        timestamp: {type: [integer, "null"]}
+        key: {description: Any JSON value}
+        value: {description: Any JSON value}
+        headers:
+          type: array
+          items:
+            type: object
+            required: [key]
+            properties: {key: {type: string}, value: {description: Any JSON value}}
+            additionalProperties: false
       additionalProperties: false
     SnapshotProgress:
       description: Null unless a snapshot is running

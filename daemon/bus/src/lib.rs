@@ -89,6 +89,14 @@ pub trait BusAdmin: Send + Sync {
     /// Where the group of such a consumer is in each partition of its topics, whether anybody consumes or not.
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>>;
 
+    /// One fetch from `offset` with the credentials and isolation level of such a consumer, outside of its group. Creates no topic.
+    fn peek<'a>(
+        &'a self,
+        consumer: &'a ConsumerOptions,
+        partition: &'a TopicPartition,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<PartitionRecords>>;
+
     /// Members of a group; `None` when there is no such group.
     fn describe_group(&self, group: &str) -> BoxFuture<'_, Result<Option<GroupDescription>>>;
 

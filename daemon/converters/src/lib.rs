@@ -22,7 +22,7 @@ pub(crate) use json::DecimalFormat;
 pub use json::JsonConverter;
 pub use levada_java::values::SchemaAndValue;
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
-pub use schema::{BuiltinRegistry, Known, Registry, definition as schema_definition};
+pub use schema::{BuiltinRegistry, Known, Registry, create_dry_run, definition as schema_definition};
 pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 

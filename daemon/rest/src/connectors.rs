@@ -78,7 +78,7 @@ fn created(rest: &RestState, headers: &HeaderMap, name: &str, body: Value) -> Re
 }
 
 /// The configuration with the connector's name in it.
-fn with_name(mut config: RawConfig, name: &str) -> Result<RawConfig> {
+pub(crate) fn with_name(mut config: RawConfig, name: &str) -> Result<RawConfig> {
     match config.get("name") {
         Some(inside) if inside.as_deref() != Some(name) => {
             let inside = inside.as_deref().unwrap_or("null");

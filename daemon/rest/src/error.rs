@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use levada_bus::BusError;
-use levada_connect::herder::HerderError;
+use levada_connect::{herder::HerderError, preview::PreviewError};
 use levada_telemetry::LevelError;
 use serde_json::json;
 
@@ -76,6 +76,17 @@ impl From<HerderError> for RestError {
             // What is too large for the log was too large as a request.
             HerderError::BadRequest(_) | HerderError::Log(BusError::RecordTooLarge { .. }) => StatusCode::BAD_REQUEST,
             HerderError::Plugin(_) | HerderError::Log(_) | HerderError::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl From<PreviewError> for RestError {
+    fn from(error: PreviewError) -> Self {
+        let status = match &error {
+            PreviewError::Invalid(_) => StatusCode::BAD_REQUEST,
+            PreviewError::Busy => StatusCode::CONFLICT,
+            PreviewError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())
     }

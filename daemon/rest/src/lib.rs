@@ -20,6 +20,7 @@ mod health;
 mod hosts;
 mod monitoring;
 mod plugins;
+mod preview;
 mod records;
 mod registry;
 mod router;

@@ -1,18 +1,18 @@
 //! Administration over the client.
 
-use super::{NativeBus, error_map::bus_error};
+use super::{NativeBus, consumer::consumed, error_map::bus_error};
 use crate::{
-    BoxFuture, BusAdmin, ConsumerOptions, GroupDescription, GroupPosition, GroupPositions, NewTopic, Result,
-    TopicDescription,
+    BoxFuture, BusAdmin, ConsumerOptions, GroupDescription, GroupPosition, GroupPositions, NewTopic, PartitionRecords,
+    Result, TopicDescription,
 };
 use levada_client::{
-    ClientError, TopicName,
+    ClientError, PartitionReader, ReaderOptions, TopicName,
     admin::{EARLIEST, LATEST},
     metadata::{self, Topic},
     offsets::{self, Committer},
 };
 use levada_connector_api::{Committed, TopicPartition};
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 impl BusAdmin for NativeBus {
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>> {
@@ -108,6 +108,29 @@ impl BusAdmin for NativeBus {
                 }
             });
             Ok(GroupPositions { partitions: positions.collect(), missing })
+        })
+    }
+
+    fn peek<'a>(
+        &'a self,
+        consumer: &'a ConsumerOptions,
+        partition: &'a TopicPartition,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<PartitionRecords>> {
+        Box::pin(async move {
+            let TopicPartition { topic, partition: number } = partition;
+            let failed = |error| bus_error(format!("read of topic {topic}"), error);
+            let options = ReaderOptions {
+                fetch_bytes: consumer.fetch_bytes,
+                read_committed: consumer.read_committed,
+                request_timeout: super::CALL_DEADLINE,
+            };
+            let mut reader = PartitionReader::new(Arc::clone(&self.transport), options);
+            reader.assign(&[(Arc::clone(topic), *number, Some(offset))]).await.map_err(failed)?;
+            let mut records = Vec::new();
+            let taken = reader.next(Duration::ZERO, |_, _, kind, record| records.push(consumed(kind, record))).await;
+            let next_offset = taken.map_err(failed)?.last().map_or(offset, |taken| taken.next_offset);
+            Ok(PartitionRecords { partition: partition.clone(), records, next_offset })
         })
     }
 

@@ -97,7 +97,7 @@ impl NativeConsumer {
     }
 }
 
-fn consumed(kind: WireTimestampType, record: Record) -> ConsumedRecord {
+pub(super) fn consumed(kind: WireTimestampType, record: Record) -> ConsumedRecord {
     let headers = record.headers.into_iter().map(|header| RawHeader {
         key: Str::from_utf8(header.key).unwrap_or_else(|raw| String::from_utf8_lossy(&raw).into_owned().into()),
         value: header.value,

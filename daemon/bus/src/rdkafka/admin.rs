@@ -11,8 +11,8 @@ use super::{
     properties,
 };
 use crate::{
-    BoxFuture, BusAdmin, BusError, ConsumerOptions, GroupDescription, GroupPositions, NewTopic, Result,
-    TopicDescription, external::Role, native::CALL_DEADLINE,
+    BoxFuture, BusAdmin, BusError, ConsumerOptions, GroupDescription, GroupPositions, NewTopic, PartitionRecords,
+    Result, TopicDescription, external::Role, native::CALL_DEADLINE,
 };
 use levada_connector_api::{Committed, TopicPartition};
 use rdkafka::{
@@ -111,6 +111,15 @@ impl BusAdmin for RdkafkaBus {
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>> {
         // The consumer's own login may read its topics and its group.
         Box::pin(async move { self.access(Role::Consumer).await?.0.direct.group_positions(consumer).await })
+    }
+
+    fn peek<'a>(
+        &'a self,
+        consumer: &'a ConsumerOptions,
+        partition: &'a TopicPartition,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<PartitionRecords>> {
+        Box::pin(async move { self.access(Role::Consumer).await?.0.direct.peek(consumer, partition, offset).await })
     }
 
     fn describe_group(&self, group: &str) -> BoxFuture<'_, Result<Option<GroupDescription>>> {

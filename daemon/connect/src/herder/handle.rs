@@ -8,12 +8,14 @@ use super::{
     view::View,
 };
 use crate::{
+    preview::{self, Preview, PreviewError},
     store::{OffsetStore, TargetState},
     validate::{self, Converters, Policy, RawConfig, Validation},
     worker::{Worker, WorkerOptions},
 };
-use levada_bus::Bus;
+use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::Config;
+use levada_converters::BuiltinRegistry;
 use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -31,6 +33,7 @@ pub struct HerderHandle {
     pub(super) offset_store: Arc<OffsetStore>,
     converters: Arc<dyn Converters>,
     pub(super) options: Arc<WorkerOptions>,
+    previews: preview::Slots,
 }
 
 impl HerderHandle {
@@ -43,7 +46,16 @@ impl HerderHandle {
         converters: Arc<dyn Converters>,
         options: WorkerOptions,
     ) -> Self {
-        Self { commands, view, worker, bus, offset_store, converters, options: Arc::new(options) }
+        Self {
+            commands,
+            view,
+            worker,
+            bus,
+            offset_store,
+            converters,
+            options: Arc::new(options),
+            previews: preview::Slots::default(),
+        }
     }
 
     /// What can be read without waiting.
@@ -101,6 +113,22 @@ impl HerderHandle {
             validation.warnings.push(text.to_owned());
         }
         Ok(validation.findings(&[]))
+    }
+
+    /// Shows what a connector would produce or write, without side effects. `schemas` is only read.
+    pub fn preview(
+        &self,
+        request: preview::Request,
+        schemas: BuiltinRegistry,
+    ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
+        let node = preview::Node {
+            plugins: Arc::clone(&self.view.registry),
+            converters: Arc::clone(&self.converters),
+            options: Arc::clone(&self.options),
+            bus: Arc::clone(&self.bus),
+            schemas,
+        };
+        Box::pin(self.previews.run(self.worker.calls(), node, request))
     }
 
     async fn checked(&self, name: &str, raw: &RawConfig) -> Result<Config, HerderError> {

@@ -1,10 +1,11 @@
 //! Topics in memory.
 
 use levada_bus::{
-    BoxFuture, Bus, BusAdmin, BusConsumer, BusError, BusProducer, ConsumerOptions, GroupDescription, GroupPosition,
-    GroupPositions, NewTopic, OwnerToken, ProducerOptions, TopicDescription, TopicReader, TopicRecord, WriteRecord,
+    BoxFuture, Bus, BusAdmin, BusConsumer, BusError, BusProducer, ConsumedRecord, ConsumerOptions, GroupDescription,
+    GroupPosition, GroupPositions, NewTopic, OwnerToken, PartitionRecords, ProducerOptions, TopicDescription,
+    TopicReader, TopicRecord, WriteRecord,
 };
-use levada_connector_api::{Committed, TopicPartition};
+use levada_connector_api::{Committed, TimestampType, TopicPartition};
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -179,6 +180,26 @@ impl BusAdmin for MemoryBus {
         let partitions = topics.iter().filter(|(name, _)| consumer.topics.contains(name)).map(position).collect();
         let missing = consumer.topics.iter().filter(|name| !topics.contains_key(*name)).cloned().collect();
         Box::pin(async move { Ok(GroupPositions { partitions, missing }) })
+    }
+
+    fn peek<'a>(
+        &'a self,
+        _consumer: &'a ConsumerOptions,
+        partition: &'a TopicPartition,
+        offset: i64,
+    ) -> BoxFuture<'a, levada_bus::Result<PartitionRecords>> {
+        let stored = self.topics.lock().get(&*partition.topic).map(|topic| topic.records.clone()).unwrap_or_default();
+        let next_offset = stored.len() as i64;
+        let records = stored.into_iter().filter(|record| record.offset >= offset).map(|record| ConsumedRecord {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            key: record.key,
+            value: record.value,
+            headers: Vec::new(),
+        });
+        let fetched = PartitionRecords { partition: partition.clone(), records: records.collect(), next_offset };
+        Box::pin(async move { Ok(fetched) })
     }
 
     fn describe_group(&self, group: &str) -> BoxFuture<'_, levada_bus::Result<Option<GroupDescription>>> {

@@ -204,6 +204,13 @@ pub fn validate(
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
 
+/// The errors and the warnings of `transforms` and `predicates` alone.
+pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
+    let mut items = Items::default();
+    let warnings = transforms::check(&mut items, config);
+    (items.list().iter().flat_map(|item| item.errors.iter().cloned()).collect(), warnings)
+}
+
 /// What a plugin advises about a configuration, each with the key that it is about. Runs plugin code: call it off the
 /// herder.
 pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {

@@ -33,6 +33,11 @@ impl PluginCalls {
         Self { abandoned, timeout, key: "plugin.call.timeout.ms" }
     }
 
+    /// Calls with the same deadline whose hanging threads do not count against the worker's limit. The caller bounds their number.
+    pub(crate) fn uncounted(&self) -> Self {
+        Self { abandoned: Arc::new(AbandonedThreads::new(usize::MAX)), ..self.clone() }
+    }
+
     /// Calls that load libraries (`plugin.scan.timeout.ms`).
     pub fn of_scan(abandoned: Arc<AbandonedThreads>, timeout: Duration) -> Self {
         Self { abandoned, timeout, key: "plugin.scan.timeout.ms" }

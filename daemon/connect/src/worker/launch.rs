@@ -243,7 +243,7 @@ impl Worker for ConnectWorker {
 
 /// The converter a connector asks for, or the worker's. A converter of the connector's own takes none of the worker's
 /// settings.
-fn converter_of(config: &Config, key: &str, default: &ConverterDefaults) -> (String, Config) {
+pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaults) -> (String, Config) {
     let Some(class) = config.get(key).map(|class| class.trim()).filter(|class| !class.is_empty()) else {
         return (default.class.clone(), default.config.clone());
     };

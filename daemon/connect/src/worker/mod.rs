@@ -12,6 +12,7 @@ mod options;
 pub use calls::PluginCalls;
 pub use clients::ClientDefaults;
 pub use launch::ConnectWorker;
+pub(crate) use launch::converter_of;
 pub use options::{ConverterDefaults, RestartPolicy, WorkerOptions};
 
 use super::{

@@ -5,6 +5,7 @@
 
 mod avro;
 mod cache;
+mod dry_run;
 mod fields;
 mod framing;
 mod http;
@@ -18,6 +19,7 @@ mod rules;
 mod tests;
 
 pub(crate) use avro::AvroFormat;
+pub use dry_run::create_dry_run;
 pub(crate) use framing::looks_like;
 pub(crate) use json::JsonSchemaFormat;
 pub use keys::definition;

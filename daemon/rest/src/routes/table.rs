@@ -4,8 +4,8 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    config_history, connectors, dead_letters, groups, health, monitoring, plugins, records, registry, snapshot, tasks,
-    topics, ui, users, v1::RouteEntry, worker,
+    config_history, connectors, dead_letters, groups, health, monitoring, plugins, preview, records, registry,
+    snapshot, tasks, topics, ui, users, v1::RouteEntry, worker,
 };
 use axum::Json;
 
@@ -44,6 +44,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/admin/loggers/{logger}" => worker::logger, Read, Local;
     PUT    "/admin/loggers/{logger}" => worker::set_logger, Admin, Local;
     GET    "/v1/routes" => list, Read, Local;
+    POST   "/v1/preview" => preview::preview, Admin, Local;
     GET    "/v1/plugins" => plugins::origins, Read, Local;
     GET    "/v1/plugins/{plugin}/schema" => plugins::schema, Read, Local;
     PUT    "/v1/connector-plugins/{plugin}/config/validate" => plugins::findings, Admin, Local;
