@@ -1,4 +1,5 @@
 """The metrics have the right values, and the shipped dashboards and alert rules work in a real Prometheus."""
+import contextlib
 import json
 import math
 import re
@@ -139,14 +140,63 @@ def test_settings_bound_the_series_per_partition_and_task(daemons, scratch):
     assert page.values("kafka_connect_worker_connector_running_task_count", connector="lines") == [1]
 
 
+@contextlib.contextmanager
+def postgres_server():
+    home = tempfile.mkdtemp(prefix="levada-pg-")
+    server = postgres.Server(home)
+    try:
+        yield server
+    finally:
+        server.stop()
+        shutil.rmtree(home)
+
+
+def cdc_source(server, database):
+    return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "database.hostname": "127.0.0.1",
+            "database.port": str(server.port), "database.user": "postgres", "database.dbname": database}
+
+
+@pytest.mark.long
+def test_debezium_metrics_follow_snapshot_changes_and_connection(daemons):
+    node = daemons()
+
+    def wait_for_value(name, context, expected):
+        def values():
+            return Page(node.rest_url).values(f"debezium_metrics_{name}", plugin="postgres", name="shop", context=context)
+
+        levada.wait_for(lambda: values() == [expected], 60, lambda: f"{name} is {values()}, not {expected}")
+
+    with postgres_server() as server:
+        server.sql("CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY)")
+        server.sql("INSERT INTO items SELECT generate_series(1, 40)")
+        assert connect.Connect(node.rest_url).create("cdc", cdc_source(server, "postgres")).status == 201
+        wait_for_value("SnapshotCompleted", "snapshot", 1)
+        wait_for_value("TotalTableCount", "snapshot", 2)
+        wait_for_value("TotalNumberOfEventsSeen", "snapshot", 40)
+        wait_for_value("MilliSecondsSinceLastEvent", "streaming", -1)
+        # Three changes, though their tombstones make six records.
+        server.sql("DELETE FROM items WHERE id <= 3")
+        wait_for_value("TotalNumberOfEventsSeen", "streaming", 3)
+        wait_for_value("Connected", "streaming", 1)
+    wait_for_value("Connected", "streaming", 0)
+
+
 @pytest.fixture(scope="module")
-def pipeline(external, tmp_path_factory):
+def cleanup():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture(scope="module")
+def pipeline(external, tmp_path_factory, cleanup):
     """Prometheus watching three nodes that copy a changing table to another database, which rejects one row."""
     if external:
         pytest.skip("starts Levada's own nodes")
-    directory, home = tmp_path_factory.mktemp("monitoring"), tempfile.mkdtemp(prefix="levada-pg-")
-    server, cluster, stop = postgres.Server(home), Cluster.of_three(directory), threading.Event()
+    directory, server = tmp_path_factory.mktemp("monitoring"), cleanup.enter_context(postgres_server())
+    cluster, stop = Cluster.of_three(directory), threading.Event()
+    cleanup.callback(cluster.end)
     prometheus = Prometheus(directory / "prometheus", [f"127.0.0.1:{node.rest_port}" for node in cluster.nodes.values()])
+    cleanup.callback(prometheus.stop)
     cluster.wait_until_whole()
     for database, check in (("shop", ""), ("copy", "CHECK (v < 1000)")):
         server.sql(f"CREATE DATABASE {database}")
@@ -154,9 +204,7 @@ def pipeline(external, tmp_path_factory):
     server.sql("INSERT INTO items (v) SELECT generate_series(901, 1000)", "shop")
     worker = connect.Connect(cluster.nodes[1].rest_url)
     converters = {"key.converter": connect.JSON, "value.converter": connect.JSON}
-    assert worker.create("shop", converters | {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "database.hostname": "127.0.0.1",
-        "database.port": str(server.port), "database.user": "postgres", "database.dbname": "shop"}).status == 201
+    assert worker.create("shop", converters | cdc_source(server, "shop")).status == 201
     assert worker.create("copy", converters | {
         "connector.class": "PostgresSink", "topics": "shop.public.items", "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/copy",
         "connection.username": "postgres", "collection.name.format": "items", "insert.mode": "upsert", "primary.key.mode": "record_key",
@@ -169,13 +217,9 @@ def pipeline(external, tmp_path_factory):
 
     load = threading.Thread(target=insert, daemon=True)
     load.start()
-    yield types.SimpleNamespace(cluster=cluster, prometheus=prometheus, worker=worker, server=server, directory=directory)
+    yield types.SimpleNamespace(cluster=cluster, prometheus=prometheus, worker=worker, directory=directory)
     stop.set()
     load.join(60)
-    prometheus.stop()
-    cluster.end()
-    server.stop()
-    shutil.rmtree(home)
 
 
 def wait_for_values(prometheus, query, *expected):
@@ -188,10 +232,13 @@ def wait_for_values(prometheus, query, *expected):
 @pytest.mark.long
 def test_every_dashboard_query_returns_data(pipeline):
     variables = {"$job": "levada", "$topic": ".+", "$connector": ".+", "$__rate_interval": "1m"}
-    for template in dashboard_queries():
-        query = re.sub(r"\$\w+", lambda variable: variables[variable[0]], template)
-        levada.wait_for(lambda query=query: any(math.isfinite(value) for _, value in pipeline.prometheus.query(query)), 90,
-                        f"{query} returns data")
+    empty = {re.sub(r"\$\w+", lambda variable: variables[variable[0]], query) for query in dashboard_queries()}
+
+    def all_have_data():
+        empty.difference_update([query for query in empty if any(math.isfinite(value) for _, value in pipeline.prometheus.query(query))])
+        return not empty
+
+    levada.wait_for(all_have_data, 90, lambda: f"these queries return data: {sorted(empty)}")
 
 
 @pytest.mark.long
