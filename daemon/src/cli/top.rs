@@ -75,7 +75,8 @@ fn screen(mut all: Vec<Overview>, rows: usize) -> Output {
         ]);
     }
     let well = all.iter().filter(|one| one.health == "HEALTHY").count();
-    let rate: f64 = all.iter().filter_map(|one| one.records_per_second).sum();
+    // The `sum` of no floats is -0.
+    let rate: f64 = all.iter().filter_map(|one| one.records_per_second).fold(0.0, |sum, rate| sum + rate);
     let tone = if well == all.len() { Tone::Good } else { Tone::Warning };
     let head = tone.paint(&format!("{well} of {} connectors are healthy", all.len()), painted());
     let mut text = format!("{head}, {rate:.0} records/s\n\n{}", table.render(painted()));
@@ -113,6 +114,7 @@ mod tests {
         let response = screen(vec![one("a", "HEALTHY", 10.4), one("b", "FAILED", 0.0), one("c", "PAUSED", 1.0)], 2);
         assert_eq!(response.names, ["b", "a", "c"]);
         assert!(response.text.starts_with("1 of 3 connectors are healthy, 11 records/s"), "{}", response.text);
+        assert!(screen(Vec::new(), 2).text.contains(", 0 records/s"));
         assert!(response.text.ends_with("and 1 more (--rows)\n"), "{}", response.text);
     }
 }

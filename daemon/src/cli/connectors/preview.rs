@@ -18,6 +18,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The most records that a node previews.
+const MAX_ON_NODE: usize = 1000;
+
 /// `levada connectors preview`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -31,7 +34,7 @@ pub(in crate::cli) struct PreviewArgs {
     pub file: PathBuf,
 
     /// Maximum number of records [default: 10, or all of --input]
-    #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub count: Option<u32>,
 
     /// Use these records instead of reading: JSON objects with value and optionally key, topic, partition, timestamp and headers
@@ -45,7 +48,13 @@ pub(super) async fn run(rest: &Rest, arguments: &PreviewArgs, access: &Access) -
     if let (Some(input), Some(count)) = (&mut input, arguments.count) {
         input.truncate(count as usize);
     }
-    let data = on_node(rest, &definition, arguments.count, input).await?;
+    let data = match input {
+        Some(input) if !access.names_target() => {
+            let config = definition.config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+            levada_connect::preview::offline(&config, &input).map_err(|error| CliError::config(error.to_string()))?
+        }
+        input => on_node(rest, &definition, arguments.count, input).await?,
+    };
     let failures =
         items(&data["records"]).iter().chain(items(&data["writes"])).filter(|one| !one["error"].is_null()).count();
     let names = items(&data["records"])
@@ -71,7 +80,7 @@ async fn on_node(
     let has_hidden = definition.config.values().any(|value| value.as_deref() == Some(HIDDEN));
     let stored = if has_hidden { deployed::fetch(rest, &definition.name).await? } else { None };
     let config = definition.with_stored_secrets(stored.as_ref().map(|stored| &stored.config))?;
-    let limit = input.as_ref().map_or(count.unwrap_or(10) as usize, Vec::len);
+    let limit = input.as_ref().map_or(count.unwrap_or(10) as usize, |input| input.len().min(MAX_ON_NODE));
     let mut body = json!({ "config": config, "limit": limit });
     if !definition.name.is_empty() {
         body["name"] = json!(definition.name);

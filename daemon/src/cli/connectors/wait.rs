@@ -15,6 +15,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// How often in a row it must be seen running: a restart may not have begun at the first poll.
 const DONE_POLLS: u32 = 2;
 
+/// How many polls a healthy CDC source gets for its first progress report.
+const REPORT_POLLS: u32 = 15;
+
 /// How often in a row it must be seen failing: after a change, the former failure shows until the tasks have restarted.
 const FAILED_POLLS: u32 = 8;
 
@@ -65,6 +68,7 @@ enum Poll {
 pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waiting: &Waiting) -> Result<(), CliError> {
     let end = Instant::now() + Duration::from_secs(waiting.timeout.min(86_400));
     let (mut reported, mut reported_at, mut seen, mut failed) = (String::new(), Instant::now(), 0, 0);
+    let mut has_reported = false;
     loop {
         let found = match overview_of(rest, name).await {
             Ok(found) => Some(found),
@@ -72,6 +76,7 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
             Err(error) => return Err(error),
         };
         let poll = assess(found.as_ref(), wanted);
+        let is_cdc = found.as_ref().is_some_and(is_cdc_source);
         let snapshot = found.as_ref().and_then(|found| found.progress.clone()).filter(|_| wanted == Wanted::Running);
         let status =
             found.map_or_else(|| "deleted".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
@@ -94,6 +99,15 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
                 say(&format!("{name} is running and continues its {}", progress_text(&snapshot)));
                 return Ok(());
             }
+            // Its first report, which may be of a snapshot, comes a second after it is healthy.
+            None if is_cdc
+                && wanted == Wanted::Running
+                && !has_reported
+                && (1..REPORT_POLLS).contains(&seen)
+                && !is_last_poll =>
+            {
+                has_reported = has_reported_progress(rest, name).await;
+            }
             None if seen >= DONE_POLLS || (seen > 0 && wanted != Wanted::Running) => return Ok(()),
             _ => {}
         }
@@ -103,6 +117,17 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         }
         time::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn is_cdc_source(found: &Overview) -> bool {
+    let class = found.class.to_ascii_lowercase();
+    found.kind == "source" && class.contains("postgres") && !class.contains("query")
+}
+
+/// True also if the worker has no such reports.
+async fn has_reported_progress(rest: &Rest, name: &str) -> bool {
+    let Ok(response) = rest.get(&["v1", "connectors", name, "progress"]).await else { return true };
+    response["tasks"].as_array().into_iter().flatten().any(|task| !task["progress"].is_null())
 }
 
 fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {

@@ -122,6 +122,8 @@ const CHAIN: &str = "  transforms: big,net\n  transforms.big.type: CelFilter\n  
 #[test]
 fn sample_records_are_previewed_without_a_node() {
     let cli = Fixture::new();
+    // Nothing listens at the current context's address.
+    cli.run(&format!("context add down --url {}", cli.rest), 0);
     cli.define("a", CHAIN);
     cli.write(
         "samples.jsonl",
