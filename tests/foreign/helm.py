@@ -104,6 +104,12 @@ class Release:
             self.wait_until_ready(pod.start())
             after_each()
 
+    def add_pod(self, values):
+        """The first step of an upgrade that raises `replicas` by one."""
+        self._render(values)
+        self.pods.append(self.network.add(self._spec(len(self.pods))).start())
+        self.wait_until_ready(self.pods[-1])
+
     def status(self):
         """`kubectl exec ... levada cluster`"""
         done = self.pods[0].execute("levada", "cluster", "-o", "json")

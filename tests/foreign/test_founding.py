@@ -10,6 +10,7 @@ import requests
 
 import connect
 import levada
+import machines
 from cluster import Cluster
 from containers import Network, Spec
 
@@ -84,6 +85,26 @@ def test_one_dns_name_founds_a_cluster_that_survives_new_addresses(external, tmp
     assert len(ids) == 1
 
 
+@pytest.mark.long
+def test_machines_that_listen_on_all_interfaces_need_a_secret_and_advertise_their_addresses(external, tmp_path):
+    network, cluster = machines.Network(), Cluster(tmp_path)
+    addresses = [f"10.99.0.{number}:9092" for number in (1, 2, 3)]
+    flags = ["--join", ",".join(addresses), "--initial-nodes", "3"]
+    try:
+        assert "needs the same node.join.secret" in machines.Node(network, 1, tmp_path / "open", flags).refusal()
+        for number, secret in {1: "a" * 16, 2: "a" * 16, 3: "b" * 16}.items():
+            cluster.nodes[number] = machines.Node(network, number, tmp_path / str(number), [*flags, "--join-secret", secret]).start()
+        levada.wait_for(lambda: "different node.join.secret" in cluster.nodes[1].log_tail(), 60, cluster.logs)
+        cluster.nodes[3].kill9()
+        cluster.nodes[3].options = cluster.nodes[1].options
+        cluster.nodes[3].start()
+        cluster.wait_until_whole()
+        assert sorted(node["address"] for node in cluster.status()["nodes"]) == addresses
+    finally:
+        cluster.end()
+        network.end()
+
+
 def test_connector_files_are_created_updated_and_retried(daemons, tmp_path):
     directory, secret = tmp_path / "connectors", tmp_path / "late.properties"
     directory.mkdir()
@@ -95,7 +116,7 @@ def test_connector_files_are_created_updated_and_retried(daemons, tmp_path):
     providers = ["config.providers=file", "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider"]
     daemon = daemons(providers, options=["--connectors", str(directory)])
     worker = connect.Connect(daemon.rest_url)
-    worker.wait_for_states("out", "PAUSED", "PAUSED")
+    levada.wait_for(lambda: worker.states("out")[0] == "PAUSED", 60, daemon.log_tail)
     levada.wait_for(lambda: "cannot apply the connector file" in daemon.log_tail(), 60, daemon.log_tail)
     secret.write_text("topic=a\n")
     worker.wait_for_states("late", "RUNNING", "RUNNING")

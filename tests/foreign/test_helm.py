@@ -95,6 +95,18 @@ def test_first_pod_with_a_new_volume_waits_for_the_others(network):
 
 
 @pytest.mark.long
+def test_grows_from_one_pod_and_while_a_pod_has_no_name(network):
+    release = helm.Release(network, VALUES | {"replicas": 1}, SECRETS).start()
+    before = release.status()
+    for replicas in (2, 3):
+        release.add_pod(VALUES | {"replicas": replicas})
+    release.pods[1].kill()
+    release.add_pod(VALUES | {"replicas": 4})
+    after = release.status()
+    assert after["cluster_id"] == before["cluster_id"] and len(after["nodes"]) == 4
+
+
+@pytest.mark.long
 def test_tls_sasl_and_rest_users(network, tmp_path):
     authority(tmp_path)
     names = f"subjectAltName=DNS:*.levada-headless.{helm.NAMESPACE}.svc.cluster.local,DNS:{SERVICE}"

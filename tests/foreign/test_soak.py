@@ -1,6 +1,6 @@
 """CDC -> topic -> Parquet and PostgreSQL on three nodes, with a fault every minute, for LEVADA_SOAK_SECONDS (an hour).
 
-The connectors are those of the Compose files. A shorter run has faults more often, so that each kind occurs at least twice.
+The connectors are those of the Compose files. A shorter run has faults more often, so that each kind occurs about twice.
 Node 1 is only ever paused: a restart would hide a leak."""
 import itertools
 import json
@@ -33,7 +33,7 @@ DELETE FROM orders WHERE id < (SELECT max(id) - 5000 FROM orders)"""
 AUDIT = """CREATE TABLE changes AS SELECT 'row' AS kind FROM orders;
 CREATE FUNCTION count_change() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO changes VALUES (TG_OP); RETURN NULL; END';
 CREATE TRIGGER audit AFTER INSERT OR UPDATE OR DELETE ON orders FOR EACH ROW EXECUTE FUNCTION count_change()"""
-# By how much the last third may exceed the middle third, beyond a tenth. Tasks that move to a node add threads and descriptors.
+# By how much the last third may exceed the first, beyond a tenth. Tasks that move to a node add threads and descriptors.
 SLACK = {"memory_mb": 24, "descriptors": 16, "threads": 8}
 
 
@@ -162,5 +162,5 @@ def test_targets_equal_the_source_and_resources_are_flat(cluster, database, stor
     third = len(samples) // 3
     assert third > 0, "too few faults to compare; raise LEVADA_SOAK_SECONDS"
     for resource, slack in SLACK.items():
-        middle, last = ([sample[resource] for sample in part] for part in (samples[-2 * third:-third], samples[-third:]))
-        assert statistics.median(last) <= max(middle) * 1.1 + slack, f"{resource} grows: {[sample[resource] for sample in samples]}"
+        first, last = ([sample[resource] for sample in part] for part in (samples[:third], samples[-third:]))
+        assert statistics.median(last) <= max(first) * 1.1 + slack, f"{resource} grows: {[sample[resource] for sample in samples]}"
