@@ -210,6 +210,29 @@ def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser
     page.context.close()
 
 
+@pytest.mark.long
+def test_a_snapshot_is_started_paused_and_stopped(browser, daemons, database):
+    # In chunks of one row, this takes minutes.
+    database.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items SELECT generate_series(1, 1000000); ANALYZE items")
+    view = View(browser, daemons().rest_url)
+    assert connect.Connect(view.url).create("shop", {
+        "connector.class": "PostgresSource", "topic.prefix": "shop", "database.hostname": "127.0.0.1", "database.port": database.port, "database.user": "postgres",
+        "database.dbname": "postgres", "snapshot.mode": "no_data", "incremental.snapshot.chunk.size": 1}).status == 201
+    page = view.open("connector/shop")
+    page.get_by_role("button", name="Start snapshot").click()
+    page.get_by_label("Tables").fill("public.items")
+    page.get_by_role("dialog").get_by_role("button", name="Start").click()
+    card = page.get_by_role("region", name="Snapshot")
+    expect(card).to_contain_text(re.compile(r"Incremental snapshot: \d+ %, about .* left"), timeout=90_000)
+    view.check()
+    card.get_by_role("button", name="Pause").click()
+    expect(card.get_by_role("button")).to_have_text(["Resume snapshot", "Stop snapshot"], timeout=90_000)
+    expect(view.open("pipeline").get_by_role("group", name="Sources")).to_contain_text("Incremental snapshot, paused")
+    view.open("connector/shop").get_by_role("button", name="Stop snapshot").click()
+    expect(page.get_by_role("button", name="Start snapshot")).to_be_visible(timeout=90_000)
+    page.context.close()
+
+
 def test_an_address_with_a_bare_percent_sign_is_a_name(view):
     expect(view.open("connector/100%").get_by_role("alert")).to_contain_text("Connector 100% not found")
     view.check()
@@ -508,11 +531,29 @@ def line(number):
     return json.dumps({"order": number, "customer": ("Ana Freitas", "Rui Mendes", "Inês Camacho")[number % 3], "items": number % 4 + 1, "total": number % 90 + 0.5}, ensure_ascii=False)
 
 
-def test_a_shop_with_three_troubles(browser, daemons):
+def add_cdc_pipeline(worker, database, home):
+    """For the pictures: a shop's tables go to a second database and to Parquet files."""
+    database.sql("CREATE DATABASE warehouse")
+    database.sql("""CREATE TABLE customers (id serial PRIMARY KEY, name text); INSERT INTO customers (name) VALUES ('Ana Freitas'), ('Rui Mendes');
+        CREATE TABLE payments (id serial PRIMARY KEY, amount numeric(10, 2), status text, created timestamp DEFAULT now());
+        ALTER TABLE payments REPLICA IDENTITY FULL""")
+    (home / "lake").mkdir()
+    configs = {
+        "shop-cdc": {"connector.class": "PostgresSource", "topic.prefix": "shop", "database.hostname": "127.0.0.1", "database.port": database.port,
+                     "database.user": "postgres", "database.dbname": "postgres"},
+        "shop-to-warehouse": {"connector.class": "PostgresSink", "topics": "shop.public.customers,shop.public.payments", "connection.username": "postgres",
+                              "connection.url": f"jdbc:postgresql://127.0.0.1:{database.port}/warehouse", "insert.mode": "upsert",
+                              "primary.key.mode": "record_key", "schema.evolution": "basic"},
+        "payments-to-parquet": {"connector.class": "DirectorySink", "topics": "shop.public.payments", "path": "lake", "format.class": "ParquetFormat", "flush.size": 500}}
+    for name, config in configs.items():
+        assert worker.create(name, {**config, "key.converter": connect.JSON, "value.converter": connect.JSON}).status == 201
+
+
+def test_a_shop_with_three_troubles(browser, daemons, request):
     """The scene of the documentation's pictures, on a daemon of its own."""
     daemon = daemons()
     worker, home = connect.Connect(daemon.rest_url), daemon.directory
-    for topic, partitions in (("orders", 3), ("invoices", 1), ("orders-refused", 1)):
+    for topic, partitions in (("orders", 3), ("invoices", 1), ("orders-dlq", 1)):
         make_topic(worker, topic, partitions)
     files = {"clicks-from-web": "clicks", "stock-from-warehouse": "stock", "prices-from-suppliers": "prices"}
     for name, topic in files.items():
@@ -520,12 +561,15 @@ def test_a_shop_with_three_troubles(browser, daemons):
         assert worker.create(name, connect.file_source(f"{topic}.txt", topic)).status == 201
     assert worker.create("clicks-archive", connect.file_sink("clicks-archive.txt", "clicks")).status == 201
     assert worker.create("invoices-to-archive", connect.file_sink("archive/2026/invoices.txt", "invoices")).status == 201
-    billing = {**letters_sink("billing.txt", "orders"), "errors.deadletterqueue.topic.name": "orders-refused"}
+    billing = {**letters_sink("billing.txt", "orders"), "errors.deadletterqueue.topic.name": "orders-dlq"}
     assert worker.create("orders-to-billing", billing).status == 201
     write(worker, "invoices", [{"value": "invoice 1"}])
     worker.wait_for_failure("invoices-to-archive")
     worker.wait_for_states("prices-from-suppliers", "RUNNING", "RUNNING")
     worker.put("/connectors/prices-from-suppliers/pause")
+    database = PICTURES and request.getfixturevalue("database")
+    if database:
+        add_cdc_pipeline(worker, database, home)
     end, number = time.monotonic() + (float(os.environ.get("LEVADA_PICTURES_SECONDS", "200")) if PICTURES else 0), 1000
     while number < 1080 or time.monotonic() < end:
         busy = 20 + int(14 * math.sin(number / 400)) + number % 3
@@ -533,6 +577,9 @@ def test_a_shop_with_three_troubles(browser, daemons):
         for topic, share in (("clicks", 9), ("stock", 2)):
             with open(home / f"{topic}.txt", "a") as file:
                 file.write("".join(f"{topic} {number + n}\n" for n in range(busy * share)))
+        if database:
+            database.sql(f"""INSERT INTO payments (amount, status) SELECT n * 7.35, 'pending' FROM generate_series(1, {busy}) n;
+                UPDATE payments SET status = 'settled', amount = amount - 0.35 WHERE id = (SELECT max(id) FROM payments)""")
         number += busy
         time.sleep(0.25)
     levada.wait_for(lambda: worker.get("/v1/connectors/orders-to-billing/dead-letters").body["records"] >= 2, 60, "orders are refused")
@@ -548,12 +595,12 @@ def test_a_shop_with_three_troubles(browser, daemons):
     page = view.open("connector/orders-to-billing/letters")
     page.get_by_role("region", name="Dead letter records", exact=True).get_by_role("button").first.click()
     view.check("dead-letters")
-    page = view.open("topic/orders")
-    page.get_by_role("region", name="Records").get_by_role("button").nth(1).click()
-    view.check("topic")
+    page = view.open("topic/shop.public.payments" if database else "topic/orders")
+    page.get_by_role("region", name="Records").get_by_role("button").first.click()
+    view.check("records")
     expect(view.open("connector/invoices-to-archive/config").get_by_label("file", exact=True)).to_have_value("archive/2026/invoices.txt")
-    view.check("configuration")
-    for address, name in (("group/connect-orders-to-billing", "group"), ("cluster", "cluster")):
+    view.check()
+    for address in ("group/connect-orders-to-billing", "cluster"):
         view.open(address).wait_for_load_state("networkidle")
-        view.check(name)
+        view.check()
     view.page.context.close()

@@ -4,7 +4,7 @@ import json
 from playwright.sync_api import expect
 
 import connect
-from test_ui import browser, view  # noqa: F401 (fixtures)
+from test_ui import HOSTILE, browser, view  # noqa: F401 (fixtures)
 
 
 def test_a_configuration_with_wrong_json_can_not_be_saved(view, rest, unique, scratch):
@@ -26,9 +26,24 @@ def test_a_configuration_with_wrong_json_can_not_be_saved(view, rest, unique, sc
 def test_a_new_form_shows_errors_only_of_edited_keys(view):
     page = view.open("new?job=tail")
     with page.expect_response(lambda response: response.url.endswith("/validate")):
-        page.get_by_label("tasks.max").fill("many")
-    expect(page.get_by_label("tasks.max")).to_have_attribute("aria-invalid", "true")
+        page.get_by_label("tasks.max", exact=True).fill("many")
+    expect(page.get_by_label("tasks.max", exact=True)).to_have_attribute("aria-invalid", "true")
     expect(page.locator("[aria-invalid]")).to_have_count(1)
     page.get_by_label("Connector name").fill("incomplete")
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_label("path (required)")).to_have_attribute("aria-invalid", "true")
+
+
+def test_a_preview_shows_each_transform_and_creates_nothing(view, rest, unique, scratch):
+    name = unique("previewed")
+    (scratch / "in.txt").write_text(f"{HOSTILE}\nskip\n")
+    page = view.open("new?class=FileStreamSource")
+    page.get_by_label("Configuration as JSON").fill(json.dumps({
+        **connect.file_source(scratch / "in.txt", name), "transforms": "keep,route", "transforms.keep.type": "CelFilter",
+        "transforms.keep.condition": "value != 'skip'", "transforms.route.type": "CelRoute", "transforms.route.topic": "'routed'"}))
+    page.get_by_role("button", name="Preview").click()
+    preview = page.get_by_role("region", name="Preview")
+    expect(preview.locator("summary")).to_contain_text(["<script>", "dropped"])
+    expect(preview.locator("ins")).to_have_text(['+ topic = "routed"'])
+    view.check()
+    assert connect.Connect(rest).get(f"/v1/topics/{name}").status == 404

@@ -7,6 +7,7 @@ import { letters } from "./letters.js";
 import { findPlugin, isCdc } from "./catalog.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
+import { withCode } from "./setting.js";
 import { snapshotCard, startSnapshot } from "./snapshot.js";
 
 const TABS = { "": "Overview", config: "Configuration", history: "History", offsets: "Offsets", letters: "Dead letters", log: "Log" };
@@ -82,9 +83,9 @@ function overview(place, context) {
     if (text !== shown) {
       shown = text;
       fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Problems" },
-        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, now.causes.map(cause => h("li", {}, cause))),
+        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, now.causes.map(cause => h("li", {}, withCode(cause)))),
         h("div.row", {}, remedies(now, status.tasks, context))),
-      now.findings.length > 0 && h("section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, now.findings.map(finding => h("li", {}, finding))),
+      now.findings.length > 0 && h("section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, now.findings.map(finding => h("li", {}, withCode(finding)))),
         !now.causes.length && h("div.row", {}, toLetters(now, context))));
     }
     const figure = (name, value, unit) => h("div", {}, h("dt", {}, name), h("dd", {}, value, unit && h("small", {}, ` ${unit}`)));

@@ -1,7 +1,7 @@
 // Dead letter records by error, and resending them.
 import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
-import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
+import { MAX_CHARS, headers, line, opening, whole } from "./records.js";
 
 /** All queues. */
 export async function show({ main, life }) {
@@ -27,7 +27,7 @@ const OVERWRITE = " Resend even if a later record has the same key, and overwrit
 const simple = name => (name || "unknown error").split(".").at(-1);
 
 /** The queue of one connector. */
-export async function letters(place, { name, at, life, parameters, own }) {
+export async function letters(place, { at, life, parameters, own }) {
   const base = `/v1${at}/dead-letters`;
   let error = parameters.get("error") || "", before = null, page = null;
   const errors = h("tbody"), body = h("tbody"), title = h("h2", {}, "Dead letter records"), note = h("span.soft");
@@ -71,7 +71,7 @@ export async function letters(place, { name, at, life, parameters, own }) {
     const cells = { button, list: [h("td.time", {}, button), h("td.near", {}, origin ? `${origin.topic}-${origin.partition} @ ${count(origin.offset)}` : h("span.soft", {}, "unknown")),
       h("td.cut.key", {}, line(letter.key)), h("td.cut", {}, line(letter.value)), h("td.cause", {}, letter.sent && h("span.tag", {}, "resent"), h("span", {}, letter.message))] };
     return opening(cells, `Record ${letter.partition}/${letter.offset}`, () => h("div.detail", {}, letter.trace && h("pre.sunk", { tabindex: "0" }, letter.trace),
-      whole("Key", letter.key), whole("Value", letter.value), headers(letter.headers),
+      whole("Value", letter.value), whole("Key", letter.key), headers(letter.headers),
       !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: () => one(letter) }, "Edit and resend…"))));
   }
 

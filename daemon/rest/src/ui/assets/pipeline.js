@@ -98,7 +98,7 @@ function flowBand({ sources, topics, sinks }) {
 export function show({ main, life }) {
   let connectors = [], known = new Map(), limit = MAX_FLOWS;
   const lead = h("p.lead", {}, "…"), bands = h("div"), end = h("p.empty", { hidden: true });
-  const find = h("input", { type: "search", placeholder: "Find a connector or topic", "aria-label": "Find a connector or topic", oninput: draw });
+  const find = h("input", { type: "search", size: "24", placeholder: "Find a connector or topic", "aria-label": "Find a connector or topic", oninput: draw });
   fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Pipeline"), lead), find, h("a.button.admin", { href: "#/new" }, "New connector")),
     h("section.card", {}, h("div.flow.titles", { "aria-hidden": "true" }, ["Sources", "Topics", "Sinks"].map(title => h("span", {}, title))), bands, end));
 

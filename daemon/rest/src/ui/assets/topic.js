@@ -82,7 +82,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
   const bar = h("form.detail", { role: "search", "aria-label": "Records to show" }, h("div.row.queries", {}, field("Search", search), field("Filter (CEL expression)", filter)),
     h("div.row.ends", {}, field("Start", from), moments, offsets, field("Partition", partition), field("Key", key),
       field("Key format", formats[0]), field("Value format", formats[1]), field("Transactions", isolation), go));
-  fill(place, h("section.card", {}, h("div.pad", {}, bar), h("header.small", {}, note, h("span.grow"), h("label", {}, live, " Live"), h("span.soft.small", {}, "Export"), exportAs("json"), exportAs("csv")),
+  fill(place, h("section.card", {}, h("div.pad", {}, bar), h("header.small", {}, note, h("span.grow"), h("label", {}, live, " Live"), h("span.row", {}, h("span.soft.small", {}, "Export"), exportAs("json"), exportAs("csv"))),
     warning, filterWarning, table("Records", [["Time"], ["Partition", "num"], ["Offset", "num"], ["Key"], ["Value"]], body), h("div.pad.row", {}, more, stop)));
   let shown = [], cursor = null, newer = null, looked = 0, turn = 0, failures = 0, failure = null;
 
@@ -107,7 +107,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
 
   function detail(record) {
     const box = h("div.detail");
-    const draw = now => fill(box, whole("Key", now.key), whole("Value", now.value), headers(now.headers), h("div.row", {},
+    const draw = now => fill(box, whole("Value", now.value), whole("Key", now.key), headers(now.headers), h("div.row", {},
       (now.value?.cut || now.key?.cut) && h("button", { type: "button", onclick: async () => draw(await all(record)) }, "Show all"),
       h("button.admin", { type: "button", onclick: () => uncut(record, STORED).then(stored => produce(at, topic.name, stored), fail) }, "Produce again…"),
       h("button", { type: "button", onclick: async () => { await navigator.clipboard.writeText((now.value?.cut ? await all(record) : now).value?.text ?? ""); toast("Copied"); } }, "Copy value")));
@@ -165,7 +165,7 @@ async function browse(place, { at, own, topic, life, parameters }) {
       const left = page.looked_at.left, until = page.looked_at.timestamp;
       const searches = search.value || key.value || filter.value;
       const found = searches ? `${count(shown.length)} found in ${counted(looked, "record")}` : counted(shown.length, "record");
-      fill(note, found, until !== null && searches ? `, scanned ${back ? "back" : "up"} to ${time(until)}` : "", left > 0 ? `; ${short(left)} more to scan` : offline.size ? "" : "; no more");
+      fill(note, found, until !== null && searches ? `, scanned ${back ? "back" : "up"} to ${time(until)}` : "", left > 0 ? `; ${short(left)} more${searches ? " to scan" : ""}` : offline.size ? "" : "; no more");
       // A search goes on until it has a page, for as long as somebody looks.
     } while (cursor && page.looked_at.left > 0 && shown.length < wanted && !document.hidden && !stop.pressed);
     stop.pressed = false;
