@@ -24,7 +24,7 @@ use super::metrics::ChangeCounters;
 use super::rules::ConfiguredRules;
 use super::secret::JoinSecret;
 use super::startup_guard::StartupGuard;
-use super::voters::awaits_vote;
+use super::voters::{awaits_vote, voters_of};
 use super::{controller, discovery, disk_health, elections, failure_detector, generation, registration};
 use crate::config::BrokerConfig;
 use crate::config::listeners::Endpoint;
@@ -119,7 +119,7 @@ impl Cluster {
             startup_guard: StartupGuard::new(
                 &env,
                 &config.log_dir,
-                logs.is_new_cluster() && !is_member,
+                logs.is_new_cluster() && !is_member && config.initial_nodes.is_none(),
                 is_local(&config),
             ),
             env,
@@ -205,6 +205,19 @@ impl Cluster {
         }
     }
 
+    /// Waits until a new cluster has `size` active nodes and their voters, so that its first topics get all their replicas.
+    pub(crate) async fn reach_size(&self, size: usize) {
+        let is_complete = || {
+            let raft = self.quorum.raft()?;
+            let (image, members) = (raft.committed_image(), raft.settled_members()?);
+            let active = image.brokers.keys().filter(|id| image.is_active(**id)).count();
+            Some(active >= size && members.iter().filter(|member| member.votes).count() >= voters_of(size))
+        };
+        while is_complete() != Some(true) {
+            sleep(VOTE_POLL).await;
+        }
+    }
+
     /// Why [`Self::ready`] may be waiting, and what to do.
     pub(crate) fn wait_reason(&self) -> String {
         let advice = if self.secret.is_changed() {
@@ -279,7 +292,7 @@ impl Cluster {
                     NodeAnswer::refused("that member is gone: this node has lost its disk since")
                 }
                 Some(raft) => NodeAnswer::Consensus(answer_peer(&raft, request).await),
-                None => NodeAnswer::refused("this node is in no cluster"),
+                None => NodeAnswer::refused("this node is not in a cluster"),
             },
             NodeRequest::Nodes => NodeAnswer::Nodes(nodes(&image)),
             NodeRequest::Status => self.current_status().await,
@@ -287,9 +300,10 @@ impl Cluster {
             NodeRequest::LogPositions(request) => self.report_positions(&request).await,
             NodeRequest::Announce(node) => self.answer_announcement(&node),
             NodeRequest::CommittedHistory => self.committed_history(),
+            NodeRequest::Poll { .. } => NodeAnswer::Occupied { admits: self.holds_lease() },
             NodeRequest::Join(newcomer) => self.admit(newcomer).await,
             NodeRequest::Watch { .. } if self.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
-                NodeAnswer::refused("this node has left the consensus, and is about to end")
+                NodeAnswer::refused("this node has left the metadata quorum, and is about to exit")
             }
             // The controller fences it then. The node cannot do so itself if its metadata log is on that disk.
             NodeRequest::Watch { .. } if self.steps_aside_for_hung_disk() => {
@@ -317,13 +331,13 @@ impl Cluster {
     /// Nodes of another cluster know this address as one of theirs. Where this start found no data, that is because it lost them.
     fn meet_foreigner(&self, theirs: &str, image: &MetadataImage) -> NodeAnswer {
         let ours = &image.cluster_id;
-        tracing::error!(ours = &**ours, theirs, "another cluster takes this node for one of its own");
+        tracing::error!(ours = &**ours, theirs, "another cluster has a node registered at this address");
         if self.startup_guard.applies() && self.quorum.raft().is_none() {
             self.startup_guard.claim();
             let text = format!(
-                "the cluster {theirs} knows this node, and the node found no data and began the cluster {ours}. To bring the node back: empty the \
+                "the cluster {theirs} knows this node, and the node found no data and created the cluster {ours}. To bring the node back: empty the \
                  data directory, and start with --join HOST:PORT of another node. If it is to be alone: `levada cluster remove ID` on another node \
-                 has that cluster forget it"
+                 removes it from that cluster"
             );
             self.misplaced.send_replace(Some(text));
         }
@@ -403,7 +417,7 @@ impl Cluster {
 }
 
 /// Whether all listeners are on loopback.
-fn is_local(config: &BrokerConfig) -> bool {
+pub(super) fn is_local(config: &BrokerConfig) -> bool {
     let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     config.listeners.iter().all(|listener| is_loopback(&listener.host))
 }

@@ -82,7 +82,7 @@ pub struct RestState {
     /// What is wrong with the node's log.
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
-    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    pub metrics: Arc<dyn Fn() -> levada_client::BoxFuture<'static, String> + Send + Sync>,
     /// The node's settings with their sources, without secrets.
     pub settings: Arc<serde_json::Value>,
     /// Version of the daemon.
