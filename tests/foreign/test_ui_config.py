@@ -4,7 +4,7 @@ import json
 from playwright.sync_api import expect
 
 import connect
-from test_ui import HOSTILE, browser, view  # noqa: F401 (fixtures)
+from test_ui import HOSTILE, browser, make_topic, view, write  # noqa: F401 (fixtures)
 
 
 def test_a_configuration_with_wrong_json_can_not_be_saved(view, rest, unique, scratch):
@@ -35,15 +35,16 @@ def test_a_new_form_shows_errors_only_of_edited_keys(view):
 
 
 def test_a_preview_shows_each_transform_and_creates_nothing(view, rest, unique, scratch):
-    name = unique("previewed")
-    (scratch / "in.txt").write_text(f"{HOSTILE}\nskip\n")
-    page = view.open("new?class=FileStreamSource")
+    worker, topic = connect.Connect(rest), unique("previewed")
+    make_topic(worker, topic)
+    write(worker, topic, [{"value": HOSTILE}, {"value": "skip"}])
+    page = view.open("new?class=FileStreamSink")
     page.get_by_label("Configuration as JSON").fill(json.dumps({
-        **connect.file_source(scratch / "in.txt", name), "transforms": "keep,route", "transforms.keep.type": "CelFilter",
+        **connect.file_sink(scratch / "out.txt", topic), "transforms": "keep,route", "transforms.keep.type": "CelFilter",
         "transforms.keep.condition": "value != 'skip'", "transforms.route.type": "CelRoute", "transforms.route.topic": "'routed'"}))
     page.get_by_role("button", name="Preview").click()
     preview = page.get_by_role("region", name="Preview")
     expect(preview.locator("summary")).to_contain_text(["<script>", "dropped"])
     expect(preview.locator("ins")).to_have_text(['+ topic = "routed"'])
     view.check()
-    assert connect.Connect(rest).get(f"/v1/topics/{name}").status == 404
+    assert not (scratch / "out.txt").exists()
