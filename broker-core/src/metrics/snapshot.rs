@@ -1,0 +1,217 @@
+//! A snapshot of the broker's counters and offsets.
+
+use std::sync::Arc;
+
+use levada_wire::{ApiKey, ErrorCode};
+
+use crate::api::Services;
+use crate::cluster::ClusterMetrics;
+use crate::config::AckDurability;
+use crate::log::{LogDir, Loss};
+use crate::quorum::TopicImage;
+use crate::replica::{TopicRef, Traffic};
+
+/// The requests of one API.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RequestMetrics {
+    /// The API.
+    pub api: ApiKey,
+    /// Requests received.
+    pub count: u64,
+    /// Sum of the durations of the finished ones.
+    pub total_seconds: f64,
+    /// Upper bound in seconds and finished requests of each bucket, not cumulative.
+    pub buckets: Vec<(f64, u64)>,
+    /// How often each error was returned.
+    pub errors: Vec<(ErrorCode, u64)>,
+}
+
+/// A topic's metadata, and its traffic on this broker.
+#[derive(Debug, Clone)]
+pub struct TopicMetrics {
+    /// Its name and partitions.
+    pub topic: Arc<TopicImage>,
+    /// By partition: how many replicas must be in sync for `acks=all`.
+    pub min_insync_replicas: Vec<usize>,
+    /// Produce and fetch counters.
+    pub traffic: Traffic,
+}
+
+impl TopicMetrics {
+    pub(crate) fn all(services: &Services) -> Vec<Self> {
+        let image = services.quorum.image();
+        let of_topic = |topic: &Arc<TopicImage>| {
+            let configured = services.cluster.min_insync_replicas(&image, topic);
+            Self {
+                topic: topic.clone(),
+                min_insync_replicas: topic
+                    .partitions
+                    .iter()
+                    .map(|partition| partition.min_insync(configured))
+                    .collect(),
+                traffic: services.replicas.with_traffic(TopicRef::Id(topic.id), Traffic::snapshot).unwrap_or_default(),
+            }
+        };
+        image.topics().map(of_topic).collect()
+    }
+}
+
+/// A partition's numbers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionMetrics {
+    /// Its topic.
+    pub topic: Arc<str>,
+    /// Its number.
+    pub partition: i32,
+    /// First offset there is.
+    pub log_start_offset: i64,
+    /// Exclusive.
+    pub log_end_offset: i64,
+    /// Exclusive; what is below is on disk (for fsync topics).
+    pub durable_end_offset: i64,
+    /// Exclusive; what is below consumers can see.
+    pub high_watermark: i64,
+    /// Whether this broker is its leader.
+    pub is_leader: bool,
+    /// Bytes on disk.
+    pub size: u64,
+    /// The epoch this broker leads it in.
+    pub leader_epoch: i32,
+    /// Whether acknowledged records survive a power loss.
+    pub ack_durability: AckDurability,
+}
+
+/// A log directory's numbers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogDirMetrics {
+    /// Where it is.
+    pub path: String,
+    /// Out of service until a restart.
+    pub offline: bool,
+    /// Bytes of batches that wait to be written.
+    pub queued_bytes: usize,
+    /// Writes rejected so far for lack of space.
+    pub refused_writes: u64,
+    /// Whether they are rejected at the moment.
+    pub refusing: bool,
+}
+
+/// What is wrong with the log as a whole; a text for the operator each.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogHealth {
+    /// It takes no writes until a restart.
+    pub offline: Option<String>,
+    /// It takes no writes at the moment.
+    pub refusing: Option<String>,
+}
+
+impl LogHealth {
+    pub(crate) fn of(services: &Services) -> Self {
+        let dirs: Vec<_> = services.logs.log_dirs().into_iter().map(|(dir, _)| dir).collect();
+        let refusing = dirs.iter().find(|dir| dir.is_refusing()).map(|dir| {
+            format!("The disk of {} is full: records are rejected until there is space. Enlarge the disk, delete a topic, or empty a topic \
+                 with retention.ms=0.", dir.path().display())
+        });
+        let offline = dirs.iter().find_map(|dir| dir.offline_cause());
+        Self { offline: offline.map(|cause| format!("The log rejects writes: {cause}")), refusing }
+    }
+}
+
+/// The broker's numbers at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct BrokerMetrics {
+    /// Requests served, for each API that had one.
+    pub requests: Vec<RequestMetrics>,
+    /// Bytes of requests read from sockets.
+    pub bytes_received: u64,
+    /// Bytes of responses written to sockets.
+    pub bytes_sent: u64,
+    /// The sum over all topics.
+    pub traffic: Traffic,
+    /// Record batches produced.
+    pub produced_batches: u64,
+    /// Bytes of record batches returned to followers.
+    pub replicated_bytes: u64,
+    /// Partitions read for fetches, those that gave nothing included.
+    pub fetch_reads: u64,
+    /// Connections accepted so far.
+    pub connections_opened: u64,
+    /// Connections open now.
+    pub connections: u64,
+    /// Connections closed because of what was sent on them.
+    pub malformed_requests: u64,
+    /// Bytes that requests being received and served may still take; 0 without listeners.
+    pub request_memory_free: usize,
+    /// Incremental fetch sessions kept.
+    pub fetch_sessions: usize,
+    /// Bytes that responses hold until they are written.
+    pub answer_memory: usize,
+    /// Topics.
+    pub topics: usize,
+    /// Segment files that are open.
+    pub open_log_files: usize,
+    /// The start found no data and created a new cluster.
+    pub new_cluster: bool,
+    /// Records that the log should have and does not serve.
+    pub losses: Vec<Loss>,
+    /// Replication and the metadata quorum.
+    pub cluster: ClusterMetrics,
+    /// The log directories.
+    pub log_dirs: Vec<LogDirMetrics>,
+    /// Partitions that have been used since the start, by topic and number.
+    pub partitions: Vec<PartitionMetrics>,
+}
+
+impl BrokerMetrics {
+    pub(crate) fn of(services: &Services) -> Self {
+        let metrics = &services.metrics;
+        let (opened, closed) = (metrics.connections_opened.get(), metrics.connections_closed.get());
+        let partition = |partition: Arc<crate::replica::Partition>| {
+            let log = partition.log();
+            PartitionMetrics {
+                topic: partition.topic().clone(),
+                partition: partition.index(),
+                log_start_offset: log.log_start_offset(),
+                log_end_offset: log.log_end_offset(),
+                durable_end_offset: log.durable_end_offset(),
+                high_watermark: partition.high_watermark(),
+                is_leader: partition.leads(),
+                size: log.size(),
+                leader_epoch: partition.leader_epoch(),
+                ack_durability: log.config().ack_durability,
+            }
+        };
+        Self {
+            requests: metrics.requests(),
+            bytes_received: metrics.bytes_received.get(),
+            bytes_sent: metrics.bytes_sent.get(),
+            traffic: metrics.traffic.snapshot(),
+            produced_batches: metrics.produced_batches.get(),
+            replicated_bytes: metrics.replicated_bytes.get(),
+            fetch_reads: metrics.fetch_reads.get(),
+            connections_opened: opened,
+            connections: opened.saturating_sub(closed),
+            malformed_requests: metrics.malformed_requests.get(),
+            request_memory_free: 0,
+            fetch_sessions: services.sessions.len(),
+            answer_memory: services.answer_memory.used(),
+            topics: services.quorum.image().topics().count(),
+            open_log_files: services.logs.open_files(),
+            new_cluster: services.logs.is_new_cluster(),
+            cluster: services.cluster.metrics(),
+            losses: services.logs.losses(),
+            log_dirs: services.logs.log_dirs().iter().map(|(dir, _)| log_dir_metrics(dir)).collect(),
+            partitions: services.replicas.all_loaded().into_iter().map(partition).collect(),
+        }
+    }
+}
+
+fn log_dir_metrics(dir: &LogDir) -> LogDirMetrics {
+    LogDirMetrics {
+        path: dir.path().display().to_string(),
+        offline: dir.offline_cause().is_some(),
+        queued_bytes: dir.queued_bytes(),
+        refused_writes: dir.refused_writes(),
+        refusing: dir.is_refusing(),
+    }
+}

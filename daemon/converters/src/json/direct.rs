@@ -1,0 +1,281 @@
+//! Reads JSON straight into Connect values, without building a [`Json`] tree first.
+//!
+//! This is the fast path for what converters write: the fields of a struct in the order of its schema. For anything else,
+//! every error included, it returns `None`. The caller then reads the tree, which defines the result.
+
+use super::{
+    read::{self, counted},
+    tree::{Json, Parser},
+};
+use bytes::Bytes;
+use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
+use levada_formats::{
+    limits::ValueCount,
+    slot::{self, fill},
+};
+use std::{collections::HashSet, sync::Arc};
+
+/// Deeper values are left to the tree, which bounds the depth (invariant 9).
+const MAX_DEPTH: usize = 64;
+/// Members that an object without a schema has room for at first.
+const USUAL_MEMBERS: usize = 8;
+
+/// Runs `read` at the first value of a document.
+#[inline]
+pub(crate) fn document(bytes: Bytes, read: impl FnOnce(&mut Parser, &mut Value) -> Option<()>) -> Option<Value> {
+    let text = Str::from_utf8(bytes).ok()?;
+    let mut parser = Parser::new(&text);
+    parser.white_space();
+    let mut value = Value::Null;
+    read(&mut parser, &mut value).map(|()| value)
+}
+
+/// Whether [`Parser::typed`] can read values of a schema: it cannot if a struct has two fields of one name.
+pub(super) fn supports(schema: &Schema) -> bool {
+    let mut names = HashSet::new();
+    schema.fields.iter().all(|field| names.insert(&field.name) && supports(&field.schema))
+        && schema.value_schema.as_deref().is_none_or(supports)
+}
+
+impl Parser<'_> {
+    /// As [`read::counted`], into a [`slot`].
+    pub(crate) fn typed(
+        &mut self,
+        schema: &Arc<Schema>,
+        use_defaults: bool,
+        count: &ValueCount,
+        depth: usize,
+        slot: &mut Value,
+    ) -> Option<()> {
+        let by_tree = |json: &Json, schema: &Arc<Schema>| counted(json, schema, use_defaults, count).ok();
+        let is_decimal = || schema.name.as_deref() == Some(logical::DECIMAL);
+        match (self.peek()?, schema.kind) {
+            _ if depth > MAX_DEPTH => return None,
+            (b'n', _) if schema.optional && schema.default.is_none() => self.word("null", ())?,
+            _ if is_decimal() => fill(slot, by_tree(&self.value(depth)?, schema)?),
+            (b'"', SchemaType::String) => self.string(slot)?,
+            (_, SchemaType::Int64) if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
+            (_, SchemaType::Int32) if let Some(number) = self.integer() => {
+                fill(slot, Value::Int32(number.try_into().ok()?));
+            }
+            (b'-' | b'0'..=b'9', SchemaType::Float64) => fill(slot, Value::Float64(self.double()?)),
+            (b't', SchemaType::Boolean) => fill(slot, Value::Boolean(self.word("true", true)?)),
+            (b'f', SchemaType::Boolean) => fill(slot, Value::Boolean(self.word("false", false)?)),
+            (b'{', SchemaType::Struct) => self.structure(
+                schema,
+                count,
+                slot,
+                |parser, index, slot| parser.typed(&schema.fields[index].schema, use_defaults, count, depth + 1, slot),
+                |index| by_tree(&Json::Null, &schema.fields[index].schema),
+            )?,
+            (b'[', SchemaType::Array) => {
+                let item = schema.value_schema.as_ref()?;
+                self.items(slot, |parser, slot| parser.typed(item, use_defaults, count, depth + 1, slot))?;
+            }
+            _ => fill(slot, by_tree(&self.value(depth)?, schema)?),
+        }
+        Some(())
+    }
+
+    /// An object as a struct. `present` reads the value of the field of an index, and `missing` supplies an omitted one.
+    #[inline(never)]
+    pub(crate) fn structure(
+        &mut self,
+        schema: &Arc<Schema>,
+        count: &ValueCount,
+        slot: &mut Value,
+        present: impl Fn(&mut Self, usize, &mut Value) -> Option<()>,
+        missing: impl Fn(usize) -> Option<Value>,
+    ) -> Option<()> {
+        count.add_struct(schema.fields.len()).ok()?;
+        let mut values = slot::nulls(schema.fields.len());
+        let mut fields = schema.fields.iter().zip(&mut values).enumerate();
+        self.each(*b"{}", |parser| {
+            parser.take(b'"')?;
+            let name = parser.unescaped()?;
+            parser.take(b'"')?;
+            parser.colon()?;
+            loop {
+                let (index, (field, slot)) = fields.next()?;
+                if field.name.as_bytes() == name {
+                    return present(parser, index, slot);
+                }
+                fill(slot, missing(index)?);
+            }
+        })?;
+        for (index, (_, slot)) in fields {
+            fill(slot, missing(index)?);
+        }
+        fill(slot, Value::structure(Arc::clone(schema), values));
+        Some(())
+    }
+
+    /// An array whose items `item` reads.
+    #[inline(never)]
+    pub(crate) fn items(
+        &mut self,
+        slot: &mut Value,
+        mut item: impl FnMut(&mut Self, &mut Value) -> Option<()>,
+    ) -> Option<()> {
+        let mut items = Vec::new();
+        self.each(*b"[]", |parser| item(parser, items.push_mut(Value::Null)))?;
+        fill(slot, Value::Array(items));
+        Some(())
+    }
+
+    /// As [`read::schemaless`], into a [`slot`].
+    pub(crate) fn schemaless(&mut self, depth: usize, slot: &mut Value) -> Option<()> {
+        match self.peek()? {
+            _ if depth > MAX_DEPTH => return None,
+            b'"' => self.string(slot)?,
+            b'[' => self.items(slot, |parser, slot| parser.schemaless(depth + 1, slot))?,
+            b'{' => self.map(depth, slot)?,
+            b'n' => self.word("null", ())?,
+            b't' => fill(slot, Value::Boolean(self.word("true", true)?)),
+            b'f' => fill(slot, Value::Boolean(self.word("false", false)?)),
+            _ if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
+            _ => fill(slot, read::schemaless_number(self.number()?).ok()?),
+        }
+        Some(())
+    }
+
+    #[inline(never)]
+    fn map(&mut self, depth: usize, slot: &mut Value) -> Option<()> {
+        let mut entries = Vec::new();
+        self.each(*b"{}", |parser| {
+            if entries.is_empty() {
+                entries.reserve_exact(USUAL_MEMBERS);
+            }
+            let (name, value) = entries.push_mut((Value::Null, Value::Null));
+            parser.string(name)?;
+            parser.colon()?;
+            parser.schemaless(depth + 1, value)
+        })?;
+        // Sinks account for a value's memory by its length.
+        if entries.len() < entries.capacity() / 2 {
+            entries.shrink_to_fit();
+        }
+        fill(slot, Value::Map(entries));
+        Some(())
+    }
+
+    #[inline]
+    fn string(&mut self, slot: &mut Value) -> Option<()> {
+        self.text().map(|text| fill(slot, Value::String(text)))
+    }
+
+    fn double(&mut self) -> Option<f64> {
+        self.number()?.parse().ok().filter(|number: &f64| number.is_finite())
+    }
+
+    /// Takes a 64-bit integer that has neither fraction nor exponent. Otherwise the position stays.
+    #[inline]
+    fn integer(&mut self) -> Option<i64> {
+        let rest = self.input.get(self.at..)?;
+        let digits = rest.strip_prefix(b"-").unwrap_or(rest);
+        let (mut number, mut length) = (0_u64, 0);
+        while let Some(digit @ b'0'..=b'9') = digits.get(length) {
+            number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+            length += 1;
+        }
+        // 19 digits cannot wrap.
+        if !(1..=19).contains(&length) || matches!(digits.get(length), Some(b'.' | b'e' | b'E')) {
+            return None;
+        }
+        let (number, sign) = (i64::try_from(number).ok()?, rest.len() - digits.len());
+        self.at += sign + length;
+        Some(if sign == 0 { number } else { -number })
+    }
+
+    /// Takes the brace that ends an envelope.
+    pub(super) fn end_object(&mut self) -> Option<()> {
+        self.white_space();
+        self.take(b'}')
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const SCHEMA: &str = r#"{"type":"struct","fields":[{"field":"a","type":"int64"},
+        {"field":"b","type":"string","optional":true},{"field":"c","type":"int32","optional":true,"default":7},
+        {"field":"d","type":"bytes","optional":true,"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}},
+        {"field":"e","type":"array","optional":true,"items":{"type":"struct","fields":[{"field":"a","type":"double"}]}},
+        {"field":"f","type":"boolean","optional":true}]}"#;
+    const DOCUMENT: &str =
+        r#"{"a":-922337203685477580,"b":"x\"é","c":214748364, "d":1.5,"e":[{"a":1},{"a":2.5}],"f":true}"#;
+    const PIECES: &[&str] = &[
+        "",
+        "[",
+        "]",
+        "{",
+        "}",
+        "\"",
+        "\\",
+        ",",
+        "-",
+        "0",
+        "8",
+        "9",
+        "e",
+        ".0",
+        " ",
+        "null",
+        "\"a\":1,",
+        "\"c\":null,",
+        "\"z\":1,",
+    ];
+
+    fn tree(bytes: &Bytes) -> Option<Json> {
+        Json::parse(bytes).ok().flatten()
+    }
+
+    fn schema(text: &'static str) -> Arc<Schema> {
+        crate::json::schema::read(&tree(&text.into()).unwrap()).unwrap().unwrap()
+    }
+
+    fn typed(bytes: &Bytes, use_defaults: bool) -> Option<Value> {
+        document(bytes.clone(), |parser, slot| {
+            parser.typed(&schema(SCHEMA), use_defaults, &ValueCount::default(), 0, slot)
+        })
+    }
+
+    #[test]
+    fn reads_fields_in_order_and_leaves_the_rest_to_the_tree() {
+        for text in [DOCUMENT, r#"{"a":1,"e":[]}"#, r#" { "a" : -9223372036854775808 , "c" : null } "#] {
+            let expected = read::with_schema(&tree(&text.into()).unwrap(), &schema(SCHEMA), true).unwrap();
+            assert_eq!(typed(&text.into(), true), Some(expected), "{text}");
+        }
+        for text in [r#"{"b":"x","a":1}"#, r#"{"a":1,"a":2}"#, r#"{"a":1,"z":2}"#, r#"{"a":18446744073709551617}"#] {
+            assert_eq!(typed(&text.into(), true), None, "{text}");
+        }
+        assert!(supports(&schema(SCHEMA)));
+        let twice = r#"{"type":"struct","fields":[{"field":"a","type":"int8"},{"field":"a","type":"int8"}]}"#;
+        assert!(!supports(&Schema::array(schema(twice))));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 4000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_mutated_document_is_read_as_its_tree_is(
+            edits in prop::collection::vec((any::<prop::sample::Index>(), 0..3_usize, prop::sample::select(PIECES)), 1..3),
+            use_defaults in any::<bool>(),
+        ) {
+            let mut bytes = DOCUMENT.as_bytes().to_vec();
+            for (at, length, piece) in edits {
+                let at = at.index(bytes.len());
+                bytes.splice(at..bytes.len().min(at + length), piece.bytes());
+            }
+            let (json, bytes) = (tree(&bytes.clone().into()), Bytes::from(bytes));
+            if let Some(value) = typed(&bytes, use_defaults) {
+                let expected = json.as_ref().and_then(|json| read::with_schema(json, &schema(SCHEMA), use_defaults).ok());
+                prop_assert_eq!(Some(value), expected);
+            }
+            let found = document(bytes, |parser, slot| parser.schemaless(0, slot));
+            prop_assert_eq!(found, json.and_then(|json| read::schemaless(&json).ok()));
+        }
+    }
+}
