@@ -15,6 +15,7 @@ import clients  # noqa: E402
 import cold  # noqa: E402
 import converters  # noqa: E402
 import csv_source  # noqa: E402
+import expressions  # noqa: E402
 import external  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
@@ -33,7 +34,8 @@ from measure import levada  # noqa: E402
 
 SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
-            "s3": s3, "http": http_sink, "csv": csv_source, "tls": tls, "cluster": three_nodes, "streams": streams,
+            "s3": s3, "http": http_sink, "csv": csv_source, "expressions": expressions,
+            "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many}
 
 
