@@ -149,11 +149,11 @@ impl Tracker {
 
     /// Hands the periodic scan over to the shared thread, if only a change of the files can give the task work.
     pub(crate) fn suspend(&mut self, interval: Duration, hints: &Notifications) -> Option<Arc<IdleScan>> {
-        let awaits_flush = self.settings.idle_flush.is_some();
+        // An unterminated line is flushed or reported after a while, and only the task's own scan does that (invariant 11).
         let is_idle = |slot: &Slot| {
             slot.lives.len() <= 1
                 && slot.unreadable.is_none()
-                && slot.lives.iter().all(|life| life.phase == Phase::Following && !(awaits_flush && life.has_rest()))
+                && slot.lives.iter().all(|life| life.phase == Phase::Following && !life.has_rest())
         };
         let has_work =
             self.look_soon || self.failure.is_some() || !self.queue.is_empty() || !self.checkpoints.is_empty();
