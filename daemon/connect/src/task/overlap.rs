@@ -100,6 +100,19 @@ impl<T: ?Sized + Send + 'static, R: Send + 'static> Overlapped<T, R> {
     }
 }
 
+impl<T: ?Sized, R> Drop for Overlapped<T, R> {
+    /// A panic of the task's own thread must not end the task during a background call: its successor would write beside that call
+    /// (invariant 8), and the supervisor would no longer notice a hang.
+    fn drop(&mut self) {
+        if self.is_running
+            && let Some(helper) = &self.helper
+        {
+            // Dropping the result may panic too.
+            let _ = catch_unwind(AssertUnwindSafe(|| drop(helper.results.recv())));
+        }
+    }
+}
+
 impl<R: Send + 'static> Helper<R> {
     fn start(shared: &Shared) -> Option<Self> {
         let ((jobs, queued), (done, results)) = (mpsc::channel::<Job<R>>(), mpsc::channel());
