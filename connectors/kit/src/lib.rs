@@ -11,6 +11,7 @@ pub mod local_files;
 mod native;
 #[cfg(feature = "storage")]
 pub mod partition;
+pub mod preview;
 #[cfg(feature = "storage")]
 pub mod sink;
 mod spill_directory;

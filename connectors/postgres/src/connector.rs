@@ -1,6 +1,7 @@
 //! The source connector: what it says of itself, and its one task.
 
 use crate::{
+    cdc::preview,
     config::{SourceConfig, rejected_when_changed},
     doctor,
     offset::Position,
@@ -9,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, Result, SourceConnector, SourceTask, config::Rule,
+    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
 };
 
 /// Debezium's PostgreSQL connector.
@@ -79,6 +80,12 @@ impl SourceConnector for PostgresSource {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(PostgresSourceTask::default())
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        let config = preview::read_only(config, limits);
+        self.info().config_def.check(&config)?;
+        Ok(Some(preview::first_rows(&SourceConfig::parse(&config)?, &config, limits)?))
     }
 
     fn stop(&mut self) {

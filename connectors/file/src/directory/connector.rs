@@ -5,10 +5,11 @@ use super::{
     target::{self, Directory},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Result, SinkConnector, SinkTask,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result,
+    SinkConnector, SinkRecord, SinkTask,
     config::{KeyError, Rule},
 };
-use levada_connector_kit::sink::{FilesTask, Target, keys::TASKS};
+use levada_connector_kit::sink::{self, FilesTask, Target, keys::TASKS};
 
 /// Writes topics into files below a directory.
 #[derive(Debug, Default)]
@@ -57,5 +58,11 @@ impl SinkConnector for DirectorySink {
             Ok((settings, target))
         };
         Box::new(FilesTask::new(crate::VERSION, Box::new(begin)))
+    }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        self.info().config_def.check(config)?;
+        let (path, settings) = config::read(config)?;
+        sink::preview(settings, records, |name| path.join(target::relative(name)).display().to_string()).map(Some)
     }
 }

@@ -88,7 +88,7 @@ pub(super) fn part(parts: &Path) -> io::Result<(PathBuf, File)> {
 }
 
 /// The path of a name, which may have been made of what is in records: it never leads out of the directory.
-fn relative(name: &str) -> PathBuf {
+pub(super) fn relative(name: &str) -> PathBuf {
     let component = |part: &str| match part {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),

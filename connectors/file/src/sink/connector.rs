@@ -5,11 +5,13 @@
 
 use super::{
     config::{FileSinkConfig, FileStreamSinkConfig, TaskSettings},
-    task::FileSinkTask,
+    task::{FileSinkTask, write_lines},
 };
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorContext, ConnectorInfo, ConnectorKind, Result, SinkConnector, SinkTask,
+    Config, ConnectorConfig, ConnectorContext, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result,
+    SinkConnector, SinkRecord, SinkTask,
 };
+use levada_connector_kit::preview::text_or_size;
 
 /// Apache's `FileStreamSink`: appends to a file, or writes to the standard output.
 #[derive(Debug, Default)]
@@ -40,6 +42,10 @@ impl SinkConnector for FileStreamSink {
 
     fn task(&self) -> Box<dyn SinkTask> {
         Box::new(FileSinkTask::new(TaskSettings::of_file_stream))
+    }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        Ok(Some(planned(TaskSettings::of_file_stream(config)?, records)))
     }
 }
 
@@ -73,4 +79,19 @@ impl SinkConnector for FileSink {
     fn task(&self) -> Box<dyn SinkTask> {
         Box::new(FileSinkTask::new(TaskSettings::of_file))
     }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        Ok(Some(planned(TaskSettings::of_file(config)?, records)))
+    }
+}
+
+/// The lines that would be appended.
+fn planned(settings: TaskSettings, records: &[SinkRecord]) -> Vec<PlannedWrite> {
+    if records.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = Vec::new();
+    write_lines(records, &mut lines);
+    let target = settings.path.unwrap_or_else(|| "standard output".to_owned());
+    vec![PlannedWrite::new((0..records.len()).collect(), target, text_or_size(&lines))]
 }

@@ -150,6 +150,14 @@ impl SinkTask for FileSinkTask {
     }
 }
 
+/// Appends a line for each record.
+pub(super) fn write_lines(records: &[SinkRecord], out: &mut Vec<u8>) {
+    for record in records {
+        record.value.write_text(record.value_schema.as_deref(), out);
+        out.push(b'\n');
+    }
+}
+
 impl Running {
     fn path(&self) -> Option<PathBuf> {
         self.settings.path.as_ref().map(PathBuf::from)
@@ -170,10 +178,7 @@ impl Running {
         // An earlier write may have failed: first make room, so that memory stays bounded (invariant 9).
         self.write_if(self.settings.buffer_bytes)?;
         let before = self.buffer.len();
-        for record in records {
-            record.value.write_text(record.value_schema.as_deref(), &mut self.buffer);
-            self.buffer.push(b'\n');
-        }
+        write_lines(records, &mut self.buffer);
         let more = (self.buffer.len() - before) as u64;
         let taken = self.settings.exactly_once.then(|| self.take(records));
         if let Err(error) = self.write_if(self.settings.buffer_bytes) {

@@ -2,12 +2,13 @@
 
 use super::{
     config::{FileSourceConfig, FileStreamSourceConfig, TASK_COUNT, TASK_INDEX, TaskSettings},
+    preview::first_lines,
     task::FileSourceTask,
 };
 use crate::tail::is_pattern;
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, OffsetMap, Result, SourceConnector, SourceTask,
+    OffsetChange, OffsetMap, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask,
 };
 
 /// Apache's `FileStreamSource`: one file, or the standard input.
@@ -39,6 +40,10 @@ impl SourceConnector for FileStreamSource {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(FileSourceTask::new(TaskSettings::of_file_stream))
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        first_lines(TaskSettings::of_file_stream, config, limits)
     }
 
     fn exactly_once_support(&self, config: &Config) -> ExactlyOnceSupport {
@@ -96,6 +101,10 @@ impl SourceConnector for FileSource {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(FileSourceTask::new(TaskSettings::of_file))
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        first_lines(TaskSettings::of_file, config, limits)
     }
 
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {

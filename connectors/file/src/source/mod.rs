@@ -3,6 +3,7 @@
 
 mod config;
 mod connector;
+mod preview;
 mod stdin;
 mod task;
 

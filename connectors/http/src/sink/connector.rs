@@ -3,10 +3,12 @@
 use super::{
     check,
     config::{Dialect, Settings},
+    preview,
     task::HttpSinkTask,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Result, SinkConnector, SinkTask, config::Rule,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result, SinkConnector,
+    SinkRecord, SinkTask, config::Rule,
 };
 
 /// A sink with the keys of one of the HTTP sink connectors.
@@ -58,5 +60,9 @@ impl SinkConnector for HttpSink {
 
     fn task(&self) -> Box<dyn SinkTask> {
         Box::new(HttpSinkTask::new(self.dialect))
+    }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        preview::requests(Settings::read(self.dialect, config)?, records).map(Some)
     }
 }

@@ -9,6 +9,7 @@ mod config;
 mod connector;
 mod failure;
 mod plan;
+mod preview;
 mod reporter;
 mod send;
 mod task;

@@ -125,7 +125,7 @@ impl Sender {
     }
 
     /// The request with its body; `End::Bad` names records that can't be written.
-    fn call(&self, request: &Request, records: &[SinkRecord]) -> Result<Call, End> {
+    pub(super) fn call(&self, request: &Request, records: &[SinkRecord]) -> Result<Call, End> {
         let (settings, mut headers) = (&self.settings, self.settings.headers.clone());
         let mut body = bytes::Bytes::new();
         if request.method != Method::DELETE {

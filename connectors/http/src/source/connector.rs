@@ -7,9 +7,15 @@ use super::{
     task::{HttpSourceTask, now_ms},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, OffsetChange, Result, SourceConnector, SourceTask,
-    config::Rule,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, OffsetChange, PreviewLimits, Result, SourceConnector,
+    SourceRecord, SourceTask, config::Rule,
 };
+use levada_connector_kit::preview::poll_task;
+use reqwest::Method;
+use std::time::Duration;
+
+/// How long a preview waits for the next request to become due.
+const PREVIEW_MAX_IDLE: Duration = Duration::from_millis(200);
 
 /// A source that asks an endpoint again and again.
 #[derive(Debug)]
@@ -77,6 +83,14 @@ impl SourceConnector for HttpSource {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(HttpSourceTask::new(self.dialect))
+    }
+
+    /// Other methods than GET may have side effects.
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        if Settings::read(self.dialect, config, now_ms())?.request.method != Method::GET {
+            return Ok(None);
+        }
+        poll_task(self.task(), config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
     fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {

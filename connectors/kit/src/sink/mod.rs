@@ -42,4 +42,4 @@ pub(crate) use name_range::Piece;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
 pub use target::{Origin, Output, Patience, Range, Target};
-pub use task::FilesTask;
+pub use task::{FilesTask, preview::preview};

@@ -1,5 +1,7 @@
 //! The sink's task: records into files, files to the threads that write them, offsets back.
 
+pub(super) mod preview;
+
 use super::{
     Nulls, Settings, Target,
     partition::Partition,

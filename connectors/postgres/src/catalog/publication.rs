@@ -114,6 +114,11 @@ impl Publication {
             Err(error) if error.code() == Some("42710") => self.make(sql, version, captured).await?,
             other => other?,
         }
+        self.inspect(sql, version).await
+    }
+
+    /// Notes what it shows, if it exists.
+    pub(crate) async fn inspect(&mut self, sql: &Sql, version: u32) -> Result<()> {
         let stored = if version >= 180_000 { "pubgencols = 's'" } else { "false" };
         let query = format!("SELECT oid, {stored} FROM pg_publication WHERE pubname = {}", literal(&self.name));
         let row = sql.row("the publication can't be inspected", &query).await?;

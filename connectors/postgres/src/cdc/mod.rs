@@ -9,6 +9,7 @@
 mod files;
 mod machine;
 mod monitor;
+pub(crate) mod preview;
 mod progress;
 mod queue;
 mod reader;

@@ -6,10 +6,11 @@ use crate::{
     doctor,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Result, SinkConnector, SinkTask,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result,
+    SinkConnector, SinkRecord, SinkTask,
     config::{KeyError, Rule},
 };
-use levada_connector_kit::sink::{FilesTask, Target};
+use levada_connector_kit::sink::{self, FilesTask, Target};
 
 /// A sink with the keys of one of the S3 sink connectors.
 #[derive(Debug)]
@@ -82,5 +83,15 @@ impl SinkConnector for S3Sink {
             Ok((files, bucket))
         };
         Box::new(FilesTask::new(crate::VERSION, Box::new(begin)))
+    }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        if self.dialect == Dialect::Aiven
+            && let Some(error) = unknown_provider(config).pop()
+        {
+            return Err(ConnectorError::config(error.message));
+        }
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
+        sink::preview(files, records, |name| format!("s3://{}/{name}", store.options.endpoint.bucket)).map(Some)
     }
 }

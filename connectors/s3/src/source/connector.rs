@@ -6,10 +6,15 @@ use crate::{
     doctor,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, Result, SourceConnector,
-    SourceTask,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PreviewLimits, Result,
+    SourceConnector, SourceRecord, SourceTask,
     config::{KeyError, Rule},
 };
+use levada_connector_kit::preview::poll_task;
+use std::time::Duration;
+
+/// How long a preview waits for records. A task leaves objects of the last second to its next listing.
+const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(2);
 
 /// A source with the keys of one of the S3 source connectors.
 #[derive(Debug)]
@@ -79,6 +84,11 @@ impl SourceConnector for S3Source {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(S3SourceTask::new(self.dialect))
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        self.info().config_def.check(config)?;
+        poll_task(self.task(), config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
     /// Offsets go with the records, and the same objects give the same records.

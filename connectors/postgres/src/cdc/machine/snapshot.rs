@@ -89,7 +89,7 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// The first snapshot, or the rest of an interrupted one, on a server of this `version`.
-    pub(super) fn first(
+    pub(crate) fn first(
         capture: &mut Capture,
         captured: &[(u32, TableId)],
         opening: &SnapshotOpening,

@@ -53,6 +53,14 @@ impl SnapshotSession {
         Ok((session, tx_id))
     }
 
+    /// Begins the transaction of a preview, which takes no transaction number.
+    pub(crate) async fn begin_preview(database: &Database<'_>) -> Result<(Self, SnapshotOpening)> {
+        let session = Self::open(database).await?;
+        let start = session.log_position().await?;
+        session.begin(None).await?;
+        Ok((session, SnapshotOpening { tx_id: None, start, sees_upto: start, overlaps_stream: false }))
+    }
+
     async fn open(database: &Database<'_>) -> Result<Self> {
         Ok(Self { sql: database.connect().await? })
     }

@@ -9,4 +9,5 @@ mod snapshot;
 mod start;
 mod stream;
 
+pub(super) use context::wall_time;
 pub(crate) use start::run;

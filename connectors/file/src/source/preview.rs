@@ -1,0 +1,28 @@
+//! The first lines of the files that a source would follow.
+
+use super::{config::TaskSettings, task::FileSourceTask};
+use crate::tail::Discovery;
+use levada_connector_api::{Config, ConnectorError, PreviewLimits, Result, SourceRecord};
+use levada_connector_kit::preview::poll_task;
+use std::{fs, time::Duration};
+
+/// How long the task may find nothing new before the preview ends.
+const MAX_IDLE: Duration = Duration::from_millis(100);
+
+/// `None` for the standard input, pipes and devices: reading would take their data away.
+pub(super) fn first_lines(
+    read_config: fn(&Config) -> Result<TaskSettings>,
+    config: &Config,
+    limits: &PreviewLimits,
+) -> Result<Option<Vec<SourceRecord>>> {
+    let Some(files) = read_config(config)?.files else { return Ok(None) };
+    if let Discovery::Single(path) = &files.discovery {
+        let metadata = fs::metadata(path).map_err(|error| {
+            ConnectorError::config(format!("`{}` names {}, which cannot be read: {error}", files.key, path.display()))
+        })?;
+        if !metadata.is_file() && !metadata.is_dir() {
+            return Ok(None);
+        }
+    }
+    poll_task(Box::new(FileSourceTask::new(read_config)), config, limits, MAX_IDLE).map(Some)
+}
