@@ -2,11 +2,12 @@
 
 use super::{
     config::{CsvConfig, ExcelConfig, JsonConfig, PlainConfig, TASK_COUNT, TASK_INDEX, TaskSettings, TextConfig},
+    preview::first_records,
     task::SpoolTask,
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, Result, SourceConnector, SourceTask, config::ConfigDef,
+    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::ConfigDef,
 };
 
 /// One of SpoolDir's connectors.
@@ -108,6 +109,10 @@ impl SourceConnector for SpoolDir {
 
     fn task(&self) -> Box<dyn SourceTask> {
         Box::new(SpoolTask::new(self.read_config))
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        first_records(&(self.read_config)(config)?, limits).map(Some)
     }
 
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {

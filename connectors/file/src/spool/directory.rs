@@ -1,7 +1,7 @@
 //! The directories: which file is next, and where it goes when it is done with.
 
 use crate::{hash::hash, tail::FileId};
-use levada_connector_api::{SourceOffset, java_text::civil};
+use levada_connector_api::{ConnectorError, SourceOffset, java_text::civil};
 use levada_connector_kit::local_files;
 use levada_java::regex::JavaRegex;
 use serde_json::json;
@@ -140,17 +140,26 @@ impl InputFile {
 }
 
 impl DirectorySettings {
-    /// Checks that the directories are there and can be written to.
+    /// The directories with their keys.
+    fn directories(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+        let finished = self.finished().map(|to| ("finished.path", to));
+        [("input.path", &self.input), ("error.path", &self.error)].into_iter().chain(finished)
+    }
+
+    /// Checks that the directories exist.
+    pub(super) fn check_exist(&self) -> Result<(), ConnectorError> {
+        let Some((key, path)) = self.directories().find(|(_, path)| !path.is_dir()) else { return Ok(()) };
+        let shown = path.display();
+        Err(ConnectorError::config(format!(
+            "`{key}` names {shown}, which is not a directory: create it, or correct `{key}`"
+        )))
+    }
+
+    /// Checks that the directories exist and can be written to.
     pub(super) fn check(&self) -> Result<(), String> {
-        let finished = match &self.cleanup {
-            Cleanup::Move { to, .. } => Some(("finished.path", to)),
-            _ => None,
-        };
-        for (key, path) in [("input.path", &self.input), ("error.path", &self.error)].into_iter().chain(finished) {
+        self.check_exist().map_err(|error| error.message)?;
+        for (key, path) in self.directories() {
             let shown = path.display();
-            if !path.is_dir() {
-                return Err(format!("`{key}` names {shown}, which is not a directory: create it, or correct `{key}`"));
-            }
             let probe = path.join(format!(".levada-{}", uuid::Uuid::new_v4()));
             File::create(&probe).and_then(|_| fs::remove_file(&probe)).map_err(|error| {
                 format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as write permission")

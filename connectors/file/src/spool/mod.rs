@@ -12,6 +12,7 @@ mod excel;
 mod headers;
 mod input;
 mod json;
+mod preview;
 mod reader;
 mod schema;
 mod table;

@@ -11,8 +11,8 @@ use super::{
     reader::{FileReader, Item},
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Problem, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
-    SourceTask, SourceTaskContext, Value,
+    Checkpoint, Config, ConnectorError, Headers, Problem, Result, SourceBatch, SourceOffset, SourcePartition,
+    SourceRecord, SourceTask, SourceTaskContext, Value,
 };
 use levada_formats::{FormatError, ValueSize};
 use serde_json::json;
@@ -287,7 +287,7 @@ impl Running {
             bytes += item.size().memory() + RECORD_OVERHEAD_BYTES;
             let place = current.reader.offset();
             if place > current.from {
-                batch.records.push(self.record(current, item, place));
+                batch.records.push(record(&self.settings, &current.file, item, current.headers.at(place)));
             }
         }
         current.is_partly_sent |= !batch.records.is_empty();
@@ -295,20 +295,6 @@ impl Running {
         let offset = current.file.offset(place, done);
         batch.checkpoints.push(Checkpoint::new(batch.records.len(), Arc::clone(&current.partition), offset));
         Ok(if done { Stage::Done } else { Stage::More })
-    }
-
-    fn record(&self, current: &mut Current, item: Item, place: u64) -> SourceRecord {
-        let (key_schema, key) = item.key.map_or((None, Value::Null), |(schema, key)| (Some(schema), key));
-        SourceRecord {
-            topic: Arc::clone(&self.settings.topic),
-            partition: None,
-            key_schema,
-            key,
-            value_schema: item.schema,
-            value: item.value,
-            timestamp: item.timestamp.or(self.settings.file_time.then_some(current.file.modified)),
-            headers: current.headers.at(place),
-        }
     }
 
     /// The records up to these offsets are in the log: files that were read to their end are done with.
@@ -380,5 +366,20 @@ impl Running {
         }
         self.problems.insert(file.path.clone(), Problem::note(text));
         self.context.set_problems(self.problems.values().cloned().collect());
+    }
+}
+
+/// The record of an item of `file`.
+pub(super) fn record(settings: &TaskSettings, file: &InputFile, item: Item, headers: Headers) -> SourceRecord {
+    let (key_schema, key) = item.key.map_or((None, Value::Null), |(schema, key)| (Some(schema), key));
+    SourceRecord {
+        topic: Arc::clone(&settings.topic),
+        partition: None,
+        key_schema,
+        key,
+        value_schema: item.schema,
+        value: item.value,
+        timestamp: item.timestamp.or(settings.file_time.then_some(file.modified)),
+        headers,
     }
 }

@@ -1,0 +1,43 @@
+//! The first records of the waiting files. No file is marked or moved.
+
+use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, task::record};
+use levada_connector_api::{ConnectorError, PreviewLimits, Result, SourceRecord};
+use levada_connector_kit::preview::Collector;
+use std::time::Instant;
+
+/// Fails on an invalid file, of which a task would send no record.
+pub(super) fn first_records(settings: &TaskSettings, limits: &PreviewLimits) -> Result<Vec<SourceRecord>> {
+    let mut collector = Collector::new(limits);
+    // The records are what a preview is for, so checking the rest of a large file gets only a part of the time.
+    let check_until = Instant::now() + limits.timeout / 4;
+    settings.directory.check_exist()?;
+    let files = settings.directory.look(|_| false).map_err(|error| {
+        let input = settings.directory.input.display();
+        ConnectorError::config(format!("`input.path` names {input}, which cannot be read: {error}"))
+    })?;
+    for file in files {
+        if collector.is_done() {
+            break;
+        }
+        read(settings, &file, &mut collector, check_until).map_err(|reason| {
+            let path = file.path.display();
+            ConnectorError::data(format!("{path}: {reason}. The connector would move it to `error.path`"))
+        })?;
+    }
+    Ok(collector.finish())
+}
+
+fn read(
+    settings: &TaskSettings,
+    file: &InputFile,
+    collector: &mut Collector,
+    check_until: Instant,
+) -> levada_formats::Result<()> {
+    let (mut reader, mut headers) = (settings.kind.open(&file.path, settings.limits)?, FileHeaders::new(file));
+    while !collector.is_done() {
+        let Some(item) = reader.next()? else { return Ok(()) };
+        collector.extend([record(settings, file, item, headers.at(reader.offset()))]);
+    }
+    while Instant::now() < check_until && reader.check_next()?.is_some() {}
+    Ok(())
+}
