@@ -14,6 +14,7 @@ pub mod local_files;
 mod native;
 #[cfg(feature = "storage")]
 pub mod partition;
+pub mod preview;
 pub mod problems;
 #[cfg(feature = "storage")]
 pub mod sink;
