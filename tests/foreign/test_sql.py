@@ -22,7 +22,7 @@ COLUMNS = [
     ("bigint", "-9223372036854775807 + n", int), ("oid", "n", int), ("real", "n / 8.0", float),
     ("double precision", "n * 1e100 + 0.5", lambda text: f"{float(text):.14e}"), ("numeric(10,2)", "n / 7.0", NUMBER),
     ("numeric(50,20)", "-1e28 - n / 7.0", NUMBER), ("numeric", "n / 7.0", NUMBER), ("money", "n / 4.0", NUMBER, "{}::numeric"),
-    ("char(5)", "n", str, "format('%s', {})"), ("varchar(20)", "'00' || n", str), ("text", r"E'tab\t''q'' \\ ü😀 ' || n", str),
+    ("char(5)", "n", str, "textin(bpcharout({}))"), ("varchar(20)", "'00' || n", str), ("text", r"E'tab\t''q'' \\ ü😀 ' || n", str),
     ("name", "'n' || n", str), ("bytea", r"'\x00ff5c27'::bytea || int4send(n)", bytes, "encode({}, 'hex')"),
     ("bit(1)", "n % 2", int), ("bit(10)", "n", int, "{}::int"), ("json", "json_build_object('a', n, 'b', '\"')", json.loads),
     ("jsonb", "jsonb_build_array(n, null)", json.loads), ("xml", "'<a>' || n || '</a>'", str), ("uuid", "md5(n::text)", str),
@@ -34,8 +34,10 @@ COLUMNS = [
     ("timestamp", "timestamp '9999-01-01' + n * interval '1.000001 s'", MOMENT),
     ("timestamptz", "timestamptz '2040-02-29 10:34:56.123456+02' + n * interval '1 h'", MOMENT, "{} AT TIME ZONE 'UTC'"),
     ("interval", "n * interval '1.000007 s'", int, "(extract(epoch FROM {}) * 1e6)::bigint"),
-    ("point", "point(n, 2)", lambda text: [json.loads(text)[axis] for axis in "xy"], "json_build_object('x', {0}[0], 'y', {0}[1])"),
+    ("point", "point(n, 2)", lambda text: [json.loads(text)[axis] for axis in "xy"],
+     "CASE WHEN {0} IS NOT NULL THEN json_build_object('x', {0}[0], 'y', {0}[1]) END"),
     ("integer[]", "ARRAY[n, NULL]", json.loads, "to_json({})"), ("text[]", "ARRAY['a,b', 'q\"', NULL]", json.loads, "to_json({})"),
+    ("date[]", "ARRAY[date '1970-01-01' + n]", json.loads, "to_json({})"), ("numeric[]", "ARRAY[n / 7.0]", json.loads, "to_json({}::text[])"),
     # Stored out of line, so that updates of other columns do not repeat it.
     ("text", "CASE WHEN n % 50 = 0 THEN (SELECT string_agg(md5(i::text), '') FROM generate_series(n, n + 300) i) END", str),
 ]

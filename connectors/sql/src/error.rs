@@ -117,6 +117,8 @@ fn mysql_class(number: u16, state: &str) -> Class {
     match number {
         // Truncation, no default, a bad string or geometry, no partition, a failed check, a row that is too large.
         1265 | 1364 | 1366 | 1369 | 1411 | 1416 | 1526 | 1644 | 3643 | 3819 | 1118 => Class::Row,
+        // A key that the column's character set cannot represent.
+        1267 | 3854 | 3988 => Class::Row,
         // A name that the database does not accept for a table or column.
         1059 | 1060 | 1103 | 1166 | 1300 => Class::Row,
         // Locks, limits, a full disk, a killed statement or connection, a server that is read-only during a failover.

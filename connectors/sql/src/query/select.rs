@@ -102,11 +102,11 @@ impl<'a> Select<'a> {
         ))
     }
 
-    /// A query for a row whose time SQLite cannot parse, and which would so never be read.
+    /// A query for one of the first rows whose time SQLite cannot parse, and which would so never be read.
     pub(super) fn unreadable_time(&self) -> Option<String> {
         let (compared, (time, _)) = self.compared_time().zip(self.time.as_ref()).filter(|_| self.is_sqlite())?;
         Some(format!(
-            "SELECT 1 FROM {} AS _q WHERE {time} IS NOT NULL AND {compared} IS NULL LIMIT 1",
+            "SELECT 1 FROM (SELECT * FROM {} LIMIT 1000) AS _q WHERE {time} IS NOT NULL AND {compared} IS NULL LIMIT 1",
             self.target.from
         ))
     }

@@ -18,12 +18,11 @@ use levada_connector_kit::{
         },
     },
 };
-use levada_formats::json_value::{Decimals, JsonError, JsonStyle, Maps, Notation};
+use levada_formats::json_value::{Decimals, JsonError, JsonStyle, Maps};
 use std::sync::Arc;
 
 /// Decimals are strings, because MySQL and most readers of JSON would round a long number.
 const JSON: JsonStyle = JsonStyle {
-    notation: Notation::Widened,
     decimals: Decimals::String(|unscaled, scale, out| {
         number::decimal(unscaled, scale, out).map_err(|error| JsonError::new(error.0))
     }),
@@ -52,6 +51,8 @@ enum Form {
     Bits,
     Geometry,
     Json(Arc<Schema>),
+    /// An array of dates, times or decimals, which JSON shows as strings instead of their raw numbers.
+    List(Box<Encoder>),
 }
 
 #[derive(Clone, Debug)]
@@ -75,7 +76,13 @@ impl Encoder {
         column: &ColumnType,
     ) -> Result<Self, EncodeError> {
         let settings = &target.settings;
-        let (form, is_instant) = form(schema, column, settings.dialect);
+        let (mut form, is_instant) = form(schema, column, settings.dialect);
+        if let (SchemaType::Array, Some(items)) = (schema.kind, &schema.value_schema) {
+            let element = Self::new(backend, target, items, &ColumnType::parse(backend, "text"))?;
+            if matches!(element.form, Form::VariableDecimal | Form::Days | Form::Clock(_) | Form::Moment(_)) {
+                form = Form::List(Box::new(element));
+            }
+        }
         let is_bytes = matches!(form, Form::Plain) && schema.kind == SchemaType::Bytes;
         let is_number =
             matches!(form, Form::Plain | Form::Decimal(_) | Form::VariableDecimal) && schema.kind != SchemaType::String;
@@ -170,6 +177,24 @@ impl Encoder {
                 text.extend_from_slice(wkb);
                 literal::write_bytes(text, out);
                 Ok(())
+            }
+            (Form::List(element), Value::Array(items)) => {
+                let (start, mut json) = (out.len(), vec![b'[']);
+                for (index, item) in items.iter().enumerate() {
+                    json.extend_from_slice(if index == 0 { b"" } else { b"," });
+                    if item.is_null() {
+                        json.extend_from_slice(b"null");
+                        continue;
+                    }
+                    // These forms leave their text in the scratch space, and it needs no escapes.
+                    element.write(item, text, out)?;
+                    out.truncate(start);
+                    json.push(b'"');
+                    json.extend_from_slice(text);
+                    json.push(b'"');
+                }
+                json.push(b']');
+                self.string(&json, out)
             }
             (Form::Json(schema), value) => {
                 JSON.write(value, Some(schema), text).map_err(|error| EncodeError::new(error.message))?;

@@ -25,6 +25,8 @@ fn a_case_insensitive_key_overwrites_nothing(database: &Database) {
     sink.put(&[row(0, "ä"), row(1, "ä"), row(2, "Ä"), row(3, "ä "), delete(4, "Ä"), row(5, "ö"), delete(6, "ö")])
         .unwrap();
     assert_rejected(&sink, &[(2, "Duplicate entry"), (3, "Duplicate entry")]);
+    // No row can have a key outside the column's character set. Whether that is an error depends on the server.
+    sink.put(&[delete(7, "😀")]).unwrap();
     assert_eq!(database.sql("SELECT * FROM t"), ["ä|1"]);
 }
 

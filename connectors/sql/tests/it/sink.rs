@@ -122,6 +122,14 @@ fn keeps_every_type(database: &Database) {
         ),
         (("n", Schema::array(Arc::new(Schema::new(String).optional())), list), r#"["a\"",null]"#),
         (field("o", String, Value::Null), "NULL"),
+        (
+            (
+                "p",
+                Schema::array(Arc::new(Schema::new(Int32).optional().named(logical::DATE))),
+                Value::Array(vec![Value::Int32(1), Value::Null]),
+            ),
+            r#"["1970-01-02",null]"#,
+        ),
     ];
     let mut sink = database.sink(&CREATE);
     sink.put(&[record(0, &[], &cases.clone().map(|(field, _)| field))]).unwrap();
