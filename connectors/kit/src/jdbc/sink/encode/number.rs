@@ -1,6 +1,6 @@
 //! Numbers and bits.
 
-use super::EncodeError;
+use super::{EncodeError, time::padded};
 use std::io::Write as _;
 
 /// Longest bytes of a decimal: beyond what PostgreSQL's `numeric` has digits for.
@@ -37,7 +37,20 @@ pub fn decimal(bytes: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), Encode
     if !(-MAX_SCALE..=MAX_SCALE).contains(&scale) || bytes.len() > MAX_DECIMAL_BYTES {
         return Err(EncodeError::new("the decimal has more digits than the database keeps"));
     }
-    levada_java::decimal::write_plain(bytes, scale, out);
+    match bytes {
+        // Most decimals fit 64 bits, and then need no temporary string.
+        [first, rest @ ..] if rest.len() < 8 && (0..=18).contains(&scale) => {
+            let unscaled = rest.iter().fold(i64::from(first.cast_signed()), |high, byte| high << 8 | i64::from(*byte));
+            let (digits, unit) = (unscaled.unsigned_abs(), 10u64.pow(scale.unsigned_abs()));
+            out.extend((unscaled < 0).then_some(b'-'));
+            padded(digits / unit, 1, out);
+            if scale > 0 {
+                out.push(b'.');
+                padded(digits % unit, scale.unsigned_abs() as usize, out);
+            }
+        }
+        _ => levada_java::decimal::write_plain(bytes, scale, out),
+    }
     Ok(())
 }
 
@@ -113,6 +126,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn short_decimals_are_written_like_long_ones(bytes in prop::collection::vec(any::<u8>(), 1..10), scale in -1..20) {
+            let mut expected = Vec::new();
+            levada_java::decimal::write_plain(&bytes, scale, &mut expected);
+            prop_assert_eq!(text(|out| decimal(&bytes, scale, out)).into_bytes(), expected);
+        }
+
         #[test]
         fn integers_keep_their_digits(number in any::<i128>()) {
             let bytes = number.to_be_bytes();
