@@ -37,13 +37,16 @@ class Node(connect.Connect):
         groups = {group.group_id for group in client.list_consumer_groups().result(30).valid}
         subjects = self.get("/registry/subjects")
         assert subjects.status == 200, subjects
-        return set(client.list_topics(timeout=30).topics), groups, subjects.body, self.get("/connectors").body
+        return groups, (set(client.list_topics(timeout=30).topics), subjects.body, self.get("/connectors").body)
 
     def preview(self, config, status=200, **more):
-        before = self.state()
+        groups, rest = self.state()
         response = self.call("POST", "/v1/preview", {"config": config, **more})
         assert response.status == status, response
-        assert self.state() == before
+        groups_after, rest_after = self.state()
+        # The empty group of an earlier test's sink may expire at any time.
+        assert groups_after <= groups
+        assert rest_after == rest
         return response.body
 
     def deploy(self, config):
