@@ -37,7 +37,8 @@ COLUMNS = [
     ("point", "point(n, 2)", lambda text: [json.loads(text)[axis] for axis in "xy"],
      "CASE WHEN {0} IS NOT NULL THEN json_build_object('x', {0}[0], 'y', {0}[1]) END"),
     ("integer[]", "ARRAY[n, NULL]", json.loads, "to_json({})"), ("text[]", "ARRAY['a,b', 'q\"', NULL]", json.loads, "to_json({})"),
-    ("date[]", "ARRAY[date '1970-01-01' + n]", json.loads, "to_json({})"), ("numeric[]", "ARRAY[n / 7.0]", json.loads, "to_json({}::text[])"),
+    ("date[]", "ARRAY[date '1970-01-01' + n]", json.loads, "to_json({})"),
+    ("numeric[]", "ARRAY[n / 7.0]", lambda text: [NUMBER(item) for item in json.loads(text)], "to_json({}::text[])"),
     # Stored out of line, so that updates of other columns do not repeat it.
     ("text", "CASE WHEN n % 50 = 0 THEN (SELECT string_agg(md5(i::text), '') FROM generate_series(n, n + 300) i) END", str),
 ]
