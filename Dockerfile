@@ -3,14 +3,14 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package levada --features vendored-openssl && strip target/release/levada
+RUN cargo build --profile dist --locked --package levada --features vendored-openssl
 
 FROM debian:bookworm-slim
 # A worker without a trust store trusts the system's authorities, for hosted clusters and token endpoints.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada \
     && install -d -o levada -g levada -m 700 /var/lib/levada/data
-COPY --from=build /src/target/release/levada /usr/local/bin/levada
+COPY --from=build /src/target/dist/levada /usr/local/bin/levada
 COPY LICENSE /usr/share/doc/levada/LICENSE
 USER levada
 WORKDIR /var/lib/levada

@@ -73,15 +73,16 @@ fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [AR
 	@scripts/setup-test-tools.sh build
 	scripts/fuzz.sh $(ARGS)
 
-bench: ## speed and memory, side by side with Apache Kafka and Connect
+bench: PROFILE ?= release
+bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, or profiling
 	@scripts/setup-test-tools.sh bench
-	$(RELEASE) -p levada-streams-bench
-	@target/test-venv/bin/python bench/run.py $(ARGS)
+	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench
+	@LEVADA_BIN=$${LEVADA_BIN:-$(CURDIR)/target/$(PROFILE)/levada} target/test-venv/bin/python bench/run.py $(ARGS)
 
-package: ## a Debian package, a tar archive and their checksums in target/package, with OpenSSL compiled in
+package: ## a Debian package, a tar archive and their checksums in target/package, with LTO and OpenSSL compiled in
 	@scripts/setup-test-tools.sh package
-	$(RELEASE) --features vendored-openssl
-	@scripts/package.sh
+	cargo build --profile dist --locked -p levada --features vendored-openssl
+	@LEVADA_BIN=target/dist/levada scripts/package.sh
 
 lint: ## all linters: rustfmt, clippy, tidy, cargo-deny, ruff, mypy, ESLint
 	@scripts/setup-test-tools.sh lint

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make package: a Debian package and a tar archive of target/release/levada, in target/package.
+# make package: a Debian package and a tar archive of $LEVADA_BIN (target/release/levada), in target/package.
 # Both hold the same tree: /usr/bin/levada, /etc/levada/levada.toml, /var/lib/levada, the service, the completions and connector.h.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

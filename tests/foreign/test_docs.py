@@ -76,6 +76,7 @@ def test_readme_quick_start_prints_three_records(checkout):
     script = "".join(block for block in blocks("README.md", "sh") if not block.startswith("make "))
     output = run_in_one_shell(script, checkout)
     assert re.search(r"^1\n2\n3\n", output, re.MULTILINE), output
+    assert "2|cake|4.25" in output, output
     assert re.search(r"^numbers\s.*HEALTHY", output, re.MULTILINE), output
 
 

@@ -21,7 +21,7 @@ mod plugin_scan;
 mod plugins;
 mod records;
 #[cfg(test)]
-mod reference;
+mod reference_tests;
 mod reload;
 mod remote;
 mod renamed_loggers;

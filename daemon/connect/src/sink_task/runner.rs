@@ -414,6 +414,9 @@ impl Runner {
                 for (partition, next) in &batch.ends {
                     self.offsets.put(partition, *next);
                 }
+                if let Some(first) = batch.records.first() {
+                    metrics.sink_batch_put(first.timestamp, self.shared.runtime.clock.wall_ms());
+                }
                 batch.records.clear();
                 (self.spare, self.last_put) = (batch.records, took);
                 Ok(())

@@ -277,6 +277,7 @@ impl Runner {
                     TaskMetrics::add(&metrics.source_poll_time_micros, took.as_micros() as u64);
                     TaskMetrics::add(&metrics.source_record_poll, batch.records.len() as u64);
                     TaskMetrics::add(&metrics.batch_count, 1);
+                    metrics.source_batch_polled(self.appended, Instant::now());
                     self.shared.progressed();
                 }
                 Ok(Some(batch))
@@ -370,6 +371,7 @@ impl Runner {
             // What is accepted as lost here is told as done by the next report.
             failures.into_iter().map(|failure| self.refused(failure)).fold(Ok(()), Result::and)?;
         }
+        self.shared.metrics.source_records_settled(self.settled, Instant::now());
         let active = self.appended.saturating_sub(self.settled);
         TaskMetrics::set(&self.shared.metrics.source_record_active_count, active);
         self.shared.set_in_flight_bytes(self.producer.bytes_in_flight());
