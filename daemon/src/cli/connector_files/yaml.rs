@@ -5,6 +5,7 @@
 use super::parse::Entry;
 use levada_connect::validate::RawConfig;
 use serde::de::{Deserialize, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::granit_parser::Parser;
 use std::fmt;
 
 /// The connectors of all documents in `text`.
@@ -12,7 +13,20 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, serde_saphyr::Error> {
     // A snippet would repeat neighbouring lines, which may hold a password (invariant 12).
     let options = serde_saphyr::options! { null_as_string: true, with_snippet: false, };
     let documents: Vec<Document> = serde_saphyr::from_multiple_with_options(text, options)?;
+    if let Some(line) = line_of_custom_tag(text) {
+        return Err(serde_saphyr::Error::custom(format!(
+            "the value at line {line} starts with !, which YAML reads as a tag; put the value in quotes"
+        )));
+    }
     Ok(documents.into_iter().flat_map(|document| document.0).collect())
+}
+
+/// The deserializer drops tags, so `!has(value.a) && value.b` would become `value.b`. Its own option to reject them repeats the tag,
+/// which may be a password.
+fn line_of_custom_tag(text: &str) -> Option<usize> {
+    let mut events = Parser::new_from_str(text).map_while(Result::ok);
+    let (_, span) = events.find(|(event, _)| event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()))?;
+    Some(span.tag_start.unwrap_or(span.start).line())
 }
 
 /// One connector or a list of connectors.
