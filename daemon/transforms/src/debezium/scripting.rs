@@ -130,6 +130,7 @@ mod tests {
             ("jsr223.groovy", "valueSchema.name == 'a'"),
             ("jsr223.groovy", "def x = 1; x == 1"),
             ("jsr223.graal.js", "value.op in ['c']"),
+            ("jsr223.graal.js", "'orders.' + (value.country || 'none') == topic"),
         ] {
             let error = transform(FILTER, &[("language", language), ("condition", condition)]).err().unwrap();
             assert!(error.message.contains("column") && error.message.contains("language=cel"), "{error}");

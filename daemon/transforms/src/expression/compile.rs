@@ -297,6 +297,9 @@ fn not_portable(op: &Op, dialect: Dialect) -> Option<String> {
         Op::Variable(Variable::Headers | Variable::Partition | Variable::Timestamp) => "this variable".to_owned(),
         Op::Binary(Binary::Divide, _) => "/".to_owned(),
         Op::Binary(Binary::In, operands) if !is_groovy || !is_list_literal(&operands[1].op) => "in".to_owned(),
+        Op::Binary(_, operands) if !is_groovy && operands.iter().any(|operand| is_logical(&operand.op)) => {
+            "the result of || or && as an operand".to_owned()
+        }
         Op::Call(function, _) => match function.name {
             "-" | "startsWith" | "endsWith" | "trim" => return None,
             "contains" | "size" if is_groovy => return None,
@@ -307,6 +310,15 @@ fn not_portable(op: &Op, dialect: Dialect) -> Option<String> {
         Op::Map(_) => "a map literal".to_owned(),
         _ => return None,
     })
+}
+
+/// Whether the result may be that of `||` or `&&`, which in JavaScript is one of their operands, as in `value.country || 'none'`.
+fn is_logical(op: &Op) -> bool {
+    match op {
+        Op::Logical(..) => true,
+        Op::Conditional(operands) => is_logical(&operands[1].op) || is_logical(&operands[2].op),
+        _ => false,
+    }
 }
 
 fn is_list_literal(op: &Op) -> bool {
