@@ -149,7 +149,7 @@ def test_dead_letters_by_error_and_back_again(cli, scratch, unique):
     levada.wait_for(lambda: sum(error["records"] for error in cli.json("dlq", "list", name)) == 2, 60, "two letters are there")
     letters = cli.text("dlq", "show", name, "-o", "name").splitlines()
     assert sorted(letters) == ["0@0", "0@1"]
-    assert "no JSON" in cli.text("dlq", "show", name)
+    assert "not valid JSON" in cli.text("dlq", "show", name)
     error = cli.text("dlq", "list", name, "-o", "name").splitlines()[0]
     assert cli.json("dlq", "resend", name, "--error", error, "--dry-run")["sent"] >= 1
     assert cli.json("dlq", "resend", name, "--error", error[:12], "--dry-run")["sent"] >= 1

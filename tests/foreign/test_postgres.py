@@ -299,7 +299,7 @@ def test_offsets_in_the_database_lead_whatever_the_group_has(daemons, server, un
     rows(daemon, topic, range(20, 22))
     assert worker.put("/connectors/once/resume").status == 202
     trace = worker.wait_for_failure("once")
-    assert "made again" in trace and "/connectors/once/offsets" in trace and "offset 8" in trace, trace
+    assert "recreated" in trace and "/connectors/once/offsets" in trace and "offset 8" in trace, trace
     assert worker.put("/connectors/once/stop").status == 204
     levada.wait_for(lambda: worker.call("DELETE", "/connectors/once/offsets").status == 200, 30, "the offsets are deleted")
     assert worker.put("/connectors/once/config", once).status == 200

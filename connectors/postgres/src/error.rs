@@ -7,7 +7,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No connection.
-    #[error("{address} does not answer: {cause}")]
+    #[error("{address} does not respond: {cause}")]
     Connect {
         /// Host and port.
         address: String,

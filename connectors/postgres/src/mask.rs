@@ -111,7 +111,7 @@ pub(crate) fn check(config: &Config) -> Vec<KeyError> {
 
 /// The mask that a key stands for; `None` for other keys.
 fn mask(key: &str) -> Option<Result<Mask, String>> {
-    let number = |text: &str| text.parse::<usize>().map_err(|_| format!("\"{text}\" is no number of characters"));
+    let number = |text: &str| text.parse::<usize>().map_err(|_| format!("\"{text}\" is not a number of characters"));
     if let Some(count) = key.strip_prefix("column.mask.with.").and_then(|key| key.strip_suffix(".chars")) {
         return Some(number(count).map(|count| Mask::Fixed("*".repeat(count.min(65_535)))));
     }
@@ -125,7 +125,7 @@ fn mask(key: &str) -> Option<Result<Mask, String>> {
     };
     let (name, salt) = rest.split_once(".with.salt.")?;
     let known = Algorithm::named(name)
-        .ok_or_else(|| format!("\"{name}\" is no digest known here; use SHA-1, SHA-256, SHA-384 or SHA-512"));
+        .ok_or_else(|| format!("\"{name}\" is not a supported digest; use SHA-1, SHA-256, SHA-384 or SHA-512"));
     Some(known.map(|algorithm| Mask::Hash { algorithm, salt: salt.to_owned(), serialized, length: None }))
 }
 

@@ -70,7 +70,7 @@ impl Request {
         }
         // The older form is for all tables.
         if let Some(filter) = data.get("additional-condition").filter(|filter| !filter.is_null()) {
-            let filter = filter.as_str().ok_or("its additional-condition is no text")?.trim();
+            let filter = filter.as_str().ok_or("its additional-condition is not a string")?.trim();
             let of = |table: &String| Condition { table: table.clone(), filter: filter.to_owned() };
             conditions.extend(tables.iter().filter(|_| !filter.is_empty()).map(of));
         }
@@ -82,7 +82,7 @@ impl Request {
 }
 
 /// What conditions look like.
-const CONDITIONS: &str = "its additional-conditions are no list of {\"data-collection\": ..., \"filter\": ...}";
+const CONDITIONS: &str = "its additional-conditions are not a list of {\"data-collection\": ..., \"filter\": ...}";
 
 /// `data-collections` of a signal.
 fn names(data: &Value) -> Vec<String> {
@@ -149,7 +149,7 @@ impl Signal {
     pub(crate) fn parse(kind: &str, data: Option<&str>) -> Result<Option<Self>, String> {
         let data: Value = match data.map(str::trim).filter(|data| !data.is_empty()) {
             None => Value::Null,
-            Some(data) => serde_json::from_str(data).map_err(|_| "its data is no JSON".to_owned())?,
+            Some(data) => serde_json::from_str(data).map_err(|_| "its data is not valid JSON".to_owned())?,
         };
         let way = data.get("type").and_then(Value::as_str).unwrap_or("incremental");
         let blocks = way.eq_ignore_ascii_case("blocking");

@@ -82,24 +82,24 @@ async fn look(asked: &Asked) -> Option<String> {
             "SELECT array_to_string(pg_blocking_pids({pid}), ', '), \
              (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted)"
         );
-        sql.row("the session's waits can't be looked at", &query).await
+        sql.row("the session's waits can't be inspected", &query).await
     };
     match timeout(PATIENCE, question).await {
         Err(_) => Some(format!(
-            "the server {server} takes no new session within {} seconds: it is frozen or overloaded, or the way to it is cut. \
-             The task goes on once the server answers",
+            "the server {server} accepts no new session within {} seconds: it is frozen or overloaded, or unreachable. \
+             The task resumes once the server responds",
             PATIENCE.as_secs()
         )),
         Ok(Ok(Some(row))) => {
             let holders = row.get(0).filter(|holders| !holders.is_empty())?;
             let what = row.get(1).map_or_else(|| "a row".to_owned(), |table| format!("table {table}"));
             Some(format!(
-                "{what} is locked by another session (process {holders}) of the server {server}. The task goes on once that \
-                 transaction ends; pg_stat_activity shows it, and pg_terminate_backend ends it"
+                "{what} is locked by another session (process {holders}) of the server {server}. The task resumes \
+                 once that transaction ends; pg_stat_activity shows it, and pg_terminate_backend ends it"
             ))
         }
         // What is refused for want of connections says nothing of the session that waits.
-        Ok(Err(error @ (Error::Connect { .. } | Error::Broken(_)))) => Some(format!("{error}. The task tries again")),
+        Ok(Err(error @ (Error::Connect { .. } | Error::Broken(_)))) => Some(format!("{error}. The task retries")),
         Ok(_) => None,
     }
 }

@@ -33,7 +33,7 @@ pub enum BusError {
         limit: usize,
     },
     /// The log refused the request for good.
-    #[error("{action} was refused: {code}{detail}")]
+    #[error("{action} was rejected: {code}{detail}")]
     Refused {
         /// What was asked, for example `produce to t-0`.
         action: String,
@@ -51,7 +51,7 @@ pub enum BusError {
         cause: String,
     },
     /// No answer within the call's deadline.
-    #[error("{action} got no answer within {} ms", after.as_millis())]
+    #[error("{action} got no response within {} ms", after.as_millis())]
     Timeout {
         /// What was asked.
         action: String,

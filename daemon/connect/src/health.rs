@@ -149,7 +149,7 @@ fn stall(number: usize, health: &TaskHealth) -> Option<String> {
     }
     if let Some(failing) = health.failing.iter().find(|failing| failing.since > RETRIED) {
         let FailingCall { call, since, error, .. } = failing;
-        return Some(format!("task {number}: {call} has failed for {} s and is tried again: {error}", since.as_secs()));
+        return Some(format!("task {number}: {call} has failed for {} s and is retried: {error}", since.as_secs()));
     }
     let since = health.since_progress;
     if since <= NO_PROGRESS {

@@ -110,7 +110,8 @@ pub(super) fn builtin(registry: &mut Registry) {
     let (sources, sinks) =
         (sources.chain(levada_connector_http::sources()), sinks.chain(levada_connector_http::sinks()));
     #[cfg(feature = "postgres")]
-    let sources = sources.chain([(|| Box::new(levada_connector_postgres::PostgresSource::default())) as jdbc::NewSource]);
+    let sources =
+        sources.chain([(|| Box::new(levada_connector_postgres::PostgresSource::default())) as jdbc::NewSource]);
     #[cfg(any(feature = "postgres", feature = "sql"))]
     let (sources, sinks) = (sources.chain(jdbc::sources::<Databases>()), sinks.chain(jdbc::sinks::<Databases>()));
     #[cfg(feature = "s3")]

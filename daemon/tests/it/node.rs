@@ -134,7 +134,7 @@ async fn a_source_whose_records_the_log_refuses_fails_with_the_cause() {
     let failed = || async { states(&rest, "keyless").await == ["RUNNING", "FAILED"] };
     eventually("the task fails", failed).await;
     let (_, status) = request(&rest, "GET", "/connectors/keyless/status", None).await;
-    assert!(status.contains("refused by the log") && status.contains("compacted"), "{status}");
+    assert!(status.contains("rejected by the broker") && status.contains("compacted"), "{status}");
     node.stop().await;
 }
 

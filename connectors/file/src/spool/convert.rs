@@ -52,7 +52,7 @@ impl Parsing {
             SchemaType::Float32 => self.number(trimmed)?.parse().map(Value::Float32).map_err(|_| no_number()),
             SchemaType::Float64 => self.number(trimmed)?.parse().map(Value::Float64).map_err(|_| no_number()),
             SchemaType::Bytes => {
-                let bytes = BASE64_STANDARD.decode(trimmed).map_err(|_| "it is no base64".to_owned())?;
+                let bytes = BASE64_STANDARD.decode(trimmed).map_err(|_| "it is not valid base64".to_owned())?;
                 Ok(Value::Bytes(bytes.into()))
             }
             SchemaType::String | SchemaType::Array | SchemaType::Map | SchemaType::Struct => {
@@ -101,7 +101,8 @@ impl Parsing {
         let other = if self.decimal_comma { "." } else { "," };
         if text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.,".contains(&byte)) {
             format!(
-                "it is no number with a {:?} before its fraction: set `parser.decimal.separator` to {other:?} if that is it",
+                "it is not a number with a {:?} before its fraction: set `parser.decimal.separator` to {other:?} if \
+                 that is it",
                 if self.decimal_comma { "," } else { "." }
             )
         } else {
@@ -145,7 +146,7 @@ impl Parsing {
                 let values = schema.fields.iter().map(value).collect::<Result<Vec<_>, _>>()?;
                 Ok(Value::structure(Arc::clone(schema), values))
             }
-            _ => Err(format!("it is no {:?}", schema.kind)),
+            _ => Err(format!("it is not a valid {:?}", schema.kind)),
         }
     }
 }
@@ -159,7 +160,7 @@ fn null(schema: &Schema) -> Result<Value, String> {
 }
 
 fn no_number() -> String {
-    "it is no number".to_owned()
+    "it is not a number".to_owned()
 }
 
 fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
@@ -168,7 +169,7 @@ fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
         let (unscaled, scale) = decimal::parse(text).filter(|(_, scale)| *scale >= 0 || !looks_rounded(text))?;
         levada_connector_api::java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
     });
-    parsed.ok_or_else(|| "it is no whole number of that size".to_owned())
+    parsed.ok_or_else(|| "it is not an integer of that size".to_owned())
 }
 
 /// Whether the exponent is one that spreadsheets use for numbers that are too long to show.

@@ -331,8 +331,8 @@ impl TrackedFile {
         };
         let text = match likely {
             Some(likely) => format!(
-                "{line} is no text in {}; it is likely to be in {likely}: set `encoding` to what the file is in, or what can't \
-                 be read becomes U+FFFD",
+                "{line} is not valid text in {}; it is likely to be in {likely}: set `encoding` to what the file is \
+                 in, or what can't be read becomes U+FFFD",
                 encoding.name()
             ),
             None => format!("{line} is binary, not text: leave the file out, or what can't be read becomes U+FFFD"),

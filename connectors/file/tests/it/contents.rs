@@ -75,7 +75,7 @@ fn text_in_another_encoding_is_a_finding_with_its_place() {
     world.write("in", b"good\nse\xf1or, \x80 5\nb\xe9\n");
     let mut run = world.stream("in", &[]);
     assert_eq!(run.take_texts(3), ["good", "se\u{fffd}or, \u{fffd} 5", "b\u{fffd}"]);
-    let told = "line 2 (byte 7) is no text in utf-8; it is likely to be in windows-1252";
+    let told = "line 2 (byte 7) is not valid text in utf-8; it is likely to be in windows-1252";
     assert_eq!(run.context.warnings().len(), 1, "once for a file");
     assert!(run.context.warnings()[0].contains(told), "{:?}", run.context.warnings());
     run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains(told)));

@@ -27,7 +27,7 @@ fn what_is_not_there_stands_in_the_health() {
     for (run, severity, text) in [
         (world.stream("typo.log", &[]), Severity::Stalled, "does not exist"),
         (world.files("typo.log", &[]), Severity::Stalled, "does not exist"),
-        (world.files("none/*.log", &[]), Severity::Stalled, "is no directory"),
+        (world.files("none/*.log", &[]), Severity::Stalled, "is not a directory"),
         (world.files("*.log", &[]), Severity::Note, "no file in"),
     ] {
         let mut run = run;

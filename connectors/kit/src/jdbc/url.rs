@@ -157,7 +157,7 @@ impl JdbcUrl {
         }
         let ports = hosts.split(',').filter_map(|host| split_port(host.trim()));
         if ports.map(|(_, port)| port.parse::<u16>()).any(|port| port.is_err()) {
-            return Err(format!("a port in it is no number up to 65535; {form}"));
+            return Err(format!("a port in it is not a number up to 65535; {form}"));
         }
         let mut parameters = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {

@@ -23,6 +23,6 @@ pub(super) fn ask<T>(question: impl Future<Output = PgResult<T>>) -> PgResult<T>
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, question).await });
     runtime.shutdown_timeout(Duration::from_millis(100));
-    let late = || format!("the server did not answer within {} seconds", PATIENCE.as_secs());
+    let late = || format!("the server did not respond within {} seconds", PATIENCE.as_secs());
     answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, late()).into()))
 }

@@ -82,7 +82,7 @@ async fn has_rows(sql: &Sql, settings: &Settings, (job, keys): (&Job, &Keys), up
 async fn holder(sql: &Sql, job: &Job, since: Duration) -> Result<String> {
     let query = "SELECT pid, coalesce(usename, ''), coalesce(state, 'another role''s') FROM pg_stat_activity \
                  WHERE backend_xid IS NOT NULL ORDER BY age(backend_xid) DESC LIMIT 1";
-    let row = sql.row("the transactions in progress can't be looked at", query).await?;
+    let row = sql.row("the transactions in progress can't be inspected", query).await?;
     let who = row.as_ref().map_or_else(
         || "a prepared transaction, see pg_prepared_xacts".to_owned(),
         |row| {
@@ -116,8 +116,9 @@ async fn passed(sql: &Sql, job: &Job, column: &str, last: i64) -> Result<Option<
         return Ok(None);
     }
     Ok(Some(format!(
-        "{} numbers its rows from {next} on in column {column}, and those up to {last} count as read: it was made again or its \
-         sequence was reset, and its new rows are not read. Delete the connector's offsets to read the table from its start",
+        "{} numbers its rows from {next} on in column {column}, and those up to {last} count as read: it was \
+         recreated or its sequence was reset, and its new rows are not read. Delete the connector's offsets \
+         to read the table from its start",
         job.target
     )))
 }

@@ -88,7 +88,7 @@ impl Reader {
                         return Err(error);
                     }
                     // A dropped table ends with the next division of the work; the others go on.
-                    let text = format!("{} is passed over: {error}", job.job.target);
+                    let text = format!("{} is skipped: {error}", job.job.target);
                     if job.trouble.set_gone(Some(text.clone())) {
                         self.context.warn(&text);
                     }
@@ -103,7 +103,7 @@ impl Reader {
     /// Reports a failure that the next try may mend.
     fn fails(&self, error: &Error) {
         if error.kind() == ErrorKind::Retriable {
-            let text = format!("{}. The task tries again", messages::text(error, USER_KEY));
+            let text = format!("{}. The task retries", messages::text(error, USER_KEY));
             self.problems.set("connection", vec![Problem::stalled(text)]);
         }
     }
@@ -127,7 +127,7 @@ impl Reader {
         for _ in 1..attempts {
             match tables::connect(&self.settings).await {
                 Err(error) if error.kind() == ErrorKind::Retriable => {
-                    tracing::warn!(connector = self.context.connector(), %error, "will be tried again");
+                    tracing::warn!(connector = self.context.connector(), %error, "will be retried");
                     self.fails(&error);
                     tokio::time::sleep(backoff).await;
                 }
@@ -160,7 +160,7 @@ impl Reader {
         let held = running.fence.pending();
         if let Err(error) = running.trouble.look(&sql, &self.settings, (&running.job, &keys), held).await {
             // Rows were read all the same: a server that is only like PostgreSQL may not know these questions.
-            tracing::debug!(%error, "what holds rows up can't be looked at");
+            tracing::debug!(%error, "the transactions that delay rows can't be inspected");
         }
         self.sql = Some(sql);
         Ok(())

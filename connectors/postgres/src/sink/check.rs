@@ -36,7 +36,7 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
         Ok(Ok(findings)) => findings,
         Ok(Err(error)) if (error.kind() == ErrorKind::Retriable) == passing => vec![refused(dialect, &error)],
         Err(_) if passing => {
-            vec![finding("connection.url", format!("the server did not answer within {} seconds", PATIENCE.as_secs()))]
+            vec![finding("connection.url", format!("the server did not respond within {} seconds", PATIENCE.as_secs()))]
         }
         Ok(Err(_)) | Err(_) => Vec::new(),
     }
@@ -83,7 +83,8 @@ async fn table(session: &Session, settings: &Settings, name: &naming::TableName)
         return Ok(if settings.create {
             Vec::from_iter(schema_finding(session, settings, name.schema.as_deref()).await?)
         } else {
-            let text = format!("there is no table {name}; make it, or set {} to have it made", settings.keys.create);
+            let text =
+                format!("there is no table {name}; create it, or set {} to have it created", settings.keys.create);
             vec![finding(key, text)]
         });
     };
@@ -114,8 +115,8 @@ async fn schema_finding(session: &Session, settings: &Settings, schema: Option<&
     let Some(row) = rows.first().filter(|row| row.get(1) == Some("f")) else { return Ok(None) };
     let (schema, user) = (row.get(0).unwrap_or("of the search path"), crate::net::identifier(&settings.login.user));
     let text = format!(
-        "user {user} can't make tables in schema {schema}, or there is none; CREATE SCHEMA it, and GRANT CREATE, USAGE ON \
-         SCHEMA {schema} TO {user}"
+        "user {user} can't create tables in schema {schema}, or there is none; CREATE SCHEMA it, and GRANT CREATE, \
+         USAGE ON SCHEMA {schema} TO {user}"
     );
     Ok(Some(finding(settings.keys.create, text)))
 }

@@ -75,9 +75,10 @@ pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
         _ => Kind::Fatal,
     };
     let mend = match error.code() {
-        Some("42P10") => "; make a primary key or unique index of the key columns",
+        Some("42P10") => "; create a primary key or unique index on the key columns",
         Some("42501") => {
-            "; grant the connection's user INSERT, UPDATE, DELETE and SELECT on the table, and CREATE on its schema to have tables made"
+            "; grant the connection's user INSERT, UPDATE, DELETE and SELECT on the table, and CREATE on its schema \
+             to have tables created"
         }
         Some("428C9") => "; leave the field out, the server computes its column",
         _ => "",

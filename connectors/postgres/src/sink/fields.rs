@@ -108,7 +108,7 @@ fn type_of(schema: &Schema, settings: &Settings, extensions: &Extensions) -> Res
         SchemaType::Array => return array(schema, settings, extensions),
         SchemaType::Map | SchemaType::Struct if settings.nested => "jsonb",
         SchemaType::Map | SchemaType::Struct => {
-            return Err("a map or struct has no column type of its own; set nested.values=jsonb, make the column \
+            return Err("a map or struct has no column type of its own; set nested.values=jsonb, create the column \
                         yourself as jsonb, or flatten the record by the Flatten transform"
                 .to_owned());
         }
@@ -122,7 +122,7 @@ fn array(schema: &Schema, settings: &Settings, extensions: &Extensions) -> Resul
         return if settings.nested {
             Ok("jsonb".to_owned())
         } else {
-            Err("an array of arrays, maps or structs has no column type; set nested.values=jsonb, or make the column \
+            Err("an array of arrays, maps or structs has no column type; set nested.values=jsonb, or create the column \
                  yourself as jsonb"
                 .to_owned())
         };

@@ -58,7 +58,7 @@ impl Ledger {
         );
         let there = format!("SELECT 1 FROM {} LIMIT 0", quoted(&self.table));
         if session.run("", &there).await.is_err() {
-            match session.run(&format!("the table of offsets {} can't be made", self.table), &sql).await {
+            match session.run(&format!("the table of offsets {} can't be created", self.table), &sql).await {
                 // Another task was faster.
                 Err(error) if matches!(error.code(), Some("42P07" | "42710" | "23505")) => {}
                 other => other?,
@@ -82,7 +82,7 @@ impl Ledger {
             Err(error) => {
                 tracing::warn!(
                     connector = self.connector, %error,
-                    "a topic that is deleted and made again will not be noticed; add the column topic_id text yourself"
+                    "a topic that is deleted and recreated will not be noticed; add the column topic_id text yourself"
                 );
                 false
             }

@@ -204,7 +204,7 @@ pub(super) fn create_sql(name: &TableName, columns: &[NewColumn], keys: &[String
 /// Makes a table. Another task may have been faster: then it is as the other made it.
 pub(super) async fn create(session: &Session, name: &TableName, columns: &[NewColumn], keys: &[String]) -> Result<()> {
     let sql = create_sql(name, columns, keys);
-    match session.run(&format!("table {name} can't be made"), &sql).await {
+    match session.run(&format!("table {name} can't be created"), &sql).await {
         // The table, its row type or its index, each by the other's hand.
         Err(error) if matches!(error.code(), Some("42P07" | "42710" | "23505")) => Ok(()),
         other => other,

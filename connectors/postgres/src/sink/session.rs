@@ -97,7 +97,7 @@ impl Session {
         // Servers before 14 don't know it, and some systems can't do it.
         let sql = format!("SELECT set_config(name, '10s', false) FROM pg_settings WHERE name = '{name}'");
         if let Err(error) = self.client.simple_query(&sql).await {
-            tracing::debug!(%error, "the server does not look whether its clients are there");
+            tracing::debug!(%error, "the server does not check whether its clients are still connected");
         }
     }
 

@@ -187,12 +187,12 @@ impl Running {
                         return Err(ConnectorError::retries_used_up(text, last));
                     }
                     if at_once(&error) && self.failures <= 2 {
-                        tracing::debug!(%error, "a batch is tried again at once");
+                        tracing::debug!(%error, "a batch is retried at once");
                         continue;
                     }
                     let text = messages::text(&error, self.engine.settings.keys.user);
                     let problem =
-                        Problem::stalled(format!("{text}. The batch is tried again, {most} times in a row ({key})"));
+                        Problem::stalled(format!("{text}. The batch is retried, {most} times in a row ({key})"));
                     self.problems.set("batch", vec![problem]);
                     self.engine.context.set_retry_backoff(self.engine.settings.retry_backoff);
                     return Err(ConnectorError::retriable(text));

@@ -401,7 +401,7 @@ impl Engine {
         // Bad values were reported when the whole batch was gathered; they are left out again.
         let entries = part.iter().filter_map(|at| planned.get(*at));
         let (parts, _) = steps(entries, usize::MAX, &self.how(), &mut Vec::new());
-        session.run("a savepoint can't be made", "SAVEPOINT levada").await?;
+        session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
         let writer = Writer { session, stages: &mut *stages, mode: self.settings.insert_mode, copy: false };
         let attempt = match run(writer, &parts).await {
             Err(error) => Attempt::Refused(error),

@@ -297,7 +297,7 @@ impl Writer<'_> {
         let columns = shape.columns.iter().enumerate().map(|(at, column)| format!("c{at} {}", shape.kind(*column)));
         let columns = columns.collect::<Vec<_>>().join(", ");
         let sql = format!("CREATE TEMP TABLE levada_stage_{} ({columns}) ON COMMIT DELETE ROWS", self.stages.count);
-        self.session.run("a staging table can't be made", &sql).await?;
+        self.session.run("a staging table can't be created", &sql).await?;
         self.stages.fresh.insert(name.clone());
         self.stages.known.insert(key, name.clone());
         Ok(name)
@@ -318,7 +318,7 @@ impl Writer<'_> {
 }
 
 fn action(rows: &Rows) -> String {
-    format!("table {} refuses rows", rows.table.name)
+    format!("table {} rejects rows", rows.table.name)
 }
 
 /// A row as COPY's text format has it.

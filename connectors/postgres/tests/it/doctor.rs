@@ -166,7 +166,7 @@ fn settings_and_refused_connections_name_their_keys() {
         ("database.dbname", "nowhere", "nowhere"),
         ("database.user", "nobody", "nobody"),
         ("database.sslmode", "require", "ssl=on"),
-        ("database.hostname", "127.0.0.1:1", "does not answer"),
+        ("database.hostname", "127.0.0.1:1", "does not respond"),
     ] {
         let found = server.validate(&[(key, value)]);
         assert_eq!(keys(&found), [key], "{found:?}");

@@ -122,7 +122,7 @@ impl Tokens {
             Origin::File(path) => (self.read_file(path.clone()).await?, None),
         };
         if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte)) {
-            return Err(TokenError::Unavailable(format!("{ENDPOINT} gives something that is no token")));
+            return Err(TokenError::Unavailable(format!("{ENDPOINT} returned something that is not a token")));
         }
         let life = said.or_else(|| life_of(&value, self.env.clock.wall_ms())).unwrap_or(USUAL_LIFE).min(LONGEST_LIFE);
         let (now, token) = (Instant::now(), Token { value, extensions: self.extensions.clone() });

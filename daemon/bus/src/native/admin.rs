@@ -72,7 +72,7 @@ impl BusAdmin for NativeBus {
 
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>> {
         Box::pin(async move {
-            let failed = |error| bus_error(format!("look at group {}", consumer.group), error);
+            let failed = |error| bus_error(format!("describe group {}", consumer.group), error);
             let found = self.topics_of(consumer).await.map_err(failed)?;
             let is_missing = |name: &&String| !found.iter().any(|topic| *topic.name == **name);
             let missing = consumer.topics.iter().filter(is_missing).cloned().collect();

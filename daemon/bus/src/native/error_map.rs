@@ -29,8 +29,8 @@ pub(crate) fn bus_error(action: impl Into<String>, error: ClientError) -> BusErr
         }
         error @ ClientError::PastEnd { .. } => {
             let detail = format!(
-                ": {error}; the topic was made anew or has lost records. To read what it has now, stop the connector, delete \
-                 its offsets by DELETE /connectors/NAME/offsets (or set them by PATCH) and resume it"
+                ": {error}; the topic was recreated or has lost records. To read what it has now, stop the \
+                 connector, delete its offsets by DELETE /connectors/NAME/offsets (or set them by PATCH) and resume it"
             );
             BusError::Refused { action, code: "OFFSET_OUT_OF_RANGE", detail }
         }

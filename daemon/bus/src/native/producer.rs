@@ -72,7 +72,7 @@ impl BusProducer for NativeProducer {
     fn load_topic<'a>(&'a mut self, topic: &'a Arc<str>, create: bool) -> BoxFuture<'a, Result<Option<i32>>> {
         Box::pin(async move {
             let found = self.producer.load_topic(topic, create).await;
-            found.map_err(|error| bus_error(format!("look-up of topic {topic}"), error))
+            found.map_err(|error| bus_error(format!("lookup of topic {topic}"), error))
         })
     }
 

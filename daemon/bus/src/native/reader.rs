@@ -39,7 +39,7 @@ impl NativeReader {
         match self.reader.next(max_wait, each).await {
             Ok(()) => Ok(records),
             Err(error) if error.is_retriable() => {
-                tracing::debug!(topic = self.topic, %error, "read is tried again");
+                tracing::debug!(topic = self.topic, %error, "read is retried");
                 time::sleep(max_wait.min(Duration::from_millis(100))).await;
                 Ok(records)
             }

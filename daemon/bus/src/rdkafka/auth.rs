@@ -144,7 +144,8 @@ impl AuthCache {
         // librdkafka would try a refused login for ever, and the task would seem to run.
         let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
         let answer = call(&access.cluster, request, CALL_DEADLINE).await;
-        answer.map_err(|error| bus_error(format!("the login of the connector's {} client", role.name()), error))?;
+        answer
+            .map_err(|error| bus_error(format!("authentication of the connector's {} client", role.name()), error))?;
         Ok(Arc::new(access))
     }
 }

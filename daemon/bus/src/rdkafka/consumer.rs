@@ -162,7 +162,7 @@ impl RdkafkaConsumer {
                 return Ok(None);
             }
             Step::Joining | Step::Offered(_) | Step::Owning if self.subscription.has_replaced => {
-                tracing::warn!(group = self.options.group, "a topic was deleted and made again");
+                tracing::warn!(group = self.options.group, "a topic was deleted and recreated");
                 self.step = Step::Released;
                 false
             }

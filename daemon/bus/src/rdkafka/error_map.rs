@@ -86,7 +86,7 @@ impl Fault {
 pub(super) fn creation(error: KafkaError) -> BusError {
     let cause = match error {
         KafkaError::ClientConfig(_, _, property, _) => {
-            format!("librdkafka refuses the value of its property {property}")
+            format!("librdkafka rejects the value of its property {property}")
         }
         error => error.to_string(),
     };

@@ -44,7 +44,7 @@ impl Member {
                 let members = vec![MemberIdentity { member_id, group_instance_id: instance_id, reason: None }];
                 let request = LeaveGroupRequest { group_id: group.clone(), members, ..LeaveGroupRequest::default() };
                 if let Err(error) = call(&own.cluster, request, PATIENCE).await {
-                    tracing::warn!(group, %error, "could not leave the group; it goes on when the session ends");
+                    tracing::warn!(group, %error, "could not leave the group; the group rebalances when the session expires");
                 }
             }
         });

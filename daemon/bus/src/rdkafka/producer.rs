@@ -247,7 +247,7 @@ impl BusProducer for RdkafkaProducer {
             if let Some(partitions) = self.batches.partitions(topic) {
                 return Ok(Some(partitions));
             }
-            self.look_up(topic, create).await.map_err(|error| bus_error(format!("look-up of topic {topic}"), error))
+            self.look_up(topic, create).await.map_err(|error| bus_error(format!("lookup of topic {topic}"), error))
         })
     }
 

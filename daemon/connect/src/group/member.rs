@@ -131,7 +131,7 @@ impl Member {
                 Err(error) if backoff.delay(retries) == LONGEST_RETRY && error.to_string() != logged => {
                     logged = error.to_string();
                     let group = &self.coordinator.options.group_id;
-                    tracing::warn!(group, %error, "the worker can't join its group, will try again");
+                    tracing::warn!(group, %error, "the worker can't join its group, will retry");
                 }
                 Err(error) => tracing::debug!(%error, "the worker joins its group again"),
             }

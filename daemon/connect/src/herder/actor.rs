@@ -72,7 +72,7 @@ impl Actor {
     /// Reads the topics, starts what they say and serves until it is shut down.
     pub(super) async fn run(mut self) {
         while let Err(error) = self.load().await {
-            tracing::error!(%error, "the worker's topics could not be read, will try again");
+            tracing::error!(%error, "the worker's topics could not be read, will retry");
             if self.wait_while_unready().await {
                 return;
             }
@@ -115,7 +115,7 @@ impl Actor {
             Err(elapsed) => elapsed.to_string(),
         };
         if !failed_before {
-            tracing::warn!(error, "the config topic could not be read, will try again");
+            tracing::warn!(error, "the config topic could not be read, will retry");
         }
         self.follow_retry = Some(Instant::now() + LOAD_RETRY);
     }

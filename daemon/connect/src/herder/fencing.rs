@@ -87,7 +87,7 @@ impl Actor {
             Err(_) if failed_before => {}
             Err(error) => {
                 let text =
-                    format!("the former tasks could not be fenced, so no task starts; the worker tries again: {error}");
+                    format!("the former tasks could not be fenced, so no task starts; the worker retries: {error}");
                 tracing::warn!(connector = name, "{text}");
                 self.view.events.add(name, "warning", None, text.clone());
                 // Invariant 11.

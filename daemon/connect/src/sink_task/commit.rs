@@ -37,7 +37,7 @@ pub(super) fn commit(
         Err(error) if error.kind == ErrorKind::Retriable => {
             TaskMetrics::add(&metrics.offset_commit_skip, 1);
             shared.call_failed("pre_commit", &error.to_string());
-            tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "pre_commit is tried again");
+            tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "pre_commit is retried");
             return Ok(Round::Later);
         }
         Err(error) => return Err(TaskFailure::call("pre_commit", &error)),

@@ -122,7 +122,7 @@ impl DeadLetters {
                 Some(Err(error)) => error,
             };
             if !failed.is_retriable() {
-                let doing = format!("could not make the dead letter queue's topic {topic}");
+                let doing = format!("could not create the dead letter queue's topic {topic}");
                 return Err(TaskFailure::bus(&doing, &failed));
             }
             tracing::warn!(connector = %id.connector, task = id.task, error = %failed, "no dead letter queue yet");
@@ -236,14 +236,13 @@ async fn ensure(
             configs: Vec::new(),
         };
         let made = bus.create_topic(new).await?;
-        tracing::info!(connector = %shared.id.connector, %topic, made, "topic for dead letters");
+        tracing::info!(connector = %shared.id.connector, %topic, made, "dead letter queue topic");
     }
     match producer.load_topic(topic, false).await? {
         Some(_) => Ok(()),
-        None => Err(BusError::Retriable {
-            action: format!("look-up of topic {topic}"),
-            cause: "it is not there yet".into(),
-        }),
+        None => {
+            Err(BusError::Retriable { action: format!("lookup of topic {topic}"), cause: "it is not there yet".into() })
+        }
     }
 }
 

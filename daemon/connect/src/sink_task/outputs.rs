@@ -97,7 +97,7 @@ impl OpenProducer {
         }
         let name: Arc<str> = topic.name.as_str().into();
         if self.producer.load_topic(&name, false).await?.is_none() {
-            let action = format!("look-up of topic {name}");
+            let action = format!("lookup of topic {name}");
             return Err(BusError::Retriable { action, cause: "it does not exist yet".into() });
         }
         self.topics.push(Arc::clone(&name));

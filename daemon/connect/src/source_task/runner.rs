@@ -306,7 +306,7 @@ impl Runner {
         self.shared.call_failed("poll", &error.to_string());
         tracing::warn!(
             connector = %self.shared.id.connector, task = self.shared.id.task, %error,
-            delay_ms = delay.as_millis() as u64, "poll failed and is tried again"
+            delay_ms = delay.as_millis() as u64, "poll failed and is retried"
         );
         self.shared.wait_stop(delay);
     }
@@ -380,7 +380,7 @@ impl Runner {
     fn refused(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
         self.settled += failure.records as u64;
         let place = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
-        let error = ConnectorError::data(format!("{} records were refused by the log", failure.records));
+        let error = ConnectorError::data(format!("{} records were rejected by the broker", failure.records));
         let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", place };
         let (shared, now) = (&self.shared, self.shared.runtime.clock.wall_ms());
         let error = error.caused_by(failure.error);

@@ -16,7 +16,7 @@ pub(super) async fn follow(shared: Arc<Shared>, topic: SignalTopic) {
         loop {
             if let Err(error) = read(&shared, &topic, &mut from).await {
                 tracing::warn!(
-                    connector = %shared.id.connector, topic = topic.topic, %error, "signals can't be read and are tried again"
+                    connector = %shared.id.connector, topic = topic.topic, %error, "signals can't be read and are retried"
                 );
             }
             time::sleep(BUS_RETRY).await;
@@ -84,8 +84,8 @@ async fn begin_anew(shared: &Shared, topic: &SignalTopic, from: &mut BTreeMap<i3
         }
         tracing::warn!(
             connector = %shared.id.connector, topic = topic.topic, partition, end, remembered = *next,
-            "the topic of signals ends before the offset that was read last, so it was deleted and made anew: it is read \
-             from its beginning"
+            "the topic of signals ends before the offset that was read last, so it was deleted and recreated: it is \
+             read from its beginning"
         );
         *next = 0;
         let next = Some((*partition, 0));

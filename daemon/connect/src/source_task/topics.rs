@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// What is tried again, for the task's health.
-const LOOK_UP: &str = "look-up of a topic";
+const LOOK_UP: &str = "lookup of a topic";
 
 /// Makes `topic` known to the producer, creating it by the rules of `topic.creation.*`. Waits for as
 /// long as it takes; `false` when the task was asked to stop first.
@@ -52,7 +52,7 @@ pub(super) fn ensure(
                     shared.call_failed(
                         LOOK_UP,
                         &format!(
-                            "topic {topic} does not exist and is not made by itself; make it, or set \
+                            "topic {topic} does not exist and is not created automatically; create it, or set \
                              topic.creation.default.partitions and topic.creation.default.replication.factor"
                         ),
                     );

@@ -262,7 +262,7 @@ impl StatusStore {
             match error {
                 None => failures = 0,
                 Some(error) => {
-                    tracing::warn!(topic = self.topic.name(), %error, "statuses could not be written, will try again");
+                    tracing::warn!(topic = self.topic.name(), %error, "statuses could not be written, will retry");
                     let wait = BACKOFF.get(failures).or(BACKOFF.last()).copied().unwrap_or_default();
                     failures += 1;
                     time::sleep(wait).await;

@@ -53,7 +53,7 @@ pub(crate) fn converted<T>(
         let delay = policy.endless_delay(attempt);
         tracing::warn!(
             connector = %shared.id.connector, task = shared.id.task, %error,
-            delay_ms = delay.as_millis() as u64, "a conversion failed and is tried again"
+            delay_ms = delay.as_millis() as u64, "a conversion failed and is retried"
         );
         if shared.wait_stop(delay) {
             return None;

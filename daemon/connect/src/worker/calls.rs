@@ -76,7 +76,7 @@ impl PluginCalls {
             Ok(Ok(outcome)) => {
                 outcome.map_err(|failure| Failure { trace: secrets::masked(&failure.trace).into_owned() })
             }
-            Ok(Err(_)) => Err(Failure::connect(format!("the thread of {what} ended without an answer"))),
+            Ok(Err(_)) => Err(Failure::connect(format!("the thread of {what} ended without a result"))),
             Err(_) => {
                 // Counted first: the thread may end, and take itself off the count, right after the exchange.
                 self.abandoned.add();

@@ -137,7 +137,7 @@ fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     };
     bytes.map(Value::Bytes).ok_or_else(|| {
         let found = kind_of(json);
-        ConvertError::new(format!("the payload has {found} that is no Decimal of the schema's scale"))
+        ConvertError::new(format!("the payload has {found} that is not a Decimal of the schema's scale"))
     })
 }
 

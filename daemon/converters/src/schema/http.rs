@@ -84,7 +84,7 @@ impl HttpRegistry {
                     self.last.store(at, Ordering::Relaxed);
                     return read(&answer, &place);
                 }
-                Ok(answer) => failures.push(format!("{place} answers {}", answer.text())),
+                Ok(answer) => failures.push(format!("{place} responded with {}", answer.text())),
                 Err(CallError::NoAnswer(text) | CallError::Credentials(text)) => failures.push(text),
             }
         }

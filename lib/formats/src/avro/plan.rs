@@ -125,7 +125,7 @@ impl Step {
             (What::Fixed(size) | What::FixedDecimal(size), Value::Bytes(raw)) => fixed(*size, raw, out)?,
             (What::Enum(symbols), Value::String(symbol)) => {
                 let number = symbols.get(symbol);
-                long(*number.ok_or_else(|| FormatError::record("a text is no symbol of its enum"))?, out);
+                long(*number.ok_or_else(|| FormatError::record("a string is not a symbol of its enum"))?, out);
             }
             (What::Array(item), Value::Array(items)) => {
                 block(items.len(), out);

@@ -72,7 +72,7 @@ impl Tracker {
                 ))]
             }
             Discovery::Pattern(pattern) if !pattern.base().is_dir() => vec![Problem::stalled(format!(
-                "`{key}` looks for files in {}, which is no directory: create it, or correct `{key}`",
+                "`{key}` looks for files in {}, which is not a directory: create it, or correct `{key}`",
                 pattern.base().display()
             ))],
             Discovery::Pattern(pattern) => vec![Problem::note(format!(
@@ -109,7 +109,7 @@ impl Tracker {
             }
         }
         for (path, error) in &found.errors {
-            let line = format!("`{key}`: {} can't be looked at: {error}", path.display());
+            let line = format!("`{key}`: {} can't be inspected: {error}", path.display());
             // Bounded: told texts are forgotten when there are many.
             if self.told.len() < 1000 && self.told.insert(line.clone()) {
                 self.context.warn(&line);

@@ -31,7 +31,7 @@ pub fn check_tables(settings: &Settings, config: &Config, tables: &[TableId]) ->
         let scope = if settings.url.backend == Backend::Postgres { "schema" } else { "catalog" };
         findings.push((
             key,
-            format!("no table of database {database} is chosen; look at {scope}.pattern and table.types too"),
+            format!("no table of database {database} is chosen; check {scope}.pattern and table.types too"),
         ));
     }
     let rejected = [tables::refuse_twins(settings, tables), tables::refuse_names(settings, config, tables)];

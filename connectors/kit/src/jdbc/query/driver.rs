@@ -76,6 +76,6 @@ pub(super) fn ask<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> 
     let runtime = runtime()?;
     let done = runtime.block_on(async { tokio::time::timeout(limit, work).await });
     runtime.shutdown_timeout(Duration::from_millis(100));
-    let late = || format!("the server did not answer within {} seconds", limit.as_secs());
+    let late = || format!("the server did not respond within {} seconds", limit.as_secs());
     done.unwrap_or_else(|_| Err(ConnectorError::retriable(late())))
 }

@@ -19,7 +19,7 @@ impl Position {
     pub(super) fn from_offset(offset: &SourceOffset) -> Result<Self, String> {
         let number = |key: &str| match offset.get(key) {
             None | Some(Value::Null) => Ok(None),
-            Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("its {key} is no whole number")),
+            Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("its {key} is not an integer")),
         };
         let nanos = number("timestamp_nanos")?;
         let timestamp = number("timestamp")?.map(|millis| Instant::of_parts(millis, nanos));

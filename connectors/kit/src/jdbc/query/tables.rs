@@ -94,8 +94,9 @@ pub(super) fn refuse_names(settings: &Settings, config: &Config, tables: &[Table
     match tables.iter().find(|table| !is_name(&topic(table))) {
         None => Ok(()),
         Some(table) => Err(ConnectorError::config(format!(
-            "{}: the topic \"{}\" of table {table} (topic.prefix and its name) is no name of a topic, which has at most 249 \
-             letters, digits, '.', '_' and '-'; leave the table out, read it by `query`, or rename its topic by a RegexRouter \
+            "{}: the topic \"{}\" of table {table} (topic.prefix and its name) is not a valid topic name, which has \
+             at most 249 letters, digits, '.', '_' and '-'; leave the table out, read it by `query`, or \
+             rename its topic by a RegexRouter \
              in transforms",
             settings.tables.key(),
             topic(table)

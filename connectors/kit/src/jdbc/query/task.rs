@@ -124,8 +124,8 @@ impl SourceTask for QuerySourceTask {
         if targets.is_empty() {
             let text = format!(
                 "there is no table to read: the chosen tables were dropped or renamed, or do not exist yet. Create one, or \
-                 correct the keys that choose tables, such as table.whitelist. New tables are looked for every {} ms \
-                 (table.poll.interval.ms)",
+                 correct the keys that choose tables, such as table.whitelist. The task checks for new tables every \
+                 {} ms (table.poll.interval.ms)",
                 settings.table_poll_interval.as_millis()
             );
             problems.set("no tables", vec![Problem::stalled(text)]);

@@ -118,8 +118,9 @@ pub fn fenced(table: &TableName, count: usize) -> String {
 pub fn recreated(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> String {
     let TopicPartition { topic, partition } = partition;
     format!(
-        "topic {topic} was deleted and made again: offset {next} of partition {partition} in table {table} is of the former \
-         topic. To read what the topic has now, stop the connector (PUT /connectors/{connector}/stop), delete its offsets \
+        "topic {topic} was deleted and recreated: offset {next} of partition {partition} in table {table} is of the \
+         former topic. To read what the topic has now, stop the connector (PUT /connectors/{connector}/stop), \
+         delete its offsets \
          (DELETE /connectors/{connector}/offsets) and resume it"
     )
 }

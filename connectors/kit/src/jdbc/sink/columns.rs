@@ -88,11 +88,11 @@ pub fn cannot_add(table: &TableName, column: &str) -> String {
 pub fn no_table(settings: &Settings, name: &TableName) -> String {
     let (create, evolve) = (settings.keys.create, settings.keys.evolve);
     let fix = if create == evolve {
-        format!("{create}=basic (now none) to have it made and columns added")
+        format!("{create}=basic (now none) to have it created and columns added")
     } else {
-        format!("{create}=true (now false) to have it made, and {evolve}=true to have columns added")
+        format!("{create}=true (now false) to have it created, and {evolve}=true to have columns added")
     };
-    format!("there is no table {name}; make it, or set {fix}")
+    format!("there is no table {name}; create it, or set {fix}")
 }
 
 #[cfg(test)]

@@ -66,12 +66,12 @@ pub fn change<'a>(record: &'a SinkRecord, settings: &Settings) -> Result<Change<
         (Value::Struct(value), Some(schema)) if is_envelope(schema) => envelope(value, settings),
         (Value::Struct(_), Some(schema)) if is_cloud_event(schema) => {
             Err("it is a CloudEvent, whose envelope is not taken apart here; leave CloudEventsConverter out at the \
-                 source, or make a row of its data by transforms"
+                 source, or convert its data to a row with transforms"
                 .to_owned())
         }
         (Value::Struct(value), _) => Ok(Change::Row(value)),
         (Value::String(_), Some(_)) if settings.text_column.is_some() => Ok(Change::Text),
-        (_, Some(_)) => Err("the value is no struct: only fields with names have columns to go to; the HoistField \
+        (_, Some(_)) => Err("the value is not a struct: only fields with names have columns to go to; the HoistField \
                              transform makes a struct of a single value"
             .to_owned()),
         (_, None) => Err("the value has no schema, so the types of its fields are not known; use a converter with \
@@ -101,7 +101,7 @@ fn envelope<'a>(value: &'a Struct, settings: &Settings) -> Result<Change<'a>, St
         "d" => deletion(settings, "an event of a deletion"),
         "t" if settings.truncate => Ok(Change::Truncate),
         "t" if settings.dialect == Dialect::Debezium => Ok(Change::Skip),
-        "t" => Err("an event of a truncation is refused: the table would keep what its source has not; drop such \
+        "t" => Err("a truncate event is rejected: the table would keep rows that its source no longer has; drop such \
                     events by a transform"
             .to_owned()),
         "m" => Ok(Change::Skip),

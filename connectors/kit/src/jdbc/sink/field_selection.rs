@@ -116,7 +116,7 @@ fn selected(settings: &Settings, record: &SinkRecord) -> Result<Vec<FieldSelecti
             }
         }
         (SchemaType::String, Some(column)) => add(column, row, Source::Value)?,
-        _ => return Err("the value is no struct".to_owned()),
+        _ => return Err("the value is not a struct".to_owned()),
     }
     Ok(wanted)
 }
@@ -141,11 +141,11 @@ fn keys(settings: &Settings, record: &SinkRecord, row: Option<&Arc<Schema>>) -> 
         }
         PkMode::RecordKey => match record.key_schema.as_ref() {
             None => {
-                Err(format!("the record has no key with a schema, and {mode}=record_key makes the key columns of it"))
+                Err(format!("the record has no key with a schema, and {mode}=record_key takes the key columns from it"))
             }
             Some(schema) if schema.kind == SchemaType::Struct => struct_keys(schema, settings, "key", Source::KeyField),
             Some(schema) if matches!(schema.kind, SchemaType::Array | SchemaType::Map) => {
-                Err("the record's key is a list or map, which makes no column".to_owned())
+                Err("the record's key is a list or map, which can't be a column".to_owned())
             }
             Some(schema) => match settings.pk_fields.as_slice() {
                 [name] => Ok(vec![key(name, schema, Source::Key)]),
@@ -162,7 +162,9 @@ fn keys(settings: &Settings, record: &SinkRecord, row: Option<&Arc<Schema>>) -> 
                 }
                 Ok(keys)
             }
-            _ => Err(format!("the record's value is no struct, and {mode}=record_value makes the key columns of it")),
+            _ => Err(format!(
+                "the record's value is not a struct, and {mode}=record_value takes the key columns from it"
+            )),
         },
         PkMode::RecordHeader => {
             let mut found: Vec<FieldSelection> = Vec::new();
@@ -179,7 +181,7 @@ fn keys(settings: &Settings, record: &SinkRecord, row: Option<&Arc<Schema>>) -> 
             match missing {
                 Some(name) => Err(format!("the record has no header {name} with a schema, which {names} names")),
                 None if found.is_empty() => Err(format!(
-                    "the record has no headers with schemas, and {mode}=record_header makes the key columns of them"
+                    "the record has no headers with schemas, and {mode}=record_header takes the key columns from them"
                 )),
                 None => Ok(found),
             }

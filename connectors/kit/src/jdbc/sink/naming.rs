@@ -156,7 +156,7 @@ pub(super) fn identifier(text: &str, rules: NameRules, what: &str) -> Result<Str
     let NameRules { fold, max_bytes } = rules;
     let name = if fold { text.to_ascii_lowercase() } else { text.to_owned() };
     if name.is_empty() || name.contains('\0') {
-        return Err(format!("{what} {text:?} is no name: it is empty or has a zero character"));
+        return Err(format!("{what} {text:?} is not a valid name: it is empty or has a zero character"));
     }
     if name.len() > max_bytes {
         return Err(format!(
@@ -189,7 +189,7 @@ pub(super) fn parse(text: &str, rules: NameRules, database: &str, key: &str) -> 
         match after.strip_prefix('.') {
             Some(after) => rest = after,
             None if after.is_empty() => break,
-            None => return Err(format!("{key}: {text:?} goes on behind a closing quote")),
+            None => return Err(format!("{key}: {text:?} continues after a closing quote")),
         }
     }
     let name = parts.pop().unwrap_or_default();

@@ -178,7 +178,7 @@ impl Backfill {
                 if capture.ledger.tables.obstacle() != Some(Obstacle::Lock) {
                     capture.output.warn(format!(
                         "the incremental snapshot of table {table} waits, and streaming continues: {error}. Another session \
-                         holds a lock on the table (pg_locks has it); the chunk is tried again until that ends"
+                         holds a lock on the table (pg_locks has it); the chunk is retried until that ends"
                     ));
                 }
                 capture.ledger.tables.put_off(Obstacle::Lock);

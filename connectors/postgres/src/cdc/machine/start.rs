@@ -323,7 +323,7 @@ impl Start {
         if error.code() == Some(IN_USE)
             && let Some(command) = self.try_slot_again(self.open_stream())
         {
-            self.capture.output.inform(format!("the slot is in use and is tried again: {error}"));
+            self.capture.output.inform(format!("the slot is in use and is retried: {error}"));
             return Ok(command);
         }
         if !is_gone(&error) {

@@ -213,7 +213,7 @@ impl<'a> Database<'a> {
         let row = self.sql.row("the end of the log can't be read", query).await?;
         let field = |index| row.as_ref().and_then(|row| row.get(index));
         let end = field(0).and_then(|end| end.parse().ok());
-        let end = end.ok_or_else(|| Error::Protocol("no answer where its log ends".to_owned()))?;
+        let end = end.ok_or_else(|| Error::Protocol("no response to the query for the end of its WAL".to_owned()))?;
         if field(1) != Some("t") {
             // Asynchronous commits are not written out yet. The end of a transaction that changed nothing wakes the
             // log writer for all of them.

@@ -56,7 +56,7 @@ pub(crate) async fn publish(
 
 /// Asks the server who it is and, if the stored `position` is on another timeline, where that one ended.
 async fn identify(replication: &mut Replication, position: Option<&Position>) -> Result<ServerFacts> {
-    let wrong = || Error::Protocol("no answer to IDENTIFY_SYSTEM".to_owned());
+    let wrong = || Error::Protocol("no response to IDENTIFY_SYSTEM".to_owned());
     let rows = replication.query("the server can't be identified", "IDENTIFY_SYSTEM").await?;
     let row = rows.first().ok_or_else(wrong)?;
     let field = |index: usize| row.get(index).and_then(|field| field.as_deref());

@@ -41,7 +41,7 @@ pub(crate) enum Change {
 impl Published {
     /// Looks at the publication of that name.
     pub(crate) async fn look(sql: &Sql, name: &str, filters: &Filters) -> Result<Self> {
-        let action = "the publication can't be looked at";
+        let action = "the publication can't be inspected";
         let query = format!(
             "SELECT oid, puballtables, current_setting('server_version_num') FROM pg_publication WHERE pubname = {}",
             literal(name)
@@ -126,7 +126,7 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
     let query = format!(
         "SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = {oid}"
     );
-    let Some(row) = sql.row("a table can't be looked at", &query).await? else {
+    let Some(row) = sql.row("a table can't be inspected", &query).await? else {
         return Ok(Change::Dropped(table));
     };
     let id = TableId { schema: text(&row, 0)?.to_owned(), name: text(&row, 1)?.to_owned() };

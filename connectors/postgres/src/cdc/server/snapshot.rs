@@ -103,7 +103,7 @@ impl SnapshotSession {
     /// The oldest transaction whose end the transaction may not see.
     pub(crate) async fn xmin(&self) -> Result<u64> {
         let query = "SELECT txid_snapshot_xmin(txid_current_snapshot())";
-        Ok(self.value("the snapshot can't be looked at", query).await?.unwrap_or(0))
+        Ok(self.value("the snapshot can't be inspected", query).await?.unwrap_or(0))
     }
 
     /// Locks the tables against changes of their definition, if `snapshot.locking.mode` says so.

@@ -125,7 +125,7 @@ impl Encode {
             (Self::Hex, Value::Bytes(bytes)) => hex(bytes, out),
             (Self::Opaque, Value::Bytes(bytes)) => match std::str::from_utf8(bytes) {
                 Ok(text) => return checked(text, out),
-                Err(_) => return Err(EncodeError::new("it is bytes, which are no text, and the column is no bytea")),
+                Err(_) => return Err(EncodeError::new("it is bytes, which are not text, and the column is not bytea")),
             },
             (Self::Bits(width), Value::Bytes(bytes)) => return number::bits(bytes, *width, out),
             (Self::Decimal(scale), Value::Bytes(bytes)) => return number::decimal(bytes, *scale, out),

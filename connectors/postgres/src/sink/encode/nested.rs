@@ -84,7 +84,7 @@ pub(super) fn hstore(entries: &[(Value, Value)], out: &mut Vec<u8>) -> Result<()
         match (key, value) {
             (Value::String(key), Value::Null) => pair(key, None, &mut text),
             (Value::String(key), Value::String(value)) => pair(key, Some(value), &mut text),
-            _ => return Err(EncodeError::new("only a map of texts to texts fits an hstore")),
+            _ => return Err(EncodeError::new("only a map of strings to strings fits an hstore")),
         }
     }
     out.extend_from_slice(&text);
@@ -93,7 +93,7 @@ pub(super) fn hstore(entries: &[(Value, Value)], out: &mut Vec<u8>) -> Result<()
 
 /// A JSON object's text as an `hstore`.
 pub(crate) fn hstore_of_json(text: &str, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-    let wrong = || EncodeError::new("only a JSON object of texts fits an hstore");
+    let wrong = || EncodeError::new("only a JSON object of strings fits an hstore");
     let Ok(Json::Object(object)) = serde_json::from_str(text) else { return Err(wrong()) };
     let mut pairs = Vec::new();
     for (key, value) in &object {

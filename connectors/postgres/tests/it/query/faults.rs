@@ -105,7 +105,7 @@ fn a_dropped_table_does_not_hold_up_the_others_and_columns_may_change() {
     assert_eq!(row(&records[0]), serde_json::json!({"id": 2, "more": "m"}));
     let told = |run: &SourceRun| {
         let warnings = run.context.warnings();
-        warnings.iter().filter(|text| text.contains("table public.a is passed over")).count()
+        warnings.iter().filter(|text| text.contains("table public.a is skipped")).count()
     };
     run.poll_until(|run| told(run) == 1);
     // Some polls on it is not told again; a table that has come again and is gone again is.

@@ -55,7 +55,7 @@ fn transactions_locks_and_tables_that_count_anew_are_reported() {
     assert_eq!(row(&run.take(1).unwrap()[0])["id"], 21);
     well(&mut run);
     server.sql("DROP TABLE t");
-    reported(&mut run, Severity::Degraded, "is passed over");
+    reported(&mut run, Severity::Degraded, "is skipped");
     run.stop();
 }
 
@@ -70,7 +70,7 @@ fn a_server_that_is_frozen_down_or_full_is_reported() {
     server.freeze(false);
     well(&mut run);
     server.kill();
-    reported(&mut run, Severity::Stalled, "does not answer");
+    reported(&mut run, Severity::Stalled, "does not respond");
     server.launch();
     well(&mut run);
     run.stop();

@@ -78,7 +78,7 @@ fn a_topic_that_was_made_again_is_not_read_from_the_former_ones_offset() {
     open(&mut sink, "one").unwrap();
     let error = open(&mut sink, "two").unwrap_err();
     assert_eq!(error.kind, ErrorKind::Fatal);
-    for part in ["topic t was deleted and made again", "DELETE /connectors/test/offsets"] {
+    for part in ["topic t was deleted and recreated", "DELETE /connectors/test/offsets"] {
         assert!(error.to_string().contains(part), "{error}");
     }
     sink.stop();

@@ -39,7 +39,7 @@ fn a_locked_table_and_a_server_that_is_frozen_or_down_are_reported() {
     server.freeze(true);
     reported(&mut sink, 2, "it is frozen or overloaded", || server.freeze(false));
     server.kill();
-    reported(&mut sink, 3, "does not answer", || server.launch());
+    reported(&mut sink, 3, "does not respond", || server.launch());
     assert_eq!(server.sql("SELECT count(*) FROM t"), "4");
     sink.stop();
 }

@@ -60,7 +60,7 @@ pub(crate) struct ConfluentQueryConfig {
     /// Added to the end of each query, as `LIMIT 1000`.
     #[config(key = "query.suffix", default = "", importance = "low", group = "Mode")]
     pub suffix: String,
-    /// Has no effect: what passes is tried again, what does not fails the task.
+    /// Has no effect: transient errors are retried, and other errors fail the task.
     #[config(key = "query.retry.attempts", default = "-1", importance = "low", group = "Mode")]
     pub retries: i32,
     /// `NEVER` takes names of columns in any case. Names in SQL are always quoted, as the catalog has them.

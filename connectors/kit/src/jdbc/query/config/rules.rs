@@ -65,7 +65,10 @@ pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
         errors.push(refuse("query.suffix", reason));
     }
     if given("table.exclude.list") && !given("table.include.list") {
-        errors.push(refuse("table.exclude.list", "it only takes away from table.include.list; set that to .* for all"));
+        errors.push(refuse(
+            "table.exclude.list",
+            "it only excludes tables from table.include.list; set that to .* for all",
+        ));
     }
     for (names, mapping) in [
         ("timestamp.column.name", "timestamp.columns.mapping"),
@@ -75,7 +78,7 @@ pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
             errors.push(refuse(mapping, &format!("{names} is given too; use one of the two")));
         }
         if given(mapping) && (given("query") || given("query.masked")) {
-            errors.push(refuse(mapping, &format!("a query is no table; use {names}")));
+            errors.push(refuse(mapping, &format!("a query is not a table; use {names}")));
         }
     }
     errors
@@ -89,7 +92,7 @@ pub(super) fn aiven(config: &Config) -> Vec<KeyError> {
 /// Keys, the values that are fine, and what follows from others.
 const LIMITS: &[(&str, &[&str], &str)] = &[
     ("catalog.pattern", &[""], "a connection sees one database, that of connection.url"),
-    ("query.retry.attempts", &["-1"], "what passes is tried again, what does not fails the task"),
+    ("query.retry.attempts", &["-1"], "transient errors are retried, and other errors fail the task"),
     ("max.buffer.size", &["0"], "at most two batches wait"),
     ("jdbc.credentials.provider.class", &[""], "it is a Java class and is not run"),
 ];

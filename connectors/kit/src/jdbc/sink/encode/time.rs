@@ -71,7 +71,7 @@ pub fn clock(number: i64, unit: Unit, out: &mut Vec<u8>) -> Result<(), EncodeErr
         Unit::Nanos => number / 1000,
     };
     if !(0..=DAY_MICROS).contains(&micros) {
-        return Err(EncodeError::new("it is no time of day"));
+        return Err(EncodeError::new("it is not a time of day"));
     }
     hours(micros.unsigned_abs(), out);
     Ok(())
