@@ -100,9 +100,7 @@ pub(crate) async fn join(
     let host = local.to_string();
     let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
     Identity::new(place, Some(host.clone())).advertise(config, advertised);
-    if let Some(told) = advertised.iter().find(|told| is_loopback(&told.host) && !local.is_loopback()) {
-        return Err(JoinError::Loopback { listener: told.to_string() });
-    }
+    check_advertised(advertised, local)?;
     check_nodes(&ask(env, links, address, || NodeRequest::Nodes, nodes).await?, local).await?;
     let newcomer = Newcomer {
         broker_id: config.given("node.id").and_then(|id| id.trim().parse().ok()),
@@ -245,6 +243,16 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
+/// Nodes use only the first listener. Another one may advertise loopback, as for a port that Docker publishes on the host.
+fn check_advertised(advertised: &[Endpoint], local: IpAddr) -> Result<(), JoinError> {
+    match advertised.first() {
+        Some(first) if is_loopback(&first.host) && !local.is_loopback() => {
+            Err(JoinError::Loopback { listener: first.to_string() })
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Why an address in the metadata is of no use.
 const HERE: &str = "it means this machine here";
 
@@ -284,6 +292,14 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::config::listeners::parse_endpoints;
+
+    #[test]
+    fn only_the_listener_between_nodes_must_not_advertise_loopback() {
+        let check = |list| check_advertised(&parse_endpoints("listeners", list).unwrap(), [172, 18, 0, 2].into());
+        assert!(check("INTERNAL://levada-2:19092,PLAINTEXT://127.0.0.1:9093").is_ok());
+        assert!(check("PLAINTEXT://127.0.0.1:9093,INTERNAL://levada-2:19092").is_err());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_member_keeps_its_address_if_the_network_comes_up_late() {
