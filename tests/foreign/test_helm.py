@@ -51,6 +51,8 @@ def test_lints_and_renders_its_objects():
                if kind == "Service" and monitor["selector"]["matchLabels"].items() <= each["metadata"]["labels"].items()]
     assert [(each["name"], each["labels"][monitor["jobLabel"]]) for each in scraped] == [("levada-headless", "levada")]
     assert ("Secret", "levada-join") in objects
+    probe = objects["StatefulSet", "levada"]["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]
+    assert (probe["successThreshold"] - 1) * probe["periodSeconds"] == 30, "minReadySeconds"
 
 
 @pytest.mark.parametrize(("values", "message"), [

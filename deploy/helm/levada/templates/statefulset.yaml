@@ -12,7 +12,6 @@ spec:
   # No pod is ready without a majority, so they cannot start one by one. Upgrades still replace one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{- include "levada.selector" . | nindent 6 }}
   template:
@@ -99,6 +98,8 @@ spec:
             httpGet: {path: /health/ready, port: rest, scheme: {{ include "levada.scheme" . | upper }}}
             periodSeconds: 5
             timeoutSeconds: 5
+            # In place of the StatefulSet's minReadySeconds, which evictions ignore, as do many releases of Kubernetes with Parallel.
+            successThreshold: {{ add1 (div (add (int .Values.minReadySeconds) 4) 5) }}
           lifecycle:
             preStop:
               exec:
