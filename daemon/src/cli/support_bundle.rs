@@ -10,6 +10,7 @@ use super::{
 };
 use clap::Args;
 use jiff::Timestamp;
+use levada_connect::validate::RawConfig;
 use levada_connector_api::{
     Config, ConfigDef,
     config::{Importance, Key, Type},
@@ -40,6 +41,8 @@ const NODE_PARTS: [(&str, &[&str]); 8] = [
 ];
 /// The routes under `/v1/connectors/NAME`. Offsets and dead letter records are left out, because they contain data.
 const CONNECTOR_PARTS: [&str; 4] = ["health", "progress", "events", "logs"];
+/// Debezium's `column.mask.hash` keys end in their salt. With it, anybody can test guesses against a masked column.
+const BEFORE_SALT: &str = ".with.salt.";
 
 /// `levada support-bundle`.
 #[derive(Args, Clone, Debug)]
@@ -158,7 +161,22 @@ async fn masked_config(rest: &Rest, name: &str) -> Result<Json, CliError> {
     let keys = known.declared.iter().map(|key| Key::new(key, Type::Password, Importance::Low, "")).collect();
     let config = deployed.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     secrets::add_config(&ConfigDef { keys, ..ConfigDef::default() }, &config);
-    Ok(json!(known.masked(&deployed.config)))
+    Ok(without_salts(known.masked(&deployed.config)))
+}
+
+/// Hides the salts in keys, and registers them for [`scrub`]. They are numbered, so that the keys stay distinct.
+fn without_salts(config: RawConfig) -> Json {
+    let mut shown = serde_json::Map::new();
+    let mut salts = 0_usize;
+    for (mut key, value) in config {
+        if let Some((start, salt)) = key.split_once(BEFORE_SALT) {
+            secrets::add(salt, true);
+            salts += 1;
+            key = format!("{start}{BEFORE_SALT}[hidden {salts}]");
+        }
+        shown.insert(key, json!(value));
+    }
+    Json::Object(shown)
 }
 
 fn log_text(lines: &Json) -> String {
@@ -205,6 +223,14 @@ fn archive(files: Vec<(String, Json)>, missing: &[String]) -> ZipResult<Vec<u8>>
 mod tests {
     use super::*;
     use std::io::Read;
+
+    #[test]
+    fn the_salt_in_a_key_is_removed() {
+        let config = [("column.mask.hash.SHA-256.with.salt.planted-salt".to_owned(), Some("a.b.c".to_owned()))];
+        let shown = without_salts(config.into_iter().collect());
+        assert_eq!(shown, json!({ "column.mask.hash.SHA-256.with.salt.[hidden 1]": "a.b.c" }));
+        assert_eq!(secrets::masked("unknown key planted-salt"), "unknown key [hidden]");
+    }
 
     #[test]
     fn a_secret_that_a_message_repeats_is_removed() {
