@@ -88,12 +88,6 @@ impl SourceConnector for PostgresSource {
         Ok(Some(preview::first_rows(&SourceConfig::parse(&config)?, &config, limits)?))
     }
 
-    fn stop(&mut self) {
-        if let Some(notice) = retained_slot(&self.config).filter(|_| !self.config.is_empty()) {
-            tracing::info!("{notice}");
-        }
-    }
-
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {
         ExactlyOnceSupport::Supported
     }
