@@ -63,14 +63,14 @@ def main(options):
             home = daemon(f"streams-{number}")
             try:
                 generate(home.bootstrap, options.lines_of_words)
-                run("levada-streams", [os.environ.get("STREAMS_BENCH", str(ROOT / "target/release/streams-bench"))], home.bootstrap, [home.pid], guarantee, options.lines_of_words)
+                run("levada-streams", [os.environ.get("STREAMS_BENCH", str(levada.BINARY.with_name("streams-bench")))], home.bootstrap, [home.pid], guarantee, options.lines_of_words)
             finally:
                 home.stop()
         for enabled in ("true", "false"):
             home = daemon(f"streams-{number}")
             try:
                 generate(home.bootstrap, options.lines_of_words)
-                command = ["env", "WINDOWS=1", os.environ.get("STREAMS_BENCH", str(ROOT / "target/release/streams-bench"))]
+                command = ["env", "WINDOWS=1", os.environ.get("STREAMS_BENCH", str(levada.BINARY.with_name("streams-bench")))]
                 run(f"levada-streams, windows, watermark.enabled={enabled}", command, home.bootstrap, [home.pid], "exactly_once_v2",
                     options.lines_of_words, f"watermark.enabled={enabled}")
             finally:

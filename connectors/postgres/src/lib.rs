@@ -11,6 +11,7 @@ mod config;
 mod connector;
 mod datatype;
 mod doctor;
+mod driver;
 mod error;
 mod event;
 mod filter;
@@ -36,9 +37,9 @@ use levada_connector_api::SourceConnector;
 use levada_connector_kit::{jdbc::NewSink, problems};
 
 pub use connector::{PostgresSource, deletion_notice};
+pub use driver::PostgresDriver;
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;
-pub use jdbc::PostgresDriver;
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

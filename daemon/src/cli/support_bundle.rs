@@ -43,6 +43,9 @@ const NODE_PARTS: [(&str, &[&str]); 8] = [
 const CONNECTOR_PARTS: [&str; 4] = ["health", "progress", "events", "logs"];
 /// Debezium's `column.mask.hash` keys end in their salt. With it, anybody can test guesses against a masked column.
 const BEFORE_SALT: &str = ".with.salt.";
+/// Parts of the names of keys that often hold credentials.
+const SUSPECT_KEY_PARTS: [&str; 7] =
+    ["api.key", "apikey", "account.key", "access.key", "credentials.json", "passphrase", "connection.string"];
 
 /// `levada support-bundle`.
 #[derive(Args, Clone, Debug)]
@@ -157,7 +160,11 @@ impl Bundle {
 /// A connector's configuration without secrets. Registers them for [`scrub`].
 async fn masked_config(rest: &Rest, name: &str) -> Result<Json, CliError> {
     let Some(deployed) = deployed::fetch(rest, name).await? else { return Ok(Json::Null) };
-    let known = Secrets::of(rest, &[&deployed.config]).await?;
+    let mut known = Secrets::of(rest, &[&deployed.config]).await?;
+    // A bundle leaves the machine, so it also hides keys that no plugin declares but that look like credentials.
+    let is_suspect =
+        |key: &&String| SUSPECT_KEY_PARTS.iter().any(|part| key.to_ascii_lowercase().replace('_', ".").contains(part));
+    known.declared.extend(deployed.config.keys().filter(is_suspect).cloned());
     let keys = known.declared.iter().map(|key| Key::new(key, Type::Password, Importance::Low, "")).collect();
     let config = deployed.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     secrets::add_config(&ConfigDef { keys, ..ConfigDef::default() }, &config);

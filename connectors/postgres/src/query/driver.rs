@@ -9,7 +9,7 @@ use super::{
     statement::{self, Time, Upper},
     tables,
 };
-use crate::{catalog::TableId, error::Result, jdbc::PostgresDriver};
+use crate::{catalog::TableId, driver::PostgresDriver, error::Result};
 use levada_connector_api::Config;
 use levada_connector_kit::jdbc::query::{self, Finding, Job, Pending, QueryDriver, ReaderInput, Sample};
 use std::sync::Arc;
