@@ -6,7 +6,7 @@ import subprocess
 
 from confluent_kafka import Producer
 
-from measure import ROOT, Peer, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+from measure import Peer, cpu_seconds, daemon, figure, fresh, levada, memory_mb
 
 import admin
 
