@@ -115,7 +115,7 @@ impl Converter for PrimitiveConverter {
         let value = match bytes {
             None => Value::Null,
             Some(bytes) => self.kind.read(&bytes).ok_or_else(|| {
-                ConvertError::new(format!("{} bytes are no value for {}", bytes.len(), self.kind.class()))
+                ConvertError::new(format!("{} bytes are not a valid value for {}", bytes.len(), self.kind.class()))
             })?,
         };
         Ok(SchemaAndValue { schema: Some(self.schema.clone()), value })

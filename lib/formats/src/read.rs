@@ -310,7 +310,7 @@ impl RecordReader for JsonReader {
 }
 
 impl JsonReader {
-    /// What stands behind the list would be left out silently.
+    /// What comes after the list would be left out silently.
     fn end_list(&mut self) -> Result<()> {
         self.skip();
         self.array = Some(false);

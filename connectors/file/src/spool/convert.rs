@@ -52,11 +52,11 @@ impl Parsing {
             SchemaType::Float32 => self.number(trimmed)?.parse().map(Value::Float32).map_err(|_| no_number()),
             SchemaType::Float64 => self.number(trimmed)?.parse().map(Value::Float64).map_err(|_| no_number()),
             SchemaType::Bytes => {
-                let bytes = BASE64_STANDARD.decode(trimmed).map_err(|_| "it is no base64".to_owned())?;
+                let bytes = BASE64_STANDARD.decode(trimmed).map_err(|_| "it is not valid Base64".to_owned())?;
                 Ok(Value::Bytes(bytes.into()))
             }
             SchemaType::String | SchemaType::Array | SchemaType::Map | SchemaType::Struct => {
-                Err("a text can't be a list, a map or a struct".to_owned())
+                Err("a string cannot be converted to a list, a map or a struct".to_owned())
             }
         }
     }
@@ -101,7 +101,7 @@ impl Parsing {
         let other = if self.decimal_comma { "." } else { "," };
         if text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.,".contains(&byte)) {
             format!(
-                "it is no number with a {:?} before its fraction: set `parser.decimal.separator` to {other:?} if that is it",
+                "it is not a number with a {:?} before its fraction: set `parser.decimal.separator` to {other:?} if that is it",
                 if self.decimal_comma { "," } else { "." }
             )
         } else {
@@ -145,7 +145,7 @@ impl Parsing {
                 let values = schema.fields.iter().map(value).collect::<Result<Vec<_>, _>>()?;
                 Ok(Value::structure(Arc::clone(schema), values))
             }
-            _ => Err(format!("it is no {:?}", schema.kind)),
+            _ => Err(format!("it is not of type {:?}", schema.kind)),
         }
     }
 }
@@ -159,7 +159,7 @@ fn null(schema: &Schema) -> Result<Value, String> {
 }
 
 fn no_number() -> String {
-    "it is no number".to_owned()
+    "it is not a number".to_owned()
 }
 
 fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
@@ -168,7 +168,7 @@ fn whole<N: std::str::FromStr>(text: &str) -> Result<N, String> {
         let (unscaled, scale) = decimal::parse(text).filter(|(_, scale)| *scale >= 0 || !looks_rounded(text))?;
         levada_connector_api::java_text::integer(&decimal::rescale(unscaled, scale, 0)?)?.parse().ok()
     });
-    parsed.ok_or_else(|| "it is no whole number of that size".to_owned())
+    parsed.ok_or_else(|| "it is not an integer in the type's range".to_owned())
 }
 
 /// Whether the exponent is one that spreadsheets use for numbers that are too long to show.
@@ -187,7 +187,7 @@ fn decimal(text: &str, scale: i32) -> Result<Value, String> {
         if found < scale {
             "it has too many digits".to_owned()
         } else {
-            format!("it has more than {scale} digits behind the point, which is the scale of the schema")
+            format!("it has more than {scale} decimal places, which is the scale of the schema")
         }
     })?;
     Ok(Value::Bytes(rescaled.into()))

@@ -44,14 +44,14 @@ impl<R: BufRead> Documents<R> {
         }
     }
 
-    /// What stands behind the list would be left out silently.
+    /// What comes after the list would be left out silently.
     fn end_list(&mut self) -> io::Result<()> {
         self.input.consume(1);
         self.array = Some(false);
         match self.peek(false)? {
             None => Ok(()),
             Some(_) => Err(io::Error::other(format!(
-                "line {} stands behind the list that holds the file's documents; put all documents into one list",
+                "line {} comes after the list that holds the file's documents; put all documents into one list",
                 self.line
             ))),
         }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn nothing_is_left_out_behind_a_list_or_its_missing_end() {
-        for (text, reason) in [("[1,\n2]\n[3]\n", "line 3 stands behind"), ("[1,2,", "ends inside")] {
+        for (text, reason) in [("[1,\n2]\n[3]\n", "line 3 comes after"), ("[1,2,", "ends inside")] {
             let mut documents = Documents::new(text.as_bytes(), ReadLimits::default());
             assert!(documents.next().unwrap().is_some() && documents.next().unwrap().is_some());
             let error = documents.next().unwrap_err().to_string();

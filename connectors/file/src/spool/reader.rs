@@ -137,7 +137,7 @@ fn unreadable(error: &io::Error, line: u64, charset_key: Option<&str>) -> Format
         Some(binary) if binary.is::<Binary>() => binary.to_string(),
         inner => match inner.and_then(|inner| inner.downcast_ref::<NotText>()) {
             Some(text) => format!(
-                "line {line} is no text in {} (byte {}); the file is likely to be in {}: {}",
+                "line {line} is not valid text in {} (byte {}); the file is likely to be in {}: {}",
                 text.encoding,
                 text.at,
                 text.likely,
@@ -196,7 +196,7 @@ impl<R: BufRead + Send> FileReader for Objects<R> {
         let json = json_read::parse(&document, self.limits, format_args!("the document that begins in line {line}"))?;
         let place =
             |reason| FormatError::record(format!("the document that begins in line {line} can't be read: {reason}"));
-        let object = json.as_object().ok_or_else(|| place(FormatError::record("it is no object")))?;
+        let object = json.as_object().ok_or_else(|| place(FormatError::record("it is not an object")))?;
         let is_new = |name: &&String| {
             self.settings.value.is_none() && self.table.as_ref().is_none_or(|table| !table.has_field(name))
         };

@@ -129,7 +129,7 @@ impl Table {
         });
         let field_names = Names::new(value.fields.iter().map(|field| &field.name), settings.case_sensitive);
         let key_place = |name: &String| {
-            let missing = || FormatError::record(format!("the key's field {name:?} is no field of the value"));
+            let missing = || FormatError::record(format!("the key's field {name:?} is not a field of the value"));
             field_names.find(name).ok_or_else(missing)
         };
         let (key, key_places): (_, Vec<usize>) = match &settings.key {
@@ -147,7 +147,7 @@ impl Table {
             let is_time = |at: &usize| value.fields[*at].schema.name.as_deref() == Some(logical::TIMESTAMP);
             field_names.find(name).filter(is_time).ok_or_else(|| {
                 FormatError::record(format!(
-                    "`timestamp.field` names {name:?}, which is no field of `value.schema` with the name {}",
+                    "`timestamp.field` names {name:?}, which is not a field of `value.schema` with the name {}",
                     logical::TIMESTAMP
                 ))
             })

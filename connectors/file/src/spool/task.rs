@@ -142,6 +142,10 @@ impl SourceTask for SpoolTask {
         Ok(())
     }
 
+    fn is_movable(&self) -> bool {
+        true
+    }
+
     fn stop(&mut self) {
         if let Some(running) = self.running.take()
             && let Some(current) = &running.current

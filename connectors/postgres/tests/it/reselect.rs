@@ -108,7 +108,7 @@ fn the_event_s_key_finds_rows_of_tables_without_one_and_failures_are_handled_as_
     server.sql("INSERT INTO t VALUES (2, NULL, 'x'); ALTER TABLE t RENAME TO u");
     assert_eq!(after(&run.take(1).unwrap()[0])["n"], json!(null));
     let warnings = run.context.warnings();
-    assert!(warnings.iter().any(|text| text.contains("public.t can't be read anew")), "{warnings:?}");
+    assert!(warnings.iter().any(|text| text.contains("public.t can't be read again")), "{warnings:?}");
     run.commit().unwrap();
     run.stop();
     let keys = [
@@ -123,7 +123,7 @@ fn the_event_s_key_finds_rows_of_tables_without_one_and_failures_are_handled_as_
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO u VALUES (3, NULL, 'x'); ALTER TABLE u RENAME TO v");
     let error = run.take_error();
-    assert!(error.message.contains("public.u can't be read anew"), "{error}");
+    assert!(error.message.contains("public.u can't be read again"), "{error}");
     run.stop();
 }
 

@@ -108,7 +108,8 @@ impl JsonConverter {
         }
         options.decimal_format = DecimalFormat::from_config(config)?;
         if let Some(content) = config.get("schema.content").filter(|content| !content.trim().is_empty()) {
-            let wrong = |error: ConvertError| ConvertError::new(format!("schema.content is no schema: {error}"));
+            let wrong =
+                |error: ConvertError| ConvertError::new(format!("schema.content is not a valid schema: {error}"));
             let json = Json::parse(&Bytes::copy_from_slice(content.as_bytes())).map_err(wrong)?;
             options.schema_content = schema::read(&json.unwrap_or(Json::Null)).map_err(wrong)?;
         }

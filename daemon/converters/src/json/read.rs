@@ -78,7 +78,7 @@ pub(crate) fn kind_of(json: &Json) -> &'static str {
         Json::Null => "a null",
         Json::Bool(_) => "a boolean",
         Json::Number(_) => "a number",
-        Json::Text(_) => "a text",
+        Json::Text(_) => "a string",
         Json::Array(_) => "an array",
         Json::Object(_) => "an object",
     }
@@ -137,7 +137,7 @@ fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     };
     bytes.map(Value::Bytes).ok_or_else(|| {
         let found = kind_of(json);
-        ConvertError::new(format!("the payload has {found} that is no Decimal of the schema's scale"))
+        ConvertError::new(format!("the payload has {found} that is not a Decimal of the schema's scale"))
     })
 }
 

@@ -84,7 +84,7 @@ pub(super) fn read(json: &Json) -> Result<Option<Arc<Schema>>, ConvertError> {
     let name = json
         .get("type")
         .and_then(Json::as_text)
-        .ok_or_else(|| ConvertError::new("schema must contain a \"type\" field that is a text"))?;
+        .ok_or_else(|| ConvertError::new("schema must contain a \"type\" field that is a string"))?;
     let mut schema = Schema::new(kind(name)?);
     let part = |field: &str| {
         let part = json.get(field).map(read).transpose()?.flatten();
@@ -104,7 +104,7 @@ pub(super) fn read(json: &Json) -> Result<Option<Arc<Schema>>, ConvertError> {
     schema.doc = json.get("doc").and_then(Json::as_text).map(|doc| doc.to_string());
     if let Some(Json::Object(parameters)) = json.get("parameters") {
         for (key, value) in parameters {
-            let value = value.as_text().ok_or_else(|| ConvertError::new("schema parameters must be texts"))?;
+            let value = value.as_text().ok_or_else(|| ConvertError::new("schema parameters must be strings"))?;
             schema.parameters.insert(key.to_string(), value.to_string());
         }
     }

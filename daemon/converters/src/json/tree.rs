@@ -33,7 +33,7 @@ impl Json {
     /// follows the value is ignored, as in Java.
     pub(crate) fn parse(input: &Bytes) -> Result<Option<Self>, ConvertError> {
         let Ok(text) = Str::from_utf8(input.clone()) else {
-            return Err(ConvertError::new("the bytes are no JSON: they are not UTF-8"));
+            return Err(ConvertError::new("the bytes are not valid JSON: they are not UTF-8"));
         };
         let mut parser = Parser::new(&text);
         parser.white_space();
@@ -43,7 +43,7 @@ impl Json {
         parser
             .value(0)
             .map(Some)
-            .ok_or_else(|| ConvertError::new(format!("the bytes are no JSON: error at byte {}", parser.at)))
+            .ok_or_else(|| ConvertError::new(format!("the bytes are not valid JSON: error at byte {}", parser.at)))
     }
 
     /// Parses the value at the start of `input`, and gives what is behind it.

@@ -208,7 +208,7 @@ impl<F: Format> Converter for SchemaConverter<F> {
         if value.is_null() {
             return match schema {
                 Some(schema) if !schema.optional && schema.default.is_none() => {
-                    Err(ConvertError::new("a null value stands where the schema requires one"))
+                    Err(ConvertError::new("the value is null, but the schema is not optional"))
                 }
                 _ => Ok(None),
             };

@@ -139,7 +139,8 @@ impl Cursor {
     /// Length and text.
     #[inline]
     pub(super) fn text(&mut self) -> Result<Str> {
-        Str::from_utf8(self.bytes()?).map_err(|_| FormatError::file("the Avro data is damaged: a text is no UTF-8"))
+        Str::from_utf8(self.bytes()?)
+            .map_err(|_| FormatError::file("the Avro data is damaged: a string is not valid UTF-8"))
     }
 
     /// Runs `item` for each item of a list or map.

@@ -98,7 +98,7 @@ impl AvroSchema {
         let value = self.0.value(&mut cursor)?;
         match cursor.left() {
             0 => Ok(value),
-            left => Err(FormatError::file(format!("{left} bytes are left behind the value"))),
+            left => Err(FormatError::file(format!("{left} bytes remain after the value"))),
         }
     }
 

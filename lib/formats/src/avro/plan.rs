@@ -125,7 +125,7 @@ impl Step {
             (What::Fixed(size) | What::FixedDecimal(size), Value::Bytes(raw)) => fixed(*size, raw, out)?,
             (What::Enum(symbols), Value::String(symbol)) => {
                 let number = symbols.get(symbol);
-                long(*number.ok_or_else(|| FormatError::record("a text is no symbol of its enum"))?, out);
+                long(*number.ok_or_else(|| FormatError::record("the string is not a symbol of its enum"))?, out);
             }
             (What::Array(item), Value::Array(items)) => {
                 block(items.len(), out);
@@ -182,7 +182,7 @@ impl Step {
             }
             (What::Anything, value) => schemaless::write(value, 0, out)?,
             (What::Null, Value::Null) => {}
-            (_, Value::Null) => return Err(FormatError::record("a null stands where its schema allows none")),
+            (_, Value::Null) => return Err(FormatError::record("the value is null, but the schema is not optional")),
             (What::Recursive(recursive, schema), value) => {
                 recursive.write(&embedded_json::to_json(value, Some(schema))?, out)?;
             }
@@ -228,7 +228,7 @@ fn number(value: &Value) -> Result<f64> {
         Value::Int16(number) => f64::from(*number),
         Value::Int32(number) => f64::from(*number),
         Value::Int64(number) => *number as f64,
-        Value::Null => return Err(FormatError::record("a null stands where its schema allows none")),
+        Value::Null => return Err(FormatError::record("the value is null, but the schema is not optional")),
         _ => return Err(unfit(value, "number")),
     })
 }

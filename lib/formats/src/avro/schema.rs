@@ -150,8 +150,8 @@ impl<'a> Writer<'a> {
             return Ok(Some(known));
         }
         let size: Option<u32> = schema.parameters.get(FIXED_SIZE).and_then(|size| size.parse().ok());
-        let size =
-            size.ok_or_else(|| FormatError::record(format!("the schema's parameter {FIXED_SIZE} is no size")))?;
+        let size = size
+            .ok_or_else(|| FormatError::record(format!("the schema's parameter {FIXED_SIZE} is not a valid size")))?;
         let own = schema.name.as_deref().filter(|name| *name != logical::DECIMAL);
         let wanted = own.map_or_else(|| format!("{NAMESPACE}.ConnectDefault"), |name| self.name(name));
         *json = self.begin("fixed", &self.free(&wanted), Some(schema));

@@ -287,7 +287,7 @@ fn failed(cause: &std::io::Error, line: u64) -> FormatError {
     }
     match inner.and_then(|inner| inner.downcast_ref::<NotText>()) {
         Some(text) => FormatError::record(format!(
-            "line {line} is no text in {} (byte {}); the file is likely to be in {}: set `csv.file.charset` to what it is in",
+            "line {line} is not valid text in {} (byte {}); the file is likely to be in {}: set `csv.file.charset` to what it is in",
             text.encoding, text.at, text.likely
         )),
         None => FormatError::file(format!("the file can't be read from line {line} on: {cause}")),

@@ -224,7 +224,7 @@ fn stray(text: &[u8], number: u64, dialect: Dialect) -> FormatError {
     let shown: String = String::from_utf8_lossy(text).chars().take(40).collect();
     let quote = char::from(dialect.quote.unwrap_or(b'"'));
     FormatError::record(format!(
-        "line {number} has {shown:?} behind the quote that ends a field: double each {quote} that is text"
+        "line {number} has {shown:?} after the quote that ends a field: double each {quote} that is text"
     ))
 }
 

@@ -11,7 +11,7 @@ pub(super) fn checked<'a>(value: &'a Value, schema: &'a Schema, use_default: boo
     };
     match (schema.kind, value) {
         (_, Value::Null) if schema.optional => Ok(value),
-        (_, Value::Null) => Err(JsonError::new("a null value stands where the schema requires one")),
+        (_, Value::Null) => Err(JsonError::new("the value is null, but the schema is not optional")),
         (_, Value::Bytes(_)) if schema.name.as_deref() == Some(logical::DECIMAL) => match schema.scale() {
             Some(_) => Ok(value),
             None => Err(JsonError::new("a Decimal schema needs a scale parameter that is a whole number")),

@@ -164,7 +164,7 @@ impl Columns {
             definition += 1;
         }
         match (&node.kind, value) {
-            (_, Value::Null) => return Err(FormatError::record("a null stands where its schema allows none")),
+            (_, Value::Null) => return Err(FormatError::record("the value is null, but the schema is not optional")),
             (Kind::Leaf(index), value) => {
                 if let Some(column) = self.all.get_mut(*index) {
                     self.bytes += column.values.push(value)? + 4;

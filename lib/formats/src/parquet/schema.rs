@@ -194,9 +194,7 @@ fn primitive(schema: &Schema) -> Result<(Physical, Option<LogicalType>)> {
         SchemaType::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         SchemaType::Bytes if name == Some(logical::DECIMAL) => {
             let scale = schema.scale().filter(|scale| (0..=DECIMAL_DIGITS).contains(scale)).ok_or_else(|| {
-                FormatError::record(format!(
-                    "Parquet has decimals with 0 to {DECIMAL_DIGITS} digits behind the point only"
-                ))
+                FormatError::record(format!("Parquet has decimals with 0 to {DECIMAL_DIGITS} decimal places only"))
             })?;
             (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::decimal(scale, DECIMAL_DIGITS)))
         }

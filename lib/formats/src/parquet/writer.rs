@@ -129,7 +129,7 @@ impl Begun {
 impl FormatWriter for ParquetWriter {
     fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let Value::Struct(structure) = value else {
-            let text = "the value is no struct with a schema, which Parquet needs; use a value.converter that gives one, such \
+            let text = "the value is not a struct with a schema, which Parquet needs; use a value.converter that gives one, such \
                         as JsonConverter with schemas.enable=true, or set schemaless.schema.file or \
                         schemaless.schema.infer=true";
             return Err(FormatError::record(text));

@@ -17,7 +17,7 @@ const CHUNK: usize = 64 * 1024;
 
 /// Bytes that are no text of the encoding.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("byte {at} is no text in {encoding}; the file is likely to be in {likely}")]
+#[error("byte {at} is not valid text in {encoding}; the file is likely to be in {likely}")]
 pub struct NotText {
     /// Where they are in the file, unpacked.
     pub at: u64,

@@ -38,7 +38,9 @@ impl Kind {
             return Err(FormatError::record(format!("the value is nested deeper than {MAX_DEPTH} levels")));
         }
         if depth == 0 && !matches!(value, Value::Map(_)) {
-            return Err(FormatError::record("the value is no JSON object, so it has no fields to infer a schema from"));
+            return Err(FormatError::record(
+                "the value is not a JSON object, so it has no fields to infer a schema from",
+            ));
         }
         let found = match (&mut *self, value) {
             (_, Value::Null) | (Self::Mixed, _) => return Ok(false),

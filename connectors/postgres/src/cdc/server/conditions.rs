@@ -14,7 +14,7 @@ use crate::{
 /// Whether `condition` is one condition on rows of a table; the error says what it is instead.
 pub(super) async fn check_condition(sql: &Sql, table: &TableId, condition: &str) -> Result<()> {
     let from = table.quoted();
-    let action = format!("the filter of table {table} is no condition on its rows");
+    let action = format!("the filter of table {table} is not a valid condition on its rows");
     sql.describe(&action, &format!("SELECT FROM {from} WHERE ({condition})")).await?;
     let action = format!("the filter of table {table} is not one expression, but closes what it stands in");
     sql.describe(&action, &format!("SELECT FROM {from} WHERE (ARRAY[{condition}])[1]")).await.map(drop)
@@ -35,7 +35,7 @@ pub(crate) async fn check_plan(sql: &Sql, plan: &TablePlan) -> Result<()> {
             let query = bare(query);
             let selected = sql.describe(&format!("{key} is not one query"), query).await?;
             let within = format!("SELECT FROM ({query}) levada_override");
-            sql.describe(&format!("{key} is no query that can stand within another"), &within).await?;
+            sql.describe(&format!("{key} is not valid as a subquery"), &within).await?;
             if let Some(rows) = &plan.info.published.rows {
                 let action = format!("{key} must select the columns of the publication's row filter {rows}");
                 sql.describe(&action, &format!("{within} WHERE {rows}")).await?;

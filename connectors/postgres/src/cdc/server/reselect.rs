@@ -22,7 +22,7 @@ pub(crate) async fn reselect(database: &mut Database<'_>, request: &ReselectRequ
 }
 
 async fn read(sql: &Sql, request: &ReselectRequest) -> Result<Reselected> {
-    let action = format!("values of table {} can't be read anew", request.table.id);
+    let action = format!("values of table {} can't be read again", request.table.id);
     let (mut bytes, mut read) = (0, Reselected::default());
     let each = async |line: Bytes| {
         if bytes <= request.most_bytes {

@@ -145,7 +145,7 @@ impl Driver<'_> {
         self.machine.finish();
         match Box::pin(self.serve()).await {
             Err(Error::Stopped) => return Error::Stopped,
-            Err(failed) => tracing::info!(error = %failed, "what came before the stream's end comes again"),
+            Err(failed) => tracing::info!(error = %failed, "changes received before the stream ended will be replayed"),
             Ok(()) => {}
         }
         error

@@ -214,7 +214,7 @@ fn plain_json_gets_columns_from_its_values_or_from_a_json_schema() {
     assert_eq!(columns(&server, "t"), "id bigint !, name text, paid boolean, tags text[]");
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"), "(1,b,,) (2,,t,\"{x,y}\")");
     let error = sink.put(&[json(3, "[1]")]).unwrap_err().to_string();
-    assert!(error.contains("no JSON object"), "{error}");
+    assert!(error.contains("not a JSON object"), "{error}");
     sink.stop();
     server.sql("DROP TABLE t");
     let file = tempfile::NamedTempFile::new().unwrap();

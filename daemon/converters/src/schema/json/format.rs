@@ -116,7 +116,7 @@ impl ReadValue for Reader {
             return Ok(SchemaAndValue { schema: Some(Arc::clone(&self.root.schema)), value });
         }
         let json =
-            Json::parse(&bytes)?.ok_or_else(|| ConvertError::new("the record has no JSON behind its schema id"))?;
+            Json::parse(&bytes)?.ok_or_else(|| ConvertError::new("the record has no JSON after its schema id"))?;
         Ok(match self.root.form {
             Form::Free => SchemaAndValue { schema: None, value: schemaless(&json)? },
             _ => SchemaAndValue {

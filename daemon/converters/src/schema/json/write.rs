@@ -32,7 +32,7 @@ impl Writing<'_> {
         let typed = self.effective(typed);
         match (&node.form, typed.value) {
             (_, Value::Null) if node.schema.optional => self.style.schemaless(&Value::Null, self.out),
-            (_, Value::Null) => Err(ConvertError::new("a null value stands where the schema requires one")),
+            (_, Value::Null) => Err(ConvertError::new("the value is null, but the schema is not optional")),
             (Form::Free | Form::Json | Form::Object(_) | Form::Array(_), Value::String(_))
                 if typed.schema.is_some_and(embedded_json::is_nested) =>
             {

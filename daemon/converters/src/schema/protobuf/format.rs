@@ -147,7 +147,7 @@ impl ReadValue for Reader {
             return first.read(bytes);
         }
         let indexes = indexes::take(&mut bytes)
-            .ok_or_else(|| ConvertError::new("the record has no valid message indexes behind its schema id"))?;
+            .ok_or_else(|| ConvertError::new("the record has no valid message indexes after its schema id"))?;
         self.plan(indexes)?.read(bytes)
     }
 }

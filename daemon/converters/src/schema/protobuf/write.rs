@@ -110,7 +110,7 @@ fn set(message: &mut DynamicMessage, slot: &Slot, typed: Option<Typed>, mapping:
     let Some(typed) = typed.map(|typed| typed.or_default(mapping.use_defaults)).filter(|typed| !typed.value.is_null())
     else {
         return if is_required {
-            Err(ConvertError::new("a null value stands where the schema requires one"))
+            Err(ConvertError::new("the value is null, but the schema is not optional"))
         } else {
             Ok(())
         };
