@@ -5,7 +5,7 @@ mod groups;
 mod log;
 mod page;
 #[cfg(test)]
-mod reference;
+mod reference_tests;
 mod requests;
 mod topics;
 
