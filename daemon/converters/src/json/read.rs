@@ -78,7 +78,7 @@ pub(crate) fn kind_of(json: &Json) -> &'static str {
         Json::Null => "a null",
         Json::Bool(_) => "a boolean",
         Json::Number(_) => "a number",
-        Json::Text(_) => "a text",
+        Json::Text(_) => "a string",
         Json::Array(_) => "an array",
         Json::Object(_) => "an object",
     }

@@ -84,7 +84,7 @@ pub(super) fn read(json: &Json) -> Result<Option<Arc<Schema>>, ConvertError> {
     let name = json
         .get("type")
         .and_then(Json::as_text)
-        .ok_or_else(|| ConvertError::new("schema must contain a \"type\" field that is a text"))?;
+        .ok_or_else(|| ConvertError::new("schema must contain a \"type\" field that is a string"))?;
     let mut schema = Schema::new(kind(name)?);
     let part = |field: &str| {
         let part = json.get(field).map(read).transpose()?.flatten();
