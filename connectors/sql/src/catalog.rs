@@ -26,7 +26,7 @@ pub(crate) struct Column {
     pub numbered: bool,
     /// Whether the database computes it.
     pub generated: bool,
-    /// Whether MySQL takes different strings for equal, such as `a`, `A` and `a `.
+    /// Whether the database takes different strings for equal, such as `a`, `A` and `a `.
     pub loose: bool,
 }
 
@@ -140,7 +140,9 @@ pub(crate) async fn columns(connection: &mut Connection, table: &TableId) -> Res
     if connection.is_sqlite() {
         let name = literal::string(backend, &table.name);
         let sql = format!(
-            "SELECT name, type, `notnull`, dflt_value, pk, hidden FROM pragma_table_xinfo({name}) WHERE hidden <> 1"
+            "SELECT name, type, `notnull`, dflt_value, pk, hidden, cid IN (SELECT i.cid FROM pragma_index_list({name}) l, \
+             pragma_index_xinfo(l.name) i WHERE l.`unique` AND i.`key` AND upper(i.coll) <> 'BINARY') \
+             FROM pragma_table_xinfo({name}) WHERE hidden <> 1"
         );
         let rows = connection.rows(&action, sql).await?;
         let has_single_key = rows.iter().filter(|row| row.number(4) > Some(0)).count() == 1;
@@ -151,6 +153,7 @@ pub(crate) async fn columns(connection: &mut Connection, table: &TableId) -> Res
                 has_default: !row.is_null(3),
                 numbered: is_rowid,
                 generated: row.number(5) > Some(0),
+                loose: row.number(6) == Some(1),
                 ..Column::new(backend, row.text(0), &row.text(1))
             }
         };

@@ -97,8 +97,8 @@ impl Script {
         self.piece.clear();
         match verb {
             Verb::Insert | Verb::Upsert => values.tuple(&mut self.piece),
-            Verb::Update => values.update(plan, &mut self.piece),
-            Verb::Delete => values.condition(plan, &mut self.piece),
+            Verb::Update => values.update(self.backend, plan, &mut self.piece),
+            Verb::Delete => values.condition(self.backend, plan, &mut self.piece),
         }
         if let Some(open) = &mut self.open
             && Arc::ptr_eq(&open.plan, plan)
@@ -116,10 +116,12 @@ impl Script {
             open.rows += 1;
             return Ok(());
         }
+        // SQLite's upsert would overwrite a row whose key only the collation takes for equal.
+        let is_loose = self.backend == Backend::Sqlite && plan.columns.iter().any(|column| column.key && column.loose);
         // The database asks for the required columns before it looks whether the row exists.
-        if verb == Verb::Upsert && (isolated && plan.may_collide || values.is_partial(plan)) {
+        if verb == Verb::Upsert && (is_loose || isolated && plan.may_collide || values.is_partial(plan)) {
             let (mut update, insert) = (Vec::new(), [values.insert_head(plan).as_bytes(), &self.piece].concat());
-            values.update(plan, &mut update);
+            values.update(self.backend, plan, &mut update);
             self.check_size(update.len().max(insert.len()))?;
             self.flush();
             self.step_bytes += update.len() + insert.len();

@@ -92,11 +92,13 @@ impl Values {
     }
 
     /// Appends the condition for the row with exactly this key.
-    pub(super) fn condition(&self, plan: &Plan, out: &mut Vec<u8>) {
+    pub(super) fn condition(&self, backend: Backend, plan: &Plan, out: &mut Vec<u8>) {
         for (index, (column, literal)) in self.cells(plan).take(plan.key_count).enumerate() {
             let name = column.quoted.as_bytes();
             append(out, &[if index == 0 { b"" } else { b" AND " }, name, b"=", literal]);
-            if column.loose {
+            if column.loose && backend == Backend::Sqlite {
+                append(out, &[b" AND ", name, b"=", literal, b" COLLATE BINARY"]);
+            } else if column.loose {
                 append(
                     out,
                     &[b" AND CAST(CONVERT(", name, b" USING utf8mb4) AS BINARY)=CAST(", literal, b" AS BINARY)"],
@@ -106,7 +108,7 @@ impl Values {
     }
 
     /// Appends an `UPDATE` of the row.
-    pub(super) fn update(&self, plan: &Plan, out: &mut Vec<u8>) {
+    pub(super) fn update(&self, backend: Backend, plan: &Plan, out: &mut Vec<u8>) {
         append(out, &[b"UPDATE ", plan.table.sql.as_bytes(), b" SET "]);
         // A row of key columns only assigns its key, which still tells whether it exists.
         let skipped = if self.columns.len() > plan.key_count { plan.key_count } else { 0 };
@@ -114,7 +116,7 @@ impl Values {
             append(out, &[if index == 0 { b"" } else { b", " }, column.quoted.as_bytes(), b"=", literal]);
         }
         out.extend_from_slice(b" WHERE ");
-        self.condition(plan, out);
+        self.condition(backend, plan, out);
     }
 
     /// `INSERT` up to its first row.

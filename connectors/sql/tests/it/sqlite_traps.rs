@@ -17,6 +17,17 @@ fn rejects_a_long_decimal_for_a_numeric_column() {
 }
 
 #[test]
+fn a_case_insensitive_key_overwrites_nothing() {
+    let database = Database::sqlite();
+    database.sql("CREATE TABLE t (k TEXT PRIMARY KEY COLLATE NOCASE, n INT)");
+    let mut sink = database.sink(&UPSERT);
+    let row = |offset, key, number| record(offset, &[text("k", key)], &[int("n", number)]);
+    sink.put(&[row(0, "a", 0), row(1, "a", 1), row(2, "A", 2), record(3, &[text("k", "A")], &[])]).unwrap();
+    assert_rejected(&sink, &[(2, "UNIQUE")]);
+    assert_eq!(database.sql("SELECT * FROM t"), ["a|1"]);
+}
+
+#[test]
 fn floats_keep_every_bit() {
     let database = Database::sqlite();
     let bits = std::iter::successors(Some(1u64), |bits| {
