@@ -61,6 +61,8 @@ pub(super) struct Encoder {
     form: Form,
     column: Kind,
     is_number: bool,
+    /// The length to which the column pads bytes with zeros: that of MySQL's `BINARY`, else 0.
+    padded_bytes: usize,
     /// The zone whose clock the column shows for an instant; `None` if nothing is shifted.
     zone: Option<Zone>,
     /// `None` if the column holds every value of the field, or rounding is allowed.
@@ -95,11 +97,13 @@ impl Encoder {
         }
         let exact =
             if backend == Backend::Sqlite { sqlite_check(schema, column) } else { mysql_check(&form, schema, column) };
+        let is_padded = backend != Backend::Sqlite && column.declared.starts_with("binary(");
         Ok(Self {
             backend,
             form,
             column: column.kind,
             is_number: column.is_number(),
+            padded_bytes: column.length.filter(|_| is_padded).and_then(|length| length.try_into().ok()).unwrap_or(0),
             zone: target.zone.clone().filter(|_| is_instant && column.kind != Kind::Timestamp),
             exact: exact.filter(|_| !settings.rounding),
             exact_nanos: !settings.rounding && settings.native,
@@ -111,6 +115,13 @@ impl Encoder {
         text.clear();
         match (&self.form, value) {
             (Form::Plain, Value::String(string)) => self.string(string.as_bytes(), out),
+            // A shorter key would not match the row that it was stored as.
+            (Form::Plain, Value::Bytes(bytes)) if bytes.len() < self.padded_bytes => {
+                text.extend_from_slice(bytes);
+                text.resize(self.padded_bytes, 0);
+                literal::write_bytes(text, out);
+                Ok(())
+            }
             (Form::Plain, Value::Bytes(bytes)) => {
                 literal::write_bytes(bytes, out);
                 Ok(())

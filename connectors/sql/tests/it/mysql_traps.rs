@@ -12,6 +12,7 @@ scenarios!(
     rejects_what_would_be_truncated_or_rounded,
     notices_altered_columns,
     compares_keys_in_the_type_of_their_column,
+    deletes_by_a_short_binary_key,
     rejects_a_row_beyond_the_packet_limit,
     rejects_tables_without_transactions,
     retries_a_lock_timeout,
@@ -87,6 +88,13 @@ fn compares_keys_in_the_type_of_their_column(database: &Database) {
     database.sql("INSERT INTO s VALUES ('0'), ('abc')");
     database.sink(&[&UPSERT[..], &[("table.name.format", "d.s")]].concat()).put(&[tombstone(0, 0)]).unwrap();
     assert_eq!(database.sql("SELECT * FROM s"), ["abc"]);
+}
+
+fn deletes_by_a_short_binary_key(database: &Database) {
+    database.sql("CREATE TABLE t (k BINARY(4) PRIMARY KEY); INSERT INTO t VALUES ('ab'), ('abc')");
+    let key = field("k", SchemaType::Bytes, Value::Bytes("ab".into()));
+    database.sink(&UPSERT).put(&[record(0, &[key], &[])]).unwrap();
+    assert_eq!(database.sql("SELECT hex(k) FROM t"), ["61626300"]);
 }
 
 fn rejects_a_row_beyond_the_packet_limit(database: &Database) {
