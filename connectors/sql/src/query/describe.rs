@@ -79,6 +79,8 @@ async fn of_mysql_query(connection: &mut Connection, target: &Target) -> Result<
                 let others = usize::from(scale > 0) + usize::from(!format!("{kind:?}").contains("UNSIGNED"));
                 format!("decimal({},{scale})", width.map_or(65, |width| width.saturating_sub(others)))
             }
+            // sqlx gives this name to every TINYINT(1).
+            "BOOLEAN" if format!("{kind:?}").contains("UNSIGNED") => "tinyint unsigned".to_owned(),
             "BIT" => format!("bit({})", width.unwrap_or(64)),
             name if name.ends_with("BLOB") || name.ends_with("BINARY") => {
                 if row.text(index * 2) == "binary" { "blob" } else { "text" }.to_owned()

@@ -31,6 +31,7 @@ fn maps_mysql_types(database: &Database) {
         ("TINYINT", "-128", Value::Int8(-128)),
         ("BOOLEAN", "TRUE", Value::Int8(1)),
         ("TINYINT UNSIGNED", "255", Value::Int16(255)),
+        ("TINYINT(1) UNSIGNED", "200", Value::Int16(200)),
         ("SMALLINT UNSIGNED", "65535", Value::Int32(65_535)),
         ("INT UNSIGNED", "4294967295", Value::Int64(4_294_967_295)),
         ("BIGINT UNSIGNED", "5", Value::Int64(5)),
