@@ -5,7 +5,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_kit::{jdbc::JdbcUrl, local_files};
 use levada_tls::KeyStore;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
-use std::{fs::File, io::Read as _, path::Path};
+use std::{fs::File, io::Read as _, path::Path, sync::Once};
 
 /// The largest certificate file or key store (invariant 9).
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -21,7 +21,18 @@ const KEY_STORES: [(&str, &str); 2] =
 
 /// Adds the mode, the trusted certificates and the client certificate.
 pub(crate) fn configure(url: &JdbcUrl, options: MySqlConnectOptions) -> Result<MySqlConnectOptions> {
-    let mut options = options.ssl_mode(mode(url)?);
+    let mode = mode(url)?;
+    if matches!(mode, MySqlSslMode::VerifyCa) {
+        // sqlx cannot leave out the system's authorities.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "{URL_KEY}: sslMode=VERIFY_CA also accepts any certificate that a public authority has issued, for any host; \
+                 use VERIFY_IDENTITY"
+            );
+        });
+    }
+    let mut options = options.ssl_mode(mode);
     if let Some((_, store)) = key_store(url, &TRUST_STORES)? {
         options = options.ssl_ca_from_pem(pem("CERTIFICATE", &store.certificates).into_bytes());
     }
