@@ -71,6 +71,10 @@ impl Error {
         let fix = match (class, code) {
             (Class::Denied, _) => "; GRANT that privilege to the connection's user",
             (_, 1046) => "; name a database in connection.url",
+            // SQLITE_CONSTRAINT_NOTNULL. MySQL uses the number for another error.
+            (Class::Row, 1299) if error.try_downcast_ref::<MySqlDatabaseError>().is_none() => {
+                "; give the field a value, for example with a transform, or allow NULL in the column"
+            }
             _ => "",
         };
         Self::Database { action, message: format!("{}{fix}", error.message()), code, class }

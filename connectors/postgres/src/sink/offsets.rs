@@ -3,7 +3,8 @@
 //! A row of the table belongs to one owner: whoever gets a partition raises its epoch ([`Ledger::claim`]), and every
 //! transaction moves the offsets of its own epoch only ([`Ledger::advance`]), so that one whose partition was taken
 //! changes nothing (invariant 8), nor does a session that its own task has given up ([`Ledger::claim_again`]). The
-//! committed offsets of the consumer group follow and are never ahead.
+//! committed offsets of the consumer group follow and are never ahead. An update also requires the offset that the task
+//! last wrote or read, which detects a restore of the target.
 
 use super::{
     claims::{self, Claim, Claims, SESSION_STEP},
@@ -12,6 +13,7 @@ use super::{
     naming::TableName,
     schema::quoted,
     session::Session,
+    transaction::Failure,
 };
 use crate::{
     error::{Error, Result},
@@ -96,7 +98,7 @@ impl Ledger {
         &mut self,
         session: &Session,
         topic_id: impl Fn(&str) -> Option<String>,
-    ) -> Result<Vec<(TopicPartition, i64)>> {
+    ) -> Result<Vec<(TopicPartition, i64)>, Failure> {
         self.make(session).await?;
         if self.state.stale {
             self.claim_again(session).await?;
@@ -131,10 +133,10 @@ impl Ledger {
             let rows = session
                 .rows(&format!("partition {}-{} can't be claimed", partition.topic, partition.partition), &sql)
                 .await?;
-            let claim = claim_of(rows.first(), 0)?;
+            let claim = claim_of(rows.first())?;
             let stored = rows.first().filter(|_| id.is_some()).and_then(|row| row.get(2));
             if stored.is_some_and(|stored| Some(stored) != id.as_deref()) {
-                return Err(Error::Gap(claims::recreated(&self.table, partition, claim.next, &self.connector)));
+                return Err(Error::Gap(claims::recreated(&self.table, partition, claim.next, &self.connector)).into());
             }
             seeks.extend(self.state.claimed(claim));
         }
@@ -144,61 +146,78 @@ impl Ledger {
     /// Claims again what is held: the session before this one may still be at its commit. The statement waits for that
     /// transaction, reads what came of it, and lets nothing more of that session's through. An answer that was lost is no
     /// other's claim: the epoch asked for is the same until one comes.
-    async fn claim_again(&mut self, session: &Session) -> Result<()> {
-        for (partition, claim) in &mut self.state.held {
-            let mine = claim.epoch + SESSION_STEP;
-            let row = format!(
-                "connector = {} AND topic = {} AND partition = {}",
-                literal(&self.connector),
-                literal(&partition.topic),
-                partition.partition
-            );
+    ///
+    /// The stored offset is ahead if a commit with an unknown outcome succeeded, and behind only if the target has lost commits.
+    async fn claim_again(&mut self, session: &Session) -> Result<(), Failure> {
+        for (partition, Claim { next, epoch }) in self.state.held.clone() {
+            let (table, row, mine) = (quoted(&self.table), self.row(&partition), epoch + SESSION_STEP);
             let sql = format!(
-                "UPDATE {} SET epoch = {mine} WHERE {row} AND epoch IN ({}, {mine}) RETURNING next_offset, epoch",
-                quoted(&self.table),
-                claim.epoch
+                "UPDATE {table} SET epoch = {mine} WHERE {row} AND epoch IN ({epoch}, {mine}) AND next_offset >= {next} \
+                 RETURNING next_offset, epoch"
             );
             let rows = session.rows("offsets can't be claimed again", &sql).await?;
             if rows.is_empty() {
-                let sql = format!("SELECT next_offset, epoch FROM {} WHERE {row}", quoted(&self.table));
-                claim_of(session.rows("offsets can't be read", &sql).await?.first(), 0)?;
-                return Err(Error::Gap(claims::fenced(&self.table, 1)));
+                let stored = self.stored(session, &partition).await?;
+                return Err(self.state.conflict(&self.table, &[(&partition, stored)]).into());
             }
-            *claim = claim_of(rows.first(), 0)?;
+            self.state.held.insert(partition, claim_of(rows.first())?);
         }
         Ok(())
     }
 
-    /// Moves offsets, in the running transaction. Fails when one of the partitions is another's.
-    pub(super) async fn advance(&self, session: &Session, offsets: &[(TopicPartition, i64)]) -> Result<()> {
+    /// The condition for a partition's row.
+    fn row(&self, partition: &TopicPartition) -> String {
+        let (connector, topic) = (literal(&self.connector), literal(&partition.topic));
+        format!("connector = {connector} AND topic = {topic} AND partition = {}", partition.partition)
+    }
+
+    /// Reads a partition's row.
+    async fn stored(&self, session: &Session, partition: &TopicPartition) -> Result<Option<Claim>> {
+        let sql = format!("SELECT next_offset, epoch FROM {} WHERE {}", quoted(&self.table), self.row(partition));
+        let rows = session.rows("offsets can't be read", &sql).await?;
+        Ok(claim_of(rows.first()).ok())
+    }
+
+    /// Moves offsets in the open transaction. Fails if a partition belongs to another task, or if its stored offset is not the
+    /// one that this task last wrote or read.
+    pub(super) async fn advance(&self, session: &Session, offsets: &[(TopicPartition, i64)]) -> Result<(), Failure> {
         if offsets.is_empty() {
             return Ok(());
         }
         let sql = format!(
             "UPDATE {} AS o SET next_offset = greatest(o.next_offset, s.n) \
-             FROM unnest($2::text::text[], $3::text::int[], $4::text::bigint[], $5::text::bigint[]) AS s(t, p, n, e) \
-             WHERE o.connector = $1::text AND o.topic = s.t AND o.partition = s.p AND o.epoch = s.e",
+             FROM unnest($2::text::text[], $3::text::int[], $4::text::bigint[], $5::text::bigint[], $6::text::bigint[]) \
+             AS s(t, p, n, e, known) \
+             WHERE o.connector = $1::text AND o.topic = s.t AND o.partition = s.p AND o.epoch = s.e \
+             AND o.next_offset = s.known",
             quoted(&self.table)
         );
-        let epoch = |partition| self.state.held.get(partition).map_or(-1, |claim| claim.epoch);
+        let held = |partition: &TopicPartition| {
+            self.state.held.get(partition).copied().unwrap_or(Claim { next: -1, epoch: -1 })
+        };
         let parameters = [
             self.connector.clone().into_bytes(),
             topics(offsets.iter().map(|(partition, _)| partition)),
             array(offsets.iter().map(|(partition, _)| partition.partition)),
             array(offsets.iter().map(|(_, next)| next)),
-            array(offsets.iter().map(|(partition, _)| epoch(partition))),
+            array(offsets.iter().map(|(partition, _)| held(partition).epoch)),
+            array(offsets.iter().map(|(partition, _)| held(partition).next)),
         ];
         let moved = session.execute("offsets can't be stored", &sql, &parameters).await?;
         if moved as usize != offsets.len() {
-            return Err(Error::Gap(claims::fenced(&self.table, offsets.len() - moved as usize)));
+            let mut rows = Vec::new();
+            for (partition, _) in offsets {
+                rows.push((partition, self.stored(session, partition).await?));
+            }
+            return Err(self.state.conflict(&self.table, &rows).into());
         }
         Ok(())
     }
 }
 
-fn claim_of(row: Option<&tokio_postgres::SimpleQueryRow>, at: usize) -> Result<Claim> {
-    let number = |at| row.and_then(|row| row.get(at)).and_then(|text| text.parse().ok());
-    match (number(at), number(at + 1)) {
+fn claim_of(row: Option<&tokio_postgres::SimpleQueryRow>) -> Result<Claim> {
+    let number = |at: usize| row.and_then(|row| row.get(at)).and_then(|text| text.parse().ok());
+    match (number(0), number(1)) {
         (Some(next), Some(epoch)) => Ok(Claim { next, epoch }),
         _ => Err(Error::Gap(
             "the table of offsets has lost the row of a partition of this task; restart the task".to_owned(),

@@ -243,8 +243,11 @@ pub(super) fn finish(
         // A time or timestamp column can only mean the logical type, whatever `native.types` says.
         let is_temporal = scalar(&column.kind).is(&["date", "time", "timetz", "timestamp", "timestamptz"]);
         let schema = if is_temporal { native::resolve(&field.schema) } else { Arc::clone(&field.schema) };
-        let encode = Encode::of(&schema, &column.kind, settings.encoding())
+        let mut encode = Encode::of(&schema, &column.kind, settings.encoding())
             .map_err(|reason| format!("field {} of table {}: {reason}", field.name, table.name))?;
+        if column.is_domain || !table.copies {
+            encode.omit_widen_hint();
+        }
         let default = field.schema.default.clone().filter(|_| settings.replace_null);
         columns.push(PlanColumn { target, source: field.source, encode, default, key: field.key });
     }

@@ -192,7 +192,7 @@ impl Running {
                     }
                     let text = messages::text(&error, self.engine.settings.keys.user);
                     let problem =
-                        Problem::stalled(format!("{text}. The batch is retried, {most} times in a row ({key})"));
+                        Problem::stalled(format!("{text}. The batch is retried up to {most} times in a row ({key})"));
                     self.problems.set("batch", vec![problem]);
                     self.engine.context.set_retry_backoff(self.engine.settings.retry_backoff);
                     return Err(ConnectorError::retriable(text));

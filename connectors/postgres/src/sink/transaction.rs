@@ -7,7 +7,7 @@ use super::{
     culprit,
     deferred::{Deferred, RowKey},
     event::{self, Change, Placeholder},
-    failure::{Treatment, treatment},
+    failure::{Treatment, ends_session, treatment},
     offsets::Ledger,
     plan::{PlanError, Plans},
     schema::version::Versions,
@@ -34,7 +34,7 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 pub(super) enum Failure {
     /// The server, or the way to it.
     Server(Error),
-    /// The runtime's answer to a bad record, or its wish to stop.
+    /// The runtime's answer to a bad record, its wish to stop, or a conflict in the table of offsets.
     Runtime(ConnectorError),
 }
 
@@ -125,7 +125,15 @@ impl Engine {
             return Ok(());
         }
         self.context.flush_reports()?;
-        ledger.advance(session, &behind).await?;
+        // In a transaction, so that a conflict on one partition moves no other.
+        session.run("a transaction can't begin", BEGIN).await?;
+        if let Err(failure) = ledger.advance(session, &behind).await {
+            if !matches!(&failure, Failure::Server(error) if ends_session(error)) {
+                session.run("the transaction can't be rolled back", "ROLLBACK").await?;
+            }
+            return Err(failure);
+        }
+        session.run("offsets can't be committed", "COMMIT").await?;
         ledger.state.advanced(&behind);
         Ok(())
     }
@@ -184,12 +192,12 @@ impl Engine {
         }
         match self.write(live, &parts, &offsets, &versions).await {
             Ok(()) => {}
-            Err(error) if treatment(&error) == Treatment::Row => {
+            Err(Failure::Server(error)) if treatment(&error) == Treatment::Row => {
                 drop(parts);
                 let planned = planned.get(..taken).unwrap_or_default();
                 self.halve(live, planned, &offsets, &versions).await?;
             }
-            Err(error) => return Err(error.into()),
+            Err(failure) => return Err(failure),
         }
         if let Some(ledger) = &mut self.ledger {
             ledger.state.advanced(&offsets);
@@ -256,7 +264,7 @@ impl Engine {
         steps: &[Step],
         offsets: &[(TopicPartition, i64)],
         versions: &Versions,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Failure> {
         let Live { session, stages } = live;
         let session = &*session;
         let mode = self.settings.insert_mode;
@@ -268,19 +276,18 @@ impl Engine {
             if let Some(ledger) = ledger {
                 ledger.advance(session, offsets).await?;
             }
-            run(Writer { session, stages: &mut *stages, mode, copy: true }, steps).await
+            run(Writer { session, stages: &mut *stages, mode, copy: true }, steps).await.map_err(Failure::Server)
         };
         // The server gets both at once; it answers in order.
         let (begun, written) = futures_util::future::join(begin, Box::pin(body)).await;
-        let result = match begun.and(written) {
-            Ok(()) => session.run("the batch can't be committed", &versions.guarded("COMMIT")).await,
-            Err(error) => Err(error),
+        let result = match begun.map_err(Failure::Server).and(written) {
+            Ok(()) => {
+                session.run("the batch can't be committed", &versions.guarded("COMMIT")).await.map_err(Failure::Server)
+            }
+            Err(failure) => Err(failure),
         };
         stages.ended(result.is_ok());
-        match result {
-            Ok(()) => Ok(()),
-            Err(error) => Err(versions.roll_back(session, error).await),
-        }
+        roll_back_on_failure(session, versions, result).await
     }
 
     /// Writes a batch of which the server refuses a row: halves of it under savepoints, down to the bad records.
@@ -293,14 +300,7 @@ impl Engine {
     ) -> Result<(), Failure> {
         let result = self.halves(live, planned, offsets, versions).await;
         live.stages.ended(false);
-        match result {
-            Ok(()) => Ok(()),
-            Err(Failure::Server(error)) => Err(versions.roll_back(&live.session, error).await.into()),
-            Err(failure) => {
-                live.session.run("the batch can't be taken back", "ROLLBACK").await?;
-                Err(failure)
-            }
-        }
+        roll_back_on_failure(&live.session, versions, result).await
     }
 
     async fn halves(
@@ -444,5 +444,21 @@ impl Engine {
         self.context.report(record, ConnectorError::data(format!("{reason} ({place})")))?;
         self.done.reported.insert(at);
         Ok(())
+    }
+}
+
+/// Returns the result of a transaction, which is rolled back if it failed.
+async fn roll_back_on_failure(
+    session: &Session,
+    versions: &Versions,
+    result: Result<(), Failure>,
+) -> Result<(), Failure> {
+    match result {
+        Ok(()) => Ok(()),
+        Err(Failure::Server(error)) => Err(versions.roll_back(session, error).await.into()),
+        Err(failure) => {
+            session.run("the transaction can't be rolled back", "ROLLBACK").await?;
+            Err(failure)
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! The table of offsets, which is written in the transaction of the rows (`exactly.once.mode=transaction`).
 //!
 //! Claiming a partition raises the epoch of its row, and a transaction moves only offsets of its own epoch. So a task that has
-//! lost a partition writes nothing (invariant 8), and neither does a connection that its task has abandoned.
+//! lost a partition writes nothing (invariant 8), and neither does a connection that its task has abandoned. An update also
+//! requires the offset that the task last wrote or read, which detects a restore of the target.
 
 use super::ddl;
 use crate::{
@@ -111,7 +112,9 @@ impl Ledger {
                 .rows(&action, format!("SELECT next_offset, epoch, topic_id FROM {table} WHERE {row}"))
                 .await?;
             connection.run(&action, "COMMIT").await?;
-            let claim = claim_of(&rows)?;
+            let claim = claim_of(&rows).ok_or_else(|| {
+                fatal("the table of offsets has lost the row of a partition of this task; restart the task")
+            })?;
             if id.is_some_and(|id| rows.iter().any(|row| row.text(2) != id)) {
                 return Err(fatal(claims::recreated(&self.table, &partition, claim.next, &self.connector)));
             }
@@ -123,40 +126,58 @@ impl Ledger {
     }
 
     /// The update waits for a transaction of the former connection, and then fences it. It asks for the same epoch until a
-    /// response arrives, so that a lost response does not look like another task's claim.
+    /// response arrives, so that a lost response does not look like another task's claim. The stored offset is ahead if a commit
+    /// with an unknown outcome succeeded, and behind only if the target has lost commits.
     async fn claim_again(&mut self, connection: &mut Connection) -> Result<()> {
         const ACTION: &str = "offsets cannot be claimed again";
-        for (partition, Claim { epoch, .. }) in self.state.held.clone() {
+        for (partition, Claim { next, epoch }) in self.state.held.clone() {
             let (table, row, mine) =
                 (&self.sql, self.row(&partition.topic, partition.partition.into()), epoch + SESSION_STEP);
             connection
-                .run(ACTION, format!("UPDATE {table} SET epoch = {mine} WHERE {row} AND epoch = {epoch}"))
+                .run(
+                    ACTION,
+                    format!(
+                        "UPDATE {table} SET epoch = {mine} WHERE {row} AND epoch = {epoch} AND next_offset >= {next}"
+                    ),
+                )
                 .await?;
-            let claim = claim_of(
-                &connection.rows(ACTION, format!("SELECT next_offset, epoch FROM {table} WHERE {row}")).await?,
-            )?;
-            if claim.epoch != mine {
-                return Err(fatal(claims::fenced(&self.table, 1)));
-            }
+            let stored = self.stored(connection, &partition).await?;
+            let Some(claim) = stored.filter(|claim| claim.epoch == mine && claim.next >= next) else {
+                return Err(self.state.conflict(&self.table, &[(&partition, stored)]).into());
+            };
             self.state.held.insert(partition, claim);
         }
         Ok(())
     }
 
-    /// Moves offsets in the open transaction. Fails if one of the partitions belongs to another task.
+    /// Reads a partition's row.
+    async fn stored(&self, connection: &mut Connection, partition: &TopicPartition) -> Result<Option<Claim>> {
+        let row = self.row(&partition.topic, partition.partition.into());
+        let sql = format!("SELECT next_offset, epoch FROM {} WHERE {row}", self.sql);
+        Ok(claim_of(&connection.rows("offsets cannot be read", sql).await?))
+    }
+
+    /// Moves offsets in the open transaction. Fails if a partition belongs to another task, or if its stored offset is not the
+    /// one that this task last wrote or read.
     pub(super) async fn advance(&self, connection: &mut Connection, offsets: &[(TopicPartition, i64)]) -> Result<()> {
         for offsets in offsets.chunks(100) {
             let update = |(partition, next): &(TopicPartition, i64)| {
-                let (next, epoch) =
-                    self.state.held.get(partition).map_or((*next, -1), |claim| (claim.next.max(*next), claim.epoch));
-                let row = self.row(&partition.topic, partition.partition.into());
-                format!("UPDATE {} SET next_offset = {next} WHERE {row} AND epoch = {epoch}", self.sql)
+                let (known, epoch) = self.state.held.get(partition).map_or((-1, -1), |claim| (claim.next, claim.epoch));
+                let (next, row) = (known.max(*next), self.row(&partition.topic, partition.partition.into()));
+                format!(
+                    "UPDATE {} SET next_offset = {next} WHERE {row} AND epoch = {epoch} AND next_offset = {known}",
+                    self.sql
+                )
             };
             let moved = connection
                 .run("offsets cannot be stored", offsets.iter().map(update).collect::<Vec<_>>().join(";"))
                 .await?;
             if (moved as usize) < offsets.len() {
-                return Err(fatal(claims::fenced(&self.table, offsets.len() - moved as usize)));
+                let mut rows = Vec::new();
+                for (partition, _) in offsets {
+                    rows.push((partition, self.stored(connection, partition).await?));
+                }
+                return Err(self.state.conflict(&self.table, &rows).into());
             }
         }
         Ok(())
@@ -187,7 +208,7 @@ fn fatal(message: impl Into<String>) -> Error {
     ConnectorError::fatal(message).into()
 }
 
-fn claim_of(rows: &[Row]) -> Result<Claim> {
-    let claim = rows.first().and_then(|row| Some(Claim { next: row.number(0)?, epoch: row.number(1)? }));
-    claim.ok_or_else(|| fatal("the table of offsets has lost the row of a partition of this task; restart the task"))
+fn claim_of(rows: &[Row]) -> Option<Claim> {
+    let row = rows.first()?;
+    Some(Claim { next: row.number(0)?, epoch: row.number(1)? })
 }

@@ -1,13 +1,14 @@
 //! Offsets in the transaction of the rows.
 
 use crate::{database::Database, records::*};
-use levada_connector_api::{ErrorKind, OffsetMap, testkit::GroupOffsets};
+use levada_connector_api::{ConnectorError, ErrorKind, OffsetMap, testkit::GroupOffsets};
 
 const KEYS: [(&str, &str); 3] = [("exactly.once.mode", "transaction"), ("auto.create", "true"), ("pk.mode", "none")];
 
 scenarios!(
     writes_redelivered_records_once,
     fences_a_former_task,
+    resumes_from_a_restored_target,
     keeps_offsets_behind_lost_dead_letters,
     rejects_a_recreated_topic
 );
@@ -37,6 +38,34 @@ fn fences_a_former_task(database: &Database) {
     let error = former.put(&[row(0, 0, "former")]).unwrap_err();
     assert!(error.kind == ErrorKind::Fatal && error.message.contains("claimed by another task"), "{error}");
     assert_eq!(database.sql("SELECT * FROM t"), ["current"]);
+}
+
+fn resumes_from_a_restored_target(database: &Database) {
+    let records = [row(0, 0, "a"), row(1, 0, "b"), row(2, 0, "c")];
+    // The backup has the task's epoch, or an earlier one.
+    for epoch in ["epoch", "epoch - 1"] {
+        let mut sink = database.sink(&KEYS);
+        sink.put(&records[..2]).unwrap();
+        database.sql(&format!(
+            "DELETE FROM t WHERE name <> 'a'; UPDATE connect_offsets SET next_offset = 1, epoch = {epoch}"
+        ));
+        // The first error drops the connection, so the second comes from the claim after a reconnect.
+        for _ in 0..2 {
+            let error = sink.put(&records[2..]).unwrap_err();
+            assert!(error.kind == ErrorKind::Fatal && error.message.contains("seems to be restored"), "{error}");
+            let cause = error.source.unwrap().downcast::<ConnectorError>().unwrap();
+            assert_eq!(cause.kind, ErrorKind::Retriable, "the restart policy applies");
+        }
+        sink.stop();
+        assert_eq!(database.sql("SELECT next_offset, (SELECT count(*) FROM t) FROM connect_offsets"), ["1|1"]);
+    }
+    let mut sink = database.sink(&KEYS);
+    assert_eq!(sink.context.seeks(), [(partition(), 1)]);
+    sink.put(&records[1..]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY name"), ["a", "b", "c"]);
+    database.sql("DELETE FROM connect_offsets");
+    let error = sink.put(&[row(3, 0, "d")]).unwrap_err();
+    assert!(error.message.contains("has lost the row") && error.source.is_none(), "{error}");
 }
 
 fn keeps_offsets_behind_lost_dead_letters(database: &Database) {

@@ -1,9 +1,10 @@
 //! What a task knows of its rows in the table of offsets (`exactly.once.mode=transaction`), without the SQL.
 //!
 //! A row belongs to the task that last raised its epoch, and a transaction moves only the offsets of its own epoch (invariant 8).
+//! A restore of the target can keep the epoch, so a transaction also requires the offset that the task last wrote or read.
 
 use super::naming::TableName;
-use levada_connector_api::{Committed, OffsetChange, SinkRecord, TopicPartition};
+use levada_connector_api::{Committed, ConnectorError, OffsetChange, SinkRecord, TopicPartition};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// What a task adds to its epoch for another session: more than there are takeovers by others, who add 1, so that none
@@ -84,6 +85,50 @@ impl Claims {
         };
         consumed.iter().filter(behind).cloned().collect()
     }
+
+    /// The error for an update that did not match all of its rows. `rows` is what the table has for them now.
+    pub fn conflict(&self, table: &TableName, rows: &[(&TopicPartition, Option<Claim>)]) -> ConnectorError {
+        let (mut taken, mut lost, mut rewound) = (0, None, None);
+        for &(partition, stored) in rows {
+            match (self.held.get(partition), stored) {
+                (None, _) => taken += 1,
+                (Some(_), None) => lost = Some(partition),
+                // Claims only raise an epoch. One step ahead is this task's own claim, whose response was lost.
+                (Some(held), Some(stored))
+                    if stored.epoch > held.epoch && stored.epoch != held.epoch + SESSION_STEP =>
+                {
+                    taken += 1;
+                }
+                (Some(held), Some(stored)) if stored.next < held.next => {
+                    rewound = Some((partition, stored.next, held.next));
+                }
+                _ => {}
+            }
+        }
+        if taken > 0 {
+            return ConnectorError::fatal(fenced(table, taken));
+        }
+        // No automatic restart: without the row, the task would resume from the consumer group's offset and skip records.
+        if let Some(TopicPartition { topic, partition }) = lost {
+            return ConnectorError::fatal(format!(
+                "table {table} has lost the row of partition {topic}-{partition}: the target seems to be restored from \
+                 a backup without that row. A restart would resume from the consumer group's offset; to write earlier \
+                 records again, run `levada offsets set` or `levada offsets reset` first"
+            ));
+        }
+        let found = rewound.map_or_else(
+            || "differs from what this task last wrote or read".to_owned(),
+            |(TopicPartition { topic, partition }, stored, held)| {
+                format!("has offset {stored} for partition {topic}-{partition}, but this task had reached {held}")
+            },
+        );
+        ConnectorError::retries_used_up(
+            format!(
+                "the target seems to be restored from a backup: table {table} {found}. The write was not committed"
+            ),
+            ConnectorError::retriable("a restart of the task resumes from the stored offsets"),
+        )
+    }
 }
 
 /// The next offset of each partition after these records.
@@ -106,11 +151,11 @@ pub fn change((partition, offset): &OffsetChange) -> (&str, i64, Option<i64>) {
 }
 
 /// The message for partitions that another task has claimed.
-pub fn fenced(table: &TableName, count: usize) -> String {
+fn fenced(table: &TableName, count: usize) -> String {
     format!(
         "{count} of this task's partitions were claimed by another task of the same name in table {table}: nothing of \
          the batch was written. It is a connector of the same name elsewhere, which needs a name or exactly.once.table \
-         of its own, or a task that took over; restart this one"
+         of its own, or a task that took over, or the target was restored from a backup; restart this task"
     )
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     ColumnType, Encode, Form, Unit,
-    domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME},
+    domain::{DEBEZIUM_TIME, Domain, INSTANTS, LISTED_TIME},
     exact,
 };
 use levada_connector_api::{Schema, SchemaType, logical};
@@ -43,9 +43,22 @@ impl Encode {
             encode = Self::WholeMicros(Box::new(encode));
         }
         Ok(match exact::of(schema, column).filter(|_| encoding.exact) {
-            Some(exact) => Self::Checked(Box::new(encode), exact),
+            Some(exact) => {
+                let widenable =
+                    !encoding.widen && Domain::of_column(column).widened(Domain::of_field(schema)).is_some();
+                Self::Checked(Box::new(encode), exact, widenable)
+            }
             None => encode,
         })
+    }
+
+    /// For a column that `widen.columns` never alters: its errors do not suggest the key.
+    pub(crate) fn omit_widen_hint(&mut self) {
+        match self {
+            Self::Checked(_, _, widenable) => *widenable = false,
+            Self::Array(element) => element.omit_widen_hint(),
+            _ => {}
+        }
     }
 
     fn unchecked(schema: &Arc<Schema>, column: &ColumnType, encoding: Encoding) -> Result<Self, String> {
@@ -155,7 +168,7 @@ impl Encode {
     /// Whether the text has an offset that a column without a zone would silently drop.
     pub(crate) fn is_instant(&self) -> bool {
         match self {
-            Self::WholeMicros(inner) | Self::Checked(inner, _) => inner.is_instant(),
+            Self::WholeMicros(inner) | Self::Checked(inner, ..) => inner.is_instant(),
             _ => matches!(self, Self::Moment(_, true) | Self::Instant(_, true) | Self::Iso(true)),
         }
     }

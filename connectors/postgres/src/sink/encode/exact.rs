@@ -38,10 +38,9 @@ pub(super) fn of(schema: &Schema, column: &ColumnType) -> Option<Exact> {
     }
 }
 
-/// Checks the text of a value.
-pub(super) fn check(exact: Exact, text: &[u8]) -> Result<(), EncodeError> {
+/// Checks the text of a value. `widenable` says that setting `widen.columns` would alter the column.
+pub(super) fn check(exact: Exact, widenable: bool, text: &[u8]) -> Result<(), EncodeError> {
     let Some(loss) = exact.loss(text) else { return Ok(()) };
-    Err(EncodeError::new(format!(
-        "{loss}; widen the column (widen.columns=true does so where it is lossless), or set rounding.allowed=true"
-    )))
+    let hint = if widenable { " (widen.columns=true does so)" } else { "" };
+    Err(EncodeError::new(format!("{loss}; widen the column{hint}, or set rounding.allowed=true")))
 }

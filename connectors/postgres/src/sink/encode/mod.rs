@@ -112,8 +112,8 @@ pub(super) enum Encode {
     Widened,
     /// Nanoseconds that must be whole microseconds.
     WholeMicros(Box<Encode>),
-    /// A value that its column might round or truncate.
-    Checked(Box<Encode>, Exact),
+    /// A value that its column might round or truncate, and whether setting `widen.columns` would alter that column.
+    Checked(Box<Encode>, Exact, bool),
 }
 
 impl Encode {
@@ -157,10 +157,10 @@ impl Encode {
                 ));
             }
             (Self::WholeMicros(inner), value) => return inner.write(value, out),
-            (Self::Checked(inner, exact), value) => {
+            (Self::Checked(inner, exact, widenable), value) => {
                 let start = out.len();
                 inner.write(value, out)?;
-                return exact::check(*exact, out.get(start..).unwrap_or_default());
+                return exact::check(*exact, *widenable, out.get(start..).unwrap_or_default());
             }
             _ => return Err(EncodeError::new("the value is not what its schema says")),
         }

@@ -3,7 +3,7 @@
 use super::world::{Class, connector, partition, record, row};
 use crate::server::Server;
 use levada_connector_api::{
-    ErrorKind,
+    ConnectorError, ErrorKind,
     testkit::{GroupOffsets, SinkRun},
 };
 use serde_json::json;
@@ -185,6 +185,33 @@ fn a_task_that_was_taken_over_writes_nothing() {
     assert!(stored(&server).contains("t1:3/"), "records that came to nothing count too: {}", stored(&server));
     owner.stop();
     zombie.stop();
+}
+
+#[test]
+fn a_restored_target_restarts_the_task_from_the_stored_offset() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int, name text)");
+    let records = [row(0, 0, "a"), row(1, 1, "b"), row(2, 2, "c")];
+    let assert_restarts = |error: ConnectorError| {
+        assert!(error.kind == ErrorKind::Fatal && error.message.contains("seems to be restored"), "{error}");
+        assert_eq!(error.source.unwrap().downcast::<ConnectorError>().unwrap().kind, ErrorKind::Retriable);
+    };
+    let mut sink = server.sink_of(Class::Confluent, &ONCE, &GroupOffsets::new()).unwrap();
+    sink.put(&records[..2]).unwrap();
+    server.sql("DELETE FROM t WHERE id > 0; UPDATE \"Offsets\" SET next_offset = 1 WHERE partition = 0");
+    assert_restarts(sink.put(&records[2..]).unwrap_err());
+    assert_restarts(sink.task.pre_commit(&[(partition("t", 0), 3), (partition("t", 1), 3)]).unwrap_err());
+    // The claim after a reconnect detects it too.
+    server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'levada'");
+    server.wait_for("SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'levada')");
+    assert_restarts(sink.put(&records[2..]).unwrap_err());
+    sink.stop();
+    assert_eq!((rows(&server).as_str(), stored(&server).as_str()), ("0", "t0:1/1 t1:0/1"));
+    let mut sink = server.sink_of(Class::Confluent, &ONCE, &GroupOffsets::new()).unwrap();
+    assert_eq!(sink.context.seeks(), [(partition("t", 0), 1)]);
+    sink.put(&records[1..]).unwrap();
+    assert_eq!(rows(&server), "0 1 2");
+    sink.stop();
 }
 
 #[test]
