@@ -1,5 +1,6 @@
 """The page's editor of configurations, in a real browser."""
 import json
+import re
 
 from playwright.sync_api import expect
 
@@ -32,6 +33,17 @@ def test_a_new_form_shows_errors_only_of_edited_keys(view):
     page.get_by_label("Connector name").fill("incomplete")
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_label("path (required)")).to_have_attribute("aria-invalid", "true")
+
+
+def test_cards_preset_the_keys_that_preserve_values(view):
+    for job in ("postgresql-cdc", "postgresql-sink"):
+        page = view.open(f"new?job={job}")
+        text = page.get_by_label("Configuration as JSON")
+        expect(text).to_have_value(re.compile("PostgresConnector" if job == "postgresql-cdc" else "JdbcSinkConnector"))
+        config = json.loads(text.input_value())
+        for converter in ("key.converter", "value.converter"):
+            assert (config[converter], config[f"{converter}.replace.null.with.default"]) == (connect.JSON, "false")
+        assert config.get("native.types.decimal.scale") == ("-1" if job == "postgresql-sink" else None)
 
 
 def test_a_preview_shows_each_transform_and_creates_nothing(view, rest, unique, scratch):

@@ -18,8 +18,14 @@ export async function form(place, { name, kind, config, life, examples = {} }) {
     ?? (CONVERTERS[key] && plugins.filter(plugin => plugin.type === CONVERTERS[key]).map(plugin => plugin.class));
   const stored = name ? { ...config } : {};
   const values = { ...config };
+  const has = wanted => keys.some(key => key.name === wanted);
   // Off by default only so that existing connectors keep their schemas.
-  if (!name && keys.some(key => key.name === "native.types")) values["native.types"] = "true";
+  if (!name && has("native.types")) {
+    values["native.types"] = "true";
+    // A database sink then keeps a plain `numeric`, which holds every value. File formats need a scale.
+    if (has("connection.url")) values["native.types.decimal.scale"] = "-1";
+  }
+  if (!name && has("replace.null.with.default")) values["replace.null.with.default"] = "false";
   const text = h("textarea", { rows: "8", spellcheck: "false", "aria-label": "Configuration as JSON" });
   const changes = h("div.changes"), wrong = h("p.finding.error", { role: "alert" }), save = h("button.main.admin", { type: "button" }, name ? "Save" : "Create");
   const title = h("input", { type: "text", id: "connector-name", value: name });
@@ -35,7 +41,7 @@ export async function form(place, { name, kind, config, life, examples = {} }) {
     if (!groups.has(group)) groups.set(group, []);
     groups.get(group).push(key);
   }
-  // A new connector's form shows the findings of the keys that the user has edited, and all of them after an attempt to use it.
+  // A new connector's form shows all warnings, the errors of the keys that the user has edited, and all errors after an attempt to use it.
   const edited = new Set();
   let showsAll = name !== "";
   const one = key => {
@@ -70,7 +76,7 @@ export async function form(place, { name, kind, config, life, examples = {} }) {
     save.disabled = name !== "" && !changed.length;
     tryOut.disabled = false;
     clearTimeout(timer);
-    if (isAdmin() && (showsAll || edited.size)) timer = setTimeout(check, 400);
+    if (isAdmin()) timer = setTimeout(check, 400);
   }
 
   /** `rejection` is the error of the last save, until the next edit. */
@@ -92,7 +98,8 @@ export async function form(place, { name, kind, config, life, examples = {} }) {
       return;
     }
     if (own !== turn) return;
-    const findings = told.findings.filter(({ key }) => showsAll || edited.has(key) || (key && !controls.has(key) && key in values));
+    const findings = told.findings.filter(({ key, severity }) =>
+      showsAll || severity === "warning" || edited.has(key) || (key && !controls.has(key) && key in values));
     for (const [key, { showFindings }] of controls) showFindings(findings.filter(finding => finding.key === key));
     const rest = findings.filter(({ key }) => !controls.has(key)).map(({ key, message }) => key ? `${key}: ${message}` : message);
     fill(wrong, rest.join("\n") || rejection);
@@ -121,7 +128,7 @@ export async function form(place, { name, kind, config, life, examples = {} }) {
   });
   save.addEventListener("click", async () => {
     const wanted = name || title.value.trim();
-    if (!wanted) { fill(wrong, "The connector needs a name."); title.focus(); return; }
+    if (!wanted) { fill(wrong, rejection = "The connector needs a name."); title.focus(); return; }
     save.disabled = true;
     try {
       const named = { ...values, name: wanted };

@@ -1,5 +1,7 @@
-// Looks again and again while somebody looks at the page, and never takes more than a hundredth of the server's time.
+// Polls while the page is visible, and less often while the server responds slowly.
 
+/** The longest pause that a slow response causes, so that rates keep updating. */
+const MAX_BACKOFF_MS = 5000;
 const trouble = document.getElementById("connection");
 
 /** The life of one view: what it started ends with it. */
@@ -37,7 +39,7 @@ export class Life {
       } finally {
         busy = false;
         const spent = performance.now() - began;
-        if (!this.isOver) timer = setTimeout(turn, again ? 0 : Math.max(pause, spent * 100));
+        if (!this.isOver) timer = setTimeout(turn, again ? 0 : Math.max(pause, Math.min(spent * 100, MAX_BACKOFF_MS)));
         again = false;
       }
     };

@@ -1,7 +1,7 @@
 // The view that creates a connector: cards by system and job, then the form.
 import { choice, field, fill, h } from "./dom.js";
-import { get, query } from "./api.js";
-import { findPlugin, jobs } from "./catalog.js";
+import { get, isAdmin, query } from "./api.js";
+import { findPlugin, isCdc, jobs } from "./catalog.js";
 import { form } from "./config.js";
 
 const TITLE = "New connector";
@@ -19,8 +19,25 @@ export async function show({ main, life, parameters }) {
   const variants = job?.classes.length > 1 && field(job.variant ?? "Configuration keys of",
     choice(job.classes, chosen, { onchange: event => { location.hash = query("#/new", { job: job.id, class: event.target.value }); } }));
   fill(main, head(h("a", { href: "#/new" }, TITLE), job ? `${job.system} ${job.type}: ${job.job}` : TITLE, job?.about ?? chosen, variants), place);
-  await form(place, { name: "", kind: chosen, config: { "connector.class": chosen }, examples: { "connection.url": job?.url }, life });
+  const presets = job && isAdmin() && (job.type === "sink" || isCdc({ class: chosen })) ? await preservingNulls(life) : {};
+  await form(place, { name: "", kind: chosen, config: { "connector.class": chosen, ...presets }, examples: { "connection.url": job?.url }, life });
   return TITLE;
+}
+
+/** The keys that stop the worker's JsonConverter from replacing a null with its field's default. */
+async function preservingNulls(life) {
+  const { settings } = await get("/v1/diagnostics", life.signal);
+  const presets = {};
+  for (const converter of ["key.converter", "value.converter"]) {
+    const name = `worker.${converter}`;
+    if (settings[name]?.value.split(".").at(-1) !== "JsonConverter") continue;
+    // A connector's converter keys apply only if it names the class, and then replace all of the worker's.
+    for (const [key, { value }] of Object.entries(settings)) {
+      if (key === name || key.startsWith(`${name}.`)) presets[key.slice("worker.".length)] = value;
+    }
+    presets[`${converter}.replace.null.with.default`] = "false";
+  }
+  return presets;
 }
 
 const head = (crumb, title, lead, aside) =>
