@@ -86,7 +86,9 @@ impl Assignment {
         let derived = self.expression.schema(key, value, current).map_err(|error| record_error(&self.key, &error))?;
         derived.ok_or_else(|| {
             let name = &self.name;
-            ConnectorError::data(format!("cannot derive the type of fields.{name}; set types.{name} to {TYPES}"))
+            let missing = self.expression.missing_field(key, value);
+            let cause = missing.map(|error| format!(" ({error})")).unwrap_or_default();
+            ConnectorError::data(format!("cannot derive the type of fields.{name}{cause}; set types.{name} to {TYPES}"))
         })
     }
 }

@@ -142,9 +142,12 @@ fn set_drops_a_logical_type_that_the_result_may_violate() {
 
 #[test]
 fn set_names_what_keeps_it_from_deriving_a_type() {
-    for (source, expected) in
-        [("value.amount / 3", "set types.x"), ("headers.h", "set types.x"), ("value.amont + 1", "no field amont")]
-    {
+    for (source, expected) in [
+        ("value.amount / 3", "set types.x"),
+        ("headers.h", "set types.x"),
+        ("value.amont + 1", "no field amont"),
+        ("has(value.amont) ? value.amont : null", "no field amont"),
+    ] {
         let error = transform("CelSet", &[("fields.x", source)]).unwrap().apply(order(&json!({}))).unwrap_err();
         assert!(error.message.contains(expected), "{source}: {error}");
     }

@@ -3,7 +3,7 @@
 use super::{
     compile,
     condition::RecordView,
-    error::{ExpressionError, Fault},
+    error::{ExpressionError, Fault, Position},
     infer::{self, Type},
     kind::{Kind, Unit},
     operators, output, time,
@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{ConnectRecord, Part};
 use levada_connector_api::{Header, Schema, Value};
-use std::{borrow::Cow, sync::Arc};
+use std::{
+    borrow::Cow,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 /// The budget of one evaluation. An operation, an element of a list and 64 bytes of a string each take one step.
 pub(super) const MAX_STEPS: usize = 1_000_000;
@@ -70,12 +73,17 @@ struct Evaluator<'a> {
     parts: Parts<'a>,
     locals: Vec<Val<'a>>,
     context: Context,
+    /// Whether the operand of a `has` is being evaluated.
+    is_guarded: bool,
+    reported: Option<&'a Mutex<Vec<String>>>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Expression {
     root: Node,
     dialect: Dialect,
+    /// The fields that `has` did not find in a schema, and that have been logged.
+    reported: Arc<Mutex<Vec<String>>>,
 }
 
 impl Expression {
@@ -87,11 +95,11 @@ impl Expression {
         {
             return Err(Fault::Result { expected: expected.name(), found: found.name() }.at(root.position));
         }
-        Ok(Self { root, dialect })
+        Ok(Self { root, dialect, reported: Arc::default() })
     }
 
     pub(crate) fn test<R: ConnectRecord>(&self, record: &R) -> Evaluated<bool> {
-        Evaluator::of(record, self.dialect).boolean(&self.root)
+        Evaluator::of(record, self).boolean(&self.root)
     }
 
     pub(super) fn test_view(&self, view: &RecordView<'_>) -> Evaluated<bool> {
@@ -101,7 +109,7 @@ impl Expression {
 
     /// The result, which must be a string or null.
     pub(crate) fn string<'a, R: ConnectRecord>(&'a self, record: &'a R) -> Evaluated<Option<Cow<'a, str>>> {
-        match Evaluator::of(record, self.dialect).eval(&self.root)? {
+        match Evaluator::of(record, self).eval(&self.root)? {
             Val::Null => Ok(None),
             Val::String(text) => Ok(Some(text)),
             other => Err(Fault::Result { expected: "string", found: other.type_name() }.at(self.root.position)),
@@ -110,7 +118,7 @@ impl Expression {
 
     /// The result as a value of `schema`, or as a value without a schema.
     pub(crate) fn value<R: ConnectRecord>(&self, record: &R, schema: Option<&Arc<Schema>>) -> Evaluated<Value> {
-        let mut evaluator = Evaluator::of(record, self.dialect);
+        let mut evaluator = Evaluator::of(record, self);
         let result = evaluator.eval(&self.root)?;
         output::to_connect(&result, schema, &mut evaluator.context, 0).map_err(|fault| fault.at(self.root.position))
     }
@@ -138,6 +146,11 @@ impl Expression {
             found => Ok(found.field_schema(current)),
         }
     }
+
+    /// The first field that the result depends on and the schemas lack, even if `has` guards it.
+    pub(crate) fn missing_field(&self, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
+        infer::missing_field(&self.root, key, value)
+    }
 }
 
 /// The value of a node that reads no variable, unless it is a list or a map.
@@ -148,17 +161,61 @@ pub(super) fn constant(node: &Node, dialect: Dialect) -> Evaluated<Option<Val<'s
 impl<'a> Evaluator<'a> {
     fn new(parts: Parts<'a>, dialect: Dialect) -> Self {
         let context = Context::new(dialect);
-        Self { topic: "", partition: None, timestamp: None, parts, locals: Vec::new(), context }
+        Self {
+            topic: "",
+            partition: None,
+            timestamp: None,
+            parts,
+            locals: Vec::new(),
+            context,
+            is_guarded: false,
+            reported: None,
+        }
     }
 
-    fn of<R: ConnectRecord>(record: &'a R, dialect: Dialect) -> Self {
+    fn of<R: ConnectRecord>(record: &'a R, expression: &'a Expression) -> Self {
         let part = |part| {
             let (schema, value) = record.part(part);
             (value, schema.as_deref())
         };
         let parts = Parts::Connect { key: part(Part::Key), value: part(Part::Value), headers: record.headers() };
         let (topic, partition, timestamp) = (&**record.topic(), record.partition(), record.timestamp());
-        Self { topic, partition, timestamp, ..Self::new(parts, dialect) }
+        let reported = Some(&*expression.reported);
+        Self { topic, partition, timestamp, reported, ..Self::new(parts, expression.dialect) }
+    }
+
+    /// Warns once for each field: `has` hides a typo or a renamed column, so a guarded mask would leak without a trace.
+    #[cold]
+    fn report_unknown_field(&self, name: &str, position: Position) {
+        let Some(reported) = self.reported else { return };
+        let mut reported = reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if !reported.iter().any(|known| known == name) {
+            reported.push(name.to_owned());
+            tracing::warn!(
+                topic = self.topic,
+                "has() at line {}, column {} of a CEL expression is false because the record's schema has no field \
+                 {name}; check for a typo or a renamed column",
+                position.line,
+                position.column
+            );
+        }
+    }
+
+    fn has(&mut self, operand: &'a Node, name: &str, position: Position) -> Evaluated<bool> {
+        let was_guarded = std::mem::replace(&mut self.is_guarded, true);
+        let container = self.eval(operand);
+        self.is_guarded = was_guarded;
+        match container {
+            Ok(Val::Map(map)) => {
+                let found = map.field(name, &mut self.context).map_err(|fault| fault.at(position))?;
+                if found.is_none() && matches!(map, Map::Struct(_)) {
+                    self.report_unknown_field(name, position);
+                }
+                Ok(!matches!(found, None | Some(Val::Null)))
+            }
+            Err(error) if !error.is_missing_field() => Err(error),
+            _ => Ok(false),
+        }
     }
 
     fn eval(&mut self, node: &'a Node) -> Evaluated<Val<'a>> {
@@ -170,6 +227,9 @@ impl<'a> Evaluator<'a> {
                 Val::Map(map) => match map.field(name, &mut self.context) {
                     // In scripts, only a struct rejects an unknown name.
                     Ok(None) if self.context.dialect == Dialect::Cel || matches!(map, Map::Struct(_)) => {
+                        if self.is_guarded && matches!(map, Map::Struct(_)) {
+                            self.report_unknown_field(name, node.position);
+                        }
                         Err(Fault::NoField(name.clone()))
                     }
                     found => found.map(|found| found.unwrap_or(Val::Null)),
@@ -177,13 +237,7 @@ impl<'a> Evaluator<'a> {
                 Val::Null => Err(Fault::FieldOfNull(name.clone())),
                 other => Err(Fault::types(&format!(".{name}"), [other.type_name()])),
             },
-            Op::Has(operand, name) => match self.eval(operand) {
-                Ok(Val::Map(map)) => {
-                    map.field(name, &mut self.context).map(|found| Val::Bool(!matches!(found, None | Some(Val::Null))))
-                }
-                Err(error) if !error.is_missing_field() => return Err(error),
-                _ => Ok(Val::Bool(false)),
-            },
+            Op::Has(operand, name) => Ok(Val::Bool(self.has(operand, name, node.position)?)),
             Op::Not(operand) => Ok(Val::Bool(!self.boolean(operand)?)),
             Op::Logical(decisive, operands) => Ok(Val::Bool(self.logical(*decisive, operands)?)),
             Op::Conditional(operands) => {

@@ -109,13 +109,21 @@ impl Type {
 }
 
 pub(super) fn infer(node: &Node, key: Option<&Arc<Schema>>, value: Option<&Arc<Schema>>) -> Type {
-    Inference { key, value, locals: Vec::new() }.infer(node)
+    Inference { key, value, locals: Vec::new(), missing: None }.infer(node)
+}
+
+pub(super) fn missing_field(node: &Node, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
+    let mut inference = Inference { key, value: Some(value), locals: Vec::new(), missing: None };
+    inference.infer(node);
+    inference.missing
 }
 
 struct Inference<'a> {
     key: Option<&'a Arc<Schema>>,
     value: Option<&'a Arc<Schema>>,
     locals: Vec<Type>,
+    /// The first read of a field that its schema lacks.
+    missing: Option<ExpressionError>,
 }
 
 impl Inference<'_> {
@@ -130,7 +138,13 @@ impl Inference<'_> {
             Op::Variable(Variable::Timestamp) => known(timestamp_schema()),
             Op::Variable(Variable::Headers) | Op::Map(_) => Type::Unknown,
             Op::Local(index) => self.locals.get(*index).cloned().unwrap_or(Type::Unknown),
-            Op::Field(operand, name) => member(self.infer(operand), Some(name), node),
+            Op::Field(operand, name) => {
+                let found = member(self.infer(operand), Some(name), node);
+                if let Type::Missing(error) = &found {
+                    self.missing.get_or_insert_with(|| error.clone());
+                }
+                found
+            }
             Op::Has(..) | Op::Not(_) | Op::Logical(..) | Op::Matches(..) => plain(SchemaType::Boolean),
             Op::Conditional(operands) => common(self.infer(&operands[1]), self.infer(&operands[2])),
             Op::Binary(Binary::Index, operands) => {
