@@ -49,7 +49,7 @@ pub(super) async fn run(rest: &Rest, arguments: &PreviewArgs, access: &Access) -
         input.truncate(count as usize);
     }
     let data = match input {
-        Some(input) if !access.names_target() => {
+        Some(input) if !access.names_node() => {
             let config = definition.config.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
             levada_connect::preview::offline(&config, &input).map_err(|error| CliError::config(error.to_string()))?
         }

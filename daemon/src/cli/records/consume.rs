@@ -145,12 +145,15 @@ async fn consume(
             if arguments.key.is_none() && arguments.search.is_none() && filter.is_none() {
                 records.truncate(left);
             }
-            if let Some(decoder) = decoder.filter(|_| left > 0) {
-                decoder.decode(&topic, partition, &mut records).await?;
-            }
+            let operands = match decoder.filter(|_| left > 0) {
+                Some(decoder) => decoder.decode(&topic, partition, &mut records, filter.is_some()).await?,
+                None => HashMap::new(),
+            };
             let wanted = records.iter().filter(|record| {
                 is_wanted(arguments, record)
-                    && filter.as_mut().is_none_or(|filter| filter.matches(&topic, partition, record))
+                    && filter
+                        .as_mut()
+                        .is_none_or(|filter| filter.matches(&topic, partition, record, operands.get(&record.offset)))
             });
             for record in wanted.take(left) {
                 left -= 1;

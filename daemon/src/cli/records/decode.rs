@@ -20,6 +20,12 @@ const MAX_CHARS: &str = "16000000";
 /// The format of a key or value that no converter has read.
 const UNREAD: &str = "bytes";
 
+/// A key and a value as `--filter` sees them, if they have a schema: JSON with decimals as numbers.
+pub(super) struct Operands {
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+}
+
 /// Replaces keys and values by their texts.
 pub(super) struct Decoder {
     rest: Rest,
@@ -47,25 +53,37 @@ impl Decoder {
     }
 
     /// Decodes records of one partition, which are in the order of their offsets. What cannot be read keeps its bytes, and standard
-    /// error says why.
-    pub(super) async fn decode(&self, topic: &str, partition: i32, records: &mut [Record]) -> Result<(), CliError> {
+    /// error says why. With `is_filtered`, returns the records' operands by offset.
+    pub(super) async fn decode(
+        &self,
+        topic: &str,
+        partition: i32,
+        records: &mut [Record],
+        is_filtered: bool,
+    ) -> Result<HashMap<i64, Operands>, CliError> {
+        let mut operands = HashMap::new();
         let mut known = HashMap::new();
         let mut left = records.len();
         for record in records {
             if !known.contains_key(&record.offset) {
-                known = self.page(topic, partition, record.offset, left.min(PAGE)).await?;
+                known = self.page(topic, partition, record.offset, left.min(PAGE), is_filtered).await?;
             }
             left -= 1;
             let mut found = known.remove(&record.offset);
             // The records of a page share a limit of characters.
             if found.as_ref().is_some_and(|found| found.key.iter().chain(&found.value).any(|part| part.cut)) {
-                found = self.page(topic, partition, record.offset, 1).await?.remove(&record.offset);
+                found = self.page(topic, partition, record.offset, 1, is_filtered).await?.remove(&record.offset);
             }
             let place = format!("{topic}/{partition}@{}", record.offset);
             let Some(found) = found else {
                 say(&format!("{place} is not decoded: {} does not have this record", self.rest.address()));
                 continue;
             };
+            if is_filtered {
+                let key = self.key_format.as_deref().and_then(|format| operand(format, found.key.as_ref()));
+                let value = self.value_format.as_deref().and_then(|format| operand(format, found.value.as_ref()));
+                operands.insert(record.offset, Operands { key, value });
+            }
             let parts = [
                 ("key", &self.key_format, &found.key, &mut record.key),
                 ("value", &self.value_format, &found.value, &mut record.value),
@@ -78,7 +96,7 @@ impl Decoder {
                 }
             }
         }
-        Ok(())
+        Ok(operands)
     }
 
     /// Records from `offset` on, by their offsets.
@@ -88,15 +106,23 @@ impl Decoder {
         partition: i32,
         offset: i64,
         limit: usize,
+        is_filtered: bool,
     ) -> Result<HashMap<i64, FoundRecord>, CliError> {
         let (partition, offset, limit) = (partition.to_string(), offset.to_string(), limit.to_string());
         let mut query =
             vec![("partition", &*partition), ("offset", &*offset), ("limit", &*limit), ("max_chars", MAX_CHARS)];
         query.extend(self.key_format.as_deref().map(|format| ("key_format", format)));
         query.extend(self.value_format.as_deref().map(|format| ("value_format", format)));
+        query.extend(is_filtered.then_some(("decode", "true")));
         let page = self.rest.call(Method::GET, &["v1", "topics", topic, "records"], &query, None).await?;
         Ok(decode::<Page>(&page)?.records.into_iter().map(|record| (record.offset, record)).collect())
     }
+}
+
+/// The payload with decimals as numbers, unless the format asks for raw content.
+fn operand(format: &str, part: Option<&Part>) -> Option<Bytes> {
+    let is_raw = ["string", "bytearray"].iter().any(|raw| format.eq_ignore_ascii_case(raw));
+    part.filter(|_| !is_raw)?.decoded.clone().map(Bytes::from)
 }
 
 /// The whole text of a key or value; `None` for a null and for binary data, else the reason why there is none.
@@ -117,6 +143,14 @@ fn text(part: Option<&Part>) -> Result<Option<&str>, &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_filter_sees_the_decoded_payload() {
+        let part =
+            Part { text: r#"{"net":"AQ=="}"#.into(), decoded: Some(r#"{"net":0.01}"#.into()), ..Part::default() };
+        assert_eq!(operand("avro", Some(&part)), Some(Bytes::from_static(br#"{"net":0.01}"#)));
+        assert_eq!(operand("string", Some(&part)), None);
+    }
 
     #[test]
     fn only_a_whole_text_replaces_the_bytes() {

@@ -1,5 +1,6 @@
 //! `consume --filter`: a CEL condition over records, with the variables of `CelFilter`.
 
+use super::decode::Operands;
 use crate::cli::{CliError, output::say};
 use bytes::Bytes;
 use levada_rest::admin::readable;
@@ -21,8 +22,15 @@ impl Filter {
         Ok(Self { condition, failures: 0 })
     }
 
-    pub(super) fn matches(&mut self, topic: &str, partition: i32, record: &Record) -> bool {
-        let (key, value) = (as_json(record.key.as_ref()), as_json(record.value.as_ref()));
+    pub(super) fn matches(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        record: &Record,
+        operands: Option<&Operands>,
+    ) -> bool {
+        let key = as_json(operands.and_then(|operands| operands.key.as_ref()).or(record.key.as_ref()));
+        let value = as_json(operands.and_then(|operands| operands.value.as_ref()).or(record.value.as_ref()));
         let headers = record.headers.iter().map(|header| {
             let text = header.value.as_ref().map(|value| String::from_utf8_lossy(value).into_owned());
             (String::from_utf8_lossy(&header.key).into_owned(), Json::from(text))

@@ -124,6 +124,11 @@ impl Access {
         [&self.context, &self.server.url, &self.server.bootstrap].into_iter().any(|flag| given(flag.as_ref()).is_some())
     }
 
+    /// Whether a URL or a context selects a REST API; bootstrap servers do not.
+    pub(in crate::cli) fn names_node(&self) -> bool {
+        given(self.context.as_ref()).is_some() || given(self.server.url.as_ref()).is_some()
+    }
+
     /// An address on the command line disables the current context, so that its credentials are not sent there.
     pub(in crate::cli) fn target(&self) -> Result<Target, CliError> {
         let named = self.context.as_deref().filter(|name| !name.is_empty());
