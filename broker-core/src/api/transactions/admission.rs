@@ -163,7 +163,7 @@ pub(in crate::api) async fn ask(
     };
     let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
     let answer = services.peers.ask(coordinator, request).await.map_err(|error| {
-        tracing::debug!(coordinator, error, "the coordinator of a transaction does not answer");
+        tracing::debug!(coordinator, error, "no response from the transaction coordinator");
         ErrorCode::CoordinatorNotAvailable
     })?;
     if answer.error_code != 0 {

@@ -390,8 +390,8 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     if !left.is_empty() {
         let sql: Vec<_> = left.iter().map(|name| format!("SELECT pg_drop_replication_slot('{name}');")).collect();
         let text = format!(
-            "replication slots that nobody reads from ({}) keep the server's log indefinitely; where they are not used any \
-             more, run: {}",
+            "inactive replication slots ({}) retain WAL indefinitely. A failed or stopped connector still needs its slot, \
+             and misses changes without it. Only for slots that nothing will use again, run: {}",
             left.join(", "),
             sql.join(" ")
         );

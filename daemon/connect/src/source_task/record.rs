@@ -104,8 +104,8 @@ impl RecordSender {
                 }
                 Err(error @ BusError::RecordTooLarge { .. }) => {
                     let text = format!(
-                        "the record{} can't be produced: its topic takes no larger ones than its max.message.bytes says; for \
-                         new topics that is topic.creation.default.max.message.bytes",
+                        "the record{} can't be produced: it exceeds the topic's maximum message size; raise the topic's \
+                         max.message.bytes, or topic.creation.default.max.message.bytes for new topics",
                         key.map_or_else(|| " without a key".to_owned(), |key| format!(" with the key {}", shown(key)))
                     );
                     let error = ConnectorError::data(text).caused_by(error);
