@@ -107,9 +107,10 @@ struct Bundle {
 impl Bundle {
     async fn collect(&mut self, rest: &Rest, now: Timestamp) -> Result<(), CliError> {
         // Without a node or credentials there is nothing to collect. Any other failure is what the bundle is for.
-        let node = match rest.get(&[]).await {
-            Err(RestFailure::Rejected { status, message }) if status.is_server_error() => json!(message),
-            response => response?,
+        let node = match time::timeout(self.timeout, Box::pin(rest.get(&[]))).await {
+            Ok(Err(RestFailure::Rejected { status, message })) if status.is_server_error() => json!(message),
+            Ok(response) => response?,
+            Err(_) => json!("timed out (--timeout); the node may be waiting for its cluster"),
         };
         let version = json!({ "collected_at": now.to_string(), "cli": env!("CARGO_PKG_VERSION"), "node": node });
         self.files.push(("version.json".to_owned(), version));

@@ -230,7 +230,7 @@ pub(super) mod tests {
         let token = signer.token(&good);
         assert_eq!(check(&token, 1500), Ok(Claims { subject: "alice".to_owned(), lifetime: Duration::from_secs(530) }));
         assert!(check(&token, 2029).is_ok() && check(&token, 2030).unwrap_err().contains("expired"));
-        assert!(check(&token, 900).unwrap_err().contains("future"));
+        assert!(check(&token, 900).unwrap_err().contains("not valid yet"));
         assert!(check(&Signer::new("a").token(&good), 1500).unwrap_err().contains("signed"));
         for (claim, value) in
             [("iss", json!("you")), ("aud", json!("x")), ("sub", json!("")), ("exp", json!(null)), ("iat", json!("1"))]

@@ -39,7 +39,7 @@ levada_telemetry::metrics! {
     EVENTS = Gauge "debezium_metrics_TotalNumberOfEventsSeen" ["plugin", "name", "context", "connector"] per Task;
     /// Milliseconds since the task last received a change, or -1.
     SINCE_LAST_EVENT = Gauge "debezium_metrics_MilliSecondsSinceLastEvent" ["plugin", "name", "context", "connector"] per Task;
-    /// Milliseconds between the commit of the latest change and its delivery; 0 while no change is waiting.
+    /// Milliseconds between the commit of the latest change and its delivery; 0 while no change is waiting. It does not advance while the task is paused.
     BEHIND_SOURCE = Gauge "debezium_metrics_MilliSecondsBehindSource" ["plugin", "name", "context", "connector"] per Task;
     /// 1 while an initial or blocking snapshot runs.
     SNAPSHOT_RUNNING = Gauge "debezium_metrics_SnapshotRunning" ["plugin", "name", "context", "connector"] per Task;
