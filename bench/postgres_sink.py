@@ -6,7 +6,7 @@ import os
 import time
 
 import confluent_kafka
-from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
 
 import admin
 import mariadb
@@ -117,7 +117,7 @@ def main(options):
     try:
         maria = mariadb.Server(home / "mariadb", "--innodb-buffer-pool-size=512M", "--innodb-log-file-size=512M")
         maria.sql("CREATE USER bench@localhost IDENTIFIED BY 'x'; GRANT ALL ON copy.* TO bench@localhost")
-        node = daemon("postgres-sink-levada", AT_LEAST_ONCE)
+        node = daemon("postgres-sink-levada")
         produce(server, node, options)
         worker = connect.Connect(node.rest_url)
         fill("Levada", "defaults", worker, [node.pid], server, "levada", options)

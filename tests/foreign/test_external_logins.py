@@ -80,7 +80,7 @@ def test_each_client_logs_in_as_its_role_or_its_connector_says(node, workers, sc
     levada.wait_for(lambda: worker.rest.call("DELETE", "/connectors/own-out/offsets").status == 200, 30, worker.log_tail)
 
     for name, own, cause in [("stranger", {}, "TOPIC_AUTHORIZATION_FAILED"),
-                             ("typo", {"consumer.override.sasl.jaas.config": plain("reader", "wrong-secret")}, "login"),
+                             ("typo", {"consumer.override.sasl.jaas.config": plain("reader", "wrong-secret")}, "authentication"),
                              ("wrong", {"consumer.override.fetch.min.bytes": "many"}, "fetch.min.bytes")]:
         assert worker.rest.create(f"own-{name}", connect.file_sink(scratch / name, "own", **own)).status == 201
         assert cause.lower().replace("_", "") in worker.rest.wait_for_failure(f"own-{name}").lower().replace("_", "")
