@@ -4,6 +4,27 @@ use crate::{error::Error, jdbc::messages};
 use levada_connector_api::{ConnectorError, ErrorKind as Kind};
 use std::io::ErrorKind;
 
+/// Why a batch is not written.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The server or the connection.
+    Server(Error),
+    /// The runtime's response to a bad record, a request to stop, or a conflict in the table of offsets.
+    Runtime(ConnectorError),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Server(error)
+    }
+}
+
+impl From<ConnectorError> for Failure {
+    fn from(error: ConnectorError) -> Self {
+        Self::Runtime(error)
+    }
+}
+
 /// What is to be done about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Treatment {

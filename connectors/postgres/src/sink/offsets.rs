@@ -9,11 +9,10 @@
 use super::{
     claims::{self, Claim, Claims, SESSION_STEP},
     config::Settings,
-    failure::fatal,
+    failure::{Failure, fatal},
     naming::TableName,
     schema::quoted,
     session::Session,
-    transaction::Failure,
 };
 use crate::{
     error::{Error, Result},

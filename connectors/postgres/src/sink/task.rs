@@ -2,10 +2,10 @@
 
 use super::{
     config::{Dialect, Settings},
-    failure::{Treatment, at_once, ends_session, fatal, treatment},
+    failure::{Failure, Treatment, at_once, ends_session, fatal, treatment},
     offsets::Ledger,
     session::{self, Session},
-    transaction::{Engine, Failure, Live},
+    transaction::{Engine, Live},
     typing::Typings,
     write::Stages,
 };

@@ -7,7 +7,7 @@ use super::{
     culprit,
     deferred::{Deferred, RowKey},
     event::{self, Change, Placeholder},
-    failure::{Treatment, ends_session, treatment},
+    failure::{Failure, Treatment, ends_session, treatment},
     offsets::Ledger,
     plan::{PlanError, Plans},
     schema::version::Versions,
@@ -28,27 +28,6 @@ const MAX_BYTES: usize = 16 << 20;
 const MAX_RECORDS: usize = 50_000;
 /// A stricter isolation level would hide from [`Versions`] an `ALTER TABLE` that a write has waited for.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
-
-/// Why a batch is not written.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// The server, or the way to it.
-    Server(Error),
-    /// The runtime's answer to a bad record, its wish to stop, or a conflict in the table of offsets.
-    Runtime(ConnectorError),
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Server(error)
-    }
-}
-
-impl From<ConnectorError> for Failure {
-    fn from(error: ConnectorError) -> Self {
-        Self::Runtime(error)
-    }
-}
 
 /// A session with what lives as long as it.
 pub(super) struct Live {

@@ -1,7 +1,7 @@
 //! Turns transparent huge pages off once the process runs many tasks.
 //!
 //! The allocator gives each thread pages of its own, and a task at rest uses little of them. A huge page makes the unused parts resident too:
-//! 1,000 idle tasks take three times the memory. A process with few tasks keeps its huge pages, which save page faults.
+//! 1,000 idle tasks take three times the memory. The allocator does not ask for huge pages, but a kernel with the setting `always` uses them anyway.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
