@@ -24,7 +24,7 @@ demo: ## files, PostgreSQL, S3 and HTTP with real data and a kill -9 half-way; P
 	@scripts/setup-test-tools.sh demo
 	@echo "[2/3] Building Levada with the profile '$(PROFILE)'"
 	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench --bin levada --bin order-totals \
-		--no-default-features --features levada/http,levada/postgres,levada/s3
+		--no-default-features --features levada/http,levada/postgres,levada/s3,levada/sql
 	@echo "[3/3] Running the demo"
 	@scripts/demo.sh $(PROFILE)
 
