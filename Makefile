@@ -19,7 +19,7 @@ build: ## the release binary, target/release/levada
 
 demo: PROFILE ?= quick
 demo: ## files, PostgreSQL, S3 and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
-	@echo "The first run takes about 6 minutes on two cores, later ones less than one."
+	@echo "The first run takes about 8 minutes on two cores, later ones less than one."
 	@echo "[1/3] Installing what the demo needs"
 	@scripts/setup-test-tools.sh demo
 	@echo "[2/3] Building Levada with the profile '$(PROFILE)'"
