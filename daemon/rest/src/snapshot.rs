@@ -101,23 +101,23 @@ fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) ->
     let id = uuid::Uuid::new_v4().to_string();
     let signal = [("type".to_owned(), kind.into()), ("data".to_owned(), data.into())].into_iter().collect();
     let text = Value::Object(signal).to_string();
-    let (mut taken, mut refused) = (false, SignalError::NotRunning);
+    let (mut taken, mut rejection) = (false, SignalError::NotRunning);
     for (_, task) in view.running_tasks().into_iter().filter(|(id, _)| &*id.connector == name) {
         match task.signal(TaskSignal { id: id.clone(), text: text.clone(), next: None }) {
             Ok(()) => taken = true,
-            Err(error) => refused = error,
+            Err(error) => rejection = error,
         }
     }
     if !taken {
-        if let SignalError::Refused(reason) = refused {
+        if let SignalError::Refused(reason) = rejection {
             return Err(RestError::bad_request(format!("Connector {name} rejected the request: {reason}.")));
         }
-        let (status, fix) = match refused {
+        let (status, fix) = match rejection {
             SignalError::NotTaken => (StatusCode::NOT_IMPLEMENTED, "only sources that read tables do"),
             SignalError::NotRunning => (StatusCode::CONFLICT, "resume or restart it first"),
             SignalError::Full | SignalError::Refused(_) => (StatusCode::CONFLICT, "try again later"),
         };
-        return Err(RestError::new(status, format!("Connector {name} can't be signalled: {refused}; {fix}.")));
+        return Err(RestError::new(status, format!("Connector {name} can't be signalled: {rejection}; {fix}.")));
     }
     view.events().add(name, "signal", None, format!("{kind} requested, id {id}"));
     Ok((StatusCode::ACCEPTED, Json(SignalAccepted { id, connector: name.to_owned(), kind: kind.to_owned() }))

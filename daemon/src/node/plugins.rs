@@ -57,12 +57,12 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
 /// Replaces this process by a new one that does not load `known`; comes back only when that can't be done. Must not log
 /// before it has: see [`Hangs`].
 fn start_anew(known: &[PathBuf], hangs: &Hangs) -> NodeError {
-    let mend = "take the library out of plugin.path";
+    let fix = "take the library out of plugin.path";
     // A list's items are parted by commas.
     let names: Option<Vec<&str>> = known.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
-    let Some(names) = names else { return NodeError::Environment(format!("{hangs}; {mend}")) };
+    let Some(names) = names else { return NodeError::Environment(format!("{hangs}; {fix}")) };
     let cause = levada_env::process::start_anew(["--set".to_owned(), format!("worker.{HANGS}={}", names.join(","))]);
-    NodeError::Environment(format!("{hangs}, and the process could not restart without it: {cause}; {mend}"))
+    NodeError::Environment(format!("{hangs}, and the process could not restart without it: {cause}; {fix}"))
 }
 
 fn libraries(disk: &dyn Disk, directories: &[PathBuf], timeout: Duration) -> Vec<Scanned> {
@@ -84,8 +84,8 @@ fn tell(registry: &Registry) {
     for other in registry.superseded() {
         tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
     }
-    for refused in registry.refused() {
-        tracing::warn!(path = %refused.path.display(), reason = refused.reason, "skipped a library that is not a plugin");
+    for skipped in registry.refused() {
+        tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped a library that is not a plugin");
     }
 }
 
