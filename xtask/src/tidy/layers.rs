@@ -90,6 +90,7 @@ fn os_rule_applies(path: &str) -> bool {
         "tests/",
         "fuzz/",
         "lib/http/",
+        "lib/iceberg/",
         "lib/s3/",
     ];
     !free.iter().any(|prefix| path.starts_with(prefix))

@@ -1,0 +1,1 @@
+//! Apache Iceberg tables: metadata, manifests, data files, commits, catalogs and maintenance.
