@@ -8,7 +8,7 @@ use levada_connector_api::{
 };
 use reqwest::{
     Client, ClientBuilder, Method, Proxy, Url,
-    header::HeaderMap,
+    header::{AUTHORIZATION, HeaderMap, HeaderValue},
     redirect::{Attempt, Policy},
 };
 use rustls::ClientConfig;
@@ -134,6 +134,12 @@ impl HttpClient {
     /// Makes sure that there is a token, where requests need one.
     pub async fn authorize(&self) -> Result<(), CallError> {
         self.credentials.apply(&self.client, self.client.get("http://localhost/")).await.map(drop)
+    }
+
+    /// The `Authorization` header that a request would carry now, for callers that must send it under another name.
+    pub async fn authorization(&self) -> Result<Option<HeaderValue>, CallError> {
+        let (request, _) = self.credentials.apply(&self.client, self.client.get("http://localhost/")).await?;
+        Ok(request.build().ok().and_then(|mut request| request.headers_mut().remove(AUTHORIZATION)))
     }
 
     /// The body of a successful response without credentials, for those who show or store it. [`HttpClient::call`] does this

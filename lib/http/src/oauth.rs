@@ -28,7 +28,7 @@ pub struct OauthSettings {
     pub url: Url,
     /// Form fields other than the id and the secret: grant type and scope.
     pub form: Vec<(String, String)>,
-    /// Name of the id's field, and the id.
+    /// Name of the id's field, and the id. With an empty name, the form has no id.
     pub client_id: (String, String),
     /// Name of the secret's field, and the secret.
     pub client_secret: (String, Secret),
@@ -107,7 +107,10 @@ pub(super) async fn request_token(client: &Client, settings: &OauthSettings) -> 
     match settings.authentication {
         ClientAuthentication::Header => request = request.basic_auth(&id.1, Some(secret.1.reveal())),
         ClientAuthentication::Form => {
-            form.query_pairs_mut().append_pair(&id.0, &id.1).append_pair(&secret.0, secret.1.reveal());
+            if !id.0.is_empty() {
+                form.query_pairs_mut().append_pair(&id.0, &id.1);
+            }
+            form.query_pairs_mut().append_pair(&secret.0, secret.1.reveal());
         }
     }
     let request = request

@@ -64,7 +64,7 @@ pub struct Client {
     pub(crate) bucket: String,
     /// Names the store in messages.
     pub(crate) store: String,
-    pub(crate) runtime: Runtime,
+    pub(crate) runtime: Arc<Runtime>,
     /// Set once the bucket has rejected a write without a digest.
     pub(crate) digest_required: AtomicBool,
     credentials: Loader,
@@ -100,8 +100,17 @@ pub(crate) struct Response<T> {
 impl Client {
     /// Creates a client. It sends nothing before its first request.
     pub fn new(options: Options) -> Result<Self> {
-        let Options { mut endpoint, credentials, role, sts_endpoint, retries, proxy, timeout } = options;
-        let (runtime, store) = (Runtime::new(timeout)?, endpoint.describe()?);
+        Self::on(Arc::new(Runtime::new(options.timeout)?), options)
+    }
+
+    /// Creates a client that shares this one's thread and timeout.
+    pub fn sibling(&self, options: Options) -> Result<Self> {
+        Self::on(Arc::clone(&self.runtime), options)
+    }
+
+    fn on(runtime: Arc<Runtime>, options: Options) -> Result<Self> {
+        let Options { mut endpoint, credentials, role, sts_endpoint, retries, proxy, .. } = options;
+        let store = endpoint.describe()?;
         if endpoint.url.is_none() {
             let config = ProviderConfig::without_region();
             let defaults = async { (use_fips_provider(&config).await, use_dual_stack_provider(&config).await) };
@@ -167,7 +176,8 @@ impl Client {
                 }
                 Err(error) => error,
             };
-            let may_have_expired = request.is_head && matches!(error.status(), Some(400 | 403));
+            let may_have_expired =
+                (request.is_head || self.credentials.is_issued()) && matches!(error.status(), Some(400 | 403));
             if (error.needs_new_signature() || may_have_expired) && !signed_again {
                 signed_again = true;
                 self.credentials.invalidate();

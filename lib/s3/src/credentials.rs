@@ -3,7 +3,7 @@
 use crate::{
     Endpoint, Error, Result,
     endpoint::{base_url, parse_url},
-    error::describe,
+    error::{NONE_FOUND, describe},
     runtime::{Progress, Runtime, Watch},
     transport::Transport,
 };
@@ -27,6 +27,7 @@ use levada_connector_api::config::Secret;
 use parking_lot::Mutex;
 use std::{
     env,
+    fmt::Debug,
     future::ready,
     sync::{
         Arc,
@@ -37,10 +38,6 @@ use std::{
 
 /// Time before their expiry at which credentials are loaded again.
 const REFRESH_MARGIN: Duration = Duration::from_secs(300);
-
-const NONE_FOUND: &str = "no credentials were found: set aws.access.key.id and aws.secret.access.key, or AWS_ACCESS_KEY_ID and \
-    AWS_SECRET_ACCESS_KEY in the worker's environment, or a profile in ~/.aws; on an EC2 instance with a role, set \
-    aws.instance.metadata=true for the worker";
 
 static INSTANCE_METADATA_ALLOWED: AtomicBool = AtomicBool::new(false);
 
@@ -60,6 +57,8 @@ pub enum CredentialSource {
         /// Secret access key.
         secret_key: Secret,
     },
+    /// Keys that the caller obtains, and renews when they are about to expire or the store rejects them.
+    Issued(Arc<dyn IssueKeys>),
     /// The first of environment, web identity, profile and container that has any; then the instance, if that is allowed.
     Chain,
     /// `AWS_ACCESS_KEY_ID` and its siblings.
@@ -76,6 +75,38 @@ pub enum CredentialSource {
     ContainerOrInstance,
     /// None: requests are not signed.
     Anonymous,
+}
+
+/// Keys that may belong to a session.
+#[derive(Clone, Debug)]
+pub struct SessionKeys {
+    /// Access key id.
+    pub access_key: Secret,
+    /// Secret access key.
+    pub secret_key: Secret,
+    /// The session's token.
+    pub session_token: Option<Secret>,
+    /// When they expire.
+    pub expiry: Option<SystemTime>,
+}
+
+/// A source of keys outside the SDK.
+pub trait IssueKeys: Debug + Send + Sync {
+    /// Returns the newest keys. It may block.
+    fn issue(&self) -> Result<SessionKeys>;
+}
+
+impl IssueKeys for SessionKeys {
+    fn issue(&self) -> Result<SessionKeys> {
+        Ok(self.clone())
+    }
+}
+
+impl From<SessionKeys> for Credentials {
+    fn from(keys: SessionKeys) -> Self {
+        let token = keys.session_token.map(|token| token.reveal().to_owned());
+        Self::new(keys.access_key.reveal(), keys.secret_key.reveal(), token, keys.expiry, "issued")
+    }
 }
 
 /// A role to assume with the base credentials.
@@ -149,6 +180,16 @@ impl Loader {
         (!matches!(self.source, CredentialSource::Anonymous)).then(|| self.current.clone())
     }
 
+    /// The credentials of the last [`Loader::refresh`].
+    pub(crate) fn current(&self) -> Option<Credentials> {
+        self.current.0.lock().clone()
+    }
+
+    /// Whether the credentials may end at any time, which stores report with various error codes.
+    pub(crate) fn is_issued(&self) -> bool {
+        matches!(self.source, CredentialSource::Issued(_))
+    }
+
     /// Makes the next request load new credentials.
     pub(crate) fn invalidate(&self) {
         if self.provider().is_some() {
@@ -166,12 +207,15 @@ impl Loader {
             Refresh::At(_) => self.current.0.lock().as_ref().and_then(Credentials::expiry),
             Refresh::Now => None,
         };
-        let loaded = runtime.block_on(
-            "the provider of credentials",
-            watch,
-            &Progress::default(),
-            Box::pin(self.load()).as_mut(),
-        );
+        // An issuer blocks, so it is called outside the runtime.
+        let issued = match &self.source {
+            CredentialSource::Issued(issuer) => issuer.issue().map(|keys| Some(keys.into())),
+            _ => Ok(None),
+        };
+        let loaded = issued.and_then(|issued| {
+            let mut load = Box::pin(self.load(issued));
+            runtime.block_on("the provider of credentials", watch, &Progress::default(), load.as_mut())
+        });
         match loaded.flatten() {
             Ok(credentials) => {
                 *refresh = Refresh::before(credentials.expiry(), now);
@@ -186,13 +230,13 @@ impl Loader {
         Ok(())
     }
 
-    async fn load(&self) -> Result<Credentials> {
+    async fn load(&self, issued: Option<Credentials>) -> Result<Credentials> {
         let unavailable = Arc::new(AtomicBool::new(false));
         let failed = |context: &str, error: &CredentialsError| Error::Credentials {
             message: format!("{context}: {}", describe(error)),
             transient: unavailable.load(Ordering::Relaxed),
         };
-        let mut base = Err(Error::Credentials { message: NONE_FOUND.to_owned(), transient: false });
+        let mut base = issued.ok_or_else(|| Error::Credentials { message: NONE_FOUND.to_owned(), transient: false });
         for source in candidates(&self.source, INSTANCE_METADATA_ALLOWED.load(Ordering::Relaxed)) {
             match self.base_provider(&source, &unavailable)?.provide_credentials().await {
                 Ok(credentials) => {
@@ -277,9 +321,10 @@ impl Loader {
             CredentialSource::Instance => {
                 SharedCredentialsProvider::new(ImdsCredentialsProvider::builder().configure(&local()?).build())
             }
-            CredentialSource::Chain | CredentialSource::ContainerOrInstance | CredentialSource::Anonymous => {
-                absent("it is not a single provider")
-            }
+            CredentialSource::Chain
+            | CredentialSource::ContainerOrInstance
+            | CredentialSource::Anonymous
+            | CredentialSource::Issued(_) => absent("it is not a single provider"),
         })
     }
 
@@ -317,6 +362,7 @@ fn candidates(source: &CredentialSource, instance_allowed: bool) -> Vec<Credenti
         Chain if instance_allowed => vec![Environment, WebIdentity, Profile, Container, Instance],
         Chain => vec![Environment, WebIdentity, Profile, Container],
         ContainerOrInstance => vec![Container, Instance],
+        CredentialSource::Issued(_) => Vec::new(),
         single => vec![single.clone()],
     }
 }

@@ -14,7 +14,7 @@ use reqwest::header::HeaderMap;
 use std::{pin::pin, sync::Arc};
 
 /// Consecutive connections that may end without a new byte.
-const MAX_RESUMES: u32 = 5;
+pub(crate) const MAX_RESUMES: u32 = 5;
 
 /// An object that is being read. Its end is where the store's response ends, whatever size was listed.
 pub struct Download {
@@ -36,11 +36,11 @@ pub struct Download {
 
 /// Which bytes of the object a response has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Extent {
+pub(crate) struct Extent {
     /// Position of its next byte.
-    next: u64,
+    pub next: u64,
     /// The object has at least this many bytes, so a response that ends earlier is incomplete.
-    min_length: u64,
+    pub min_length: u64,
 }
 
 impl Download {
@@ -169,7 +169,7 @@ fn is_encoded(headers: &HeaderMap) -> bool {
 }
 
 /// What a response to a GET holds; `None` if it is not an object's content.
-fn extent(status: u16, headers: &HeaderMap, listed_size: Option<u64>) -> Option<Extent> {
+pub(crate) fn extent(status: u16, headers: &HeaderMap, listed_size: Option<u64>) -> Option<Extent> {
     if status == 206 {
         let (range, total) = header(headers, "content-range")?.strip_prefix("bytes ")?.split_once('/')?;
         let next = range.split_once('-')?.0.parse().ok()?;

@@ -57,6 +57,10 @@ pub enum Error {
     Config(String),
 }
 
+pub(crate) const NONE_FOUND: &str = "no credentials were found: set aws.access.key.id and aws.secret.access.key, or AWS_ACCESS_KEY_ID and \
+    AWS_SECRET_ACCESS_KEY in the worker's environment, or a profile in ~/.aws; on an EC2 instance with a role, set \
+    aws.instance.metadata=true for the worker";
+
 /// Codes of transient errors that may come with a status other than 408, 429 and 5xx.
 const TRANSIENT_CODES: [&str; 19] = [
     "BadDigest",
@@ -131,6 +135,11 @@ impl Error {
     /// Whether the object is in an archive storage class, and must be restored before it can be read.
     pub fn is_archived(&self) -> bool {
         self.code() == "InvalidObjectState"
+    }
+
+    /// Whether no source has credentials. The message names the keys of the S3 connectors.
+    pub fn is_missing_credentials(&self) -> bool {
+        matches!(self, Self::Credentials { message, .. } if message == NONE_FOUND)
     }
 
     /// Whether new credentials, or the clock offset that the SDK has just measured, may help.

@@ -30,6 +30,8 @@ pub enum NextPage {
 pub struct Listing {
     /// Objects in the order of their keys.
     pub objects: Vec<Listed>,
+    /// The prefixes of deeper keys, each with its last slash. Only [`Client::list_directory`] returns any.
+    pub directories: Vec<String>,
     /// The next page; `None` at the end.
     pub next: Option<NextPage>,
 }
@@ -37,11 +39,28 @@ pub struct Listing {
 impl Client {
     /// A page of at most `max_keys` objects whose keys begin with `prefix`.
     pub fn list(&self, observer: &dyn Observer, prefix: &str, page: &NextPage, max_keys: i32) -> Result<Listing> {
+        self.list_page(observer, prefix, None, page, max_keys)
+    }
+
+    /// A page of the objects that have no slash after `prefix`, and of the directories that the others are in.
+    pub fn list_directory(&self, observer: &dyn Observer, prefix: &str, page: &NextPage) -> Result<Listing> {
+        self.list_page(observer, prefix, Some("/"), page, 1000)
+    }
+
+    fn list_page(
+        &self,
+        observer: &dyn Observer,
+        prefix: &str,
+        delimiter: Option<&str>,
+        page: &NextPage,
+        max_keys: i32,
+    ) -> Result<Listing> {
         let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
         let response =
             self.send(observer, &Request::new(&operation, None, Expect::Document("ListBucketResult")), |attach| {
                 let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
                 let list = list.set_prefix((!prefix.is_empty()).then(|| prefix.to_owned()));
+                let list = list.set_delimiter(delimiter.map(str::to_owned));
                 let list = match page {
                     NextPage::After(key) if key.is_empty() => list,
                     NextPage::After(key) => list.start_after(key),
@@ -79,7 +98,8 @@ fn listing(operation: &str, page: &NextPage, output: ListObjectsV2Output) -> Res
     if next.as_ref() == Some(page) {
         return Err(invalid("the store returns the same page again; it must support ListObjectsV2"));
     }
-    Ok(Listing { objects, next })
+    let directories = output.common_prefixes.into_iter().flatten().filter_map(|common| common.prefix).collect();
+    Ok(Listing { objects, directories, next })
 }
 
 pub(crate) fn epoch_millis(time: Option<DateTime>) -> Option<i64> {

@@ -1,4 +1,4 @@
-//! Writes, tags and inspects whole objects.
+//! Writes, tags, inspects and deletes whole objects.
 
 use crate::{
     Client, Error, Observer, Result,
@@ -169,6 +169,18 @@ impl Client {
             put.interceptor(attach).send()
         });
         tagged.map(drop)
+    }
+
+    /// Deletes an object, if it exists.
+    pub fn delete(&self, observer: &dyn Observer, key: &str) -> Result<()> {
+        let operation = format!("deleting {key}");
+        let response = self.send(observer, &Request::new(&operation, Some(key), Expect::Status), |attach| {
+            self.sdk.delete_object().bucket(&self.bucket).key(key).customize().interceptor(attach).send()
+        });
+        match response {
+            Err(error) if error.code() != "NoSuchKey" => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// What is known of an object; `None` if it does not exist.

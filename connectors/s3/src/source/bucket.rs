@@ -31,7 +31,7 @@ impl Bucket {
 
     /// The objects whose keys begin with `prefix`, of which few are expected. A store may return less than a page at a time.
     pub(super) fn list_few(&self, prefix: &str) -> Result<Vec<Listed>> {
-        let mut listing = Listing { objects: Vec::new(), next: Some(NextPage::After(String::new())) };
+        let mut listing = Listing { next: Some(NextPage::After(String::new())), ..Listing::default() };
         for _ in 0..PAGE_SIZE {
             let Some(page) = listing.next.filter(|_| listing.objects.len() < PAGE_SIZE as usize) else { break };
             let more = self.list(prefix, &page)?;

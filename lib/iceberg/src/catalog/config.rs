@@ -1,0 +1,181 @@
+//! Selects and configures a catalog by the properties of Java's `CatalogUtil`.
+
+use super::{
+    hadoop::HadoopCatalog,
+    interface::Catalog,
+    rest::{RestCatalog, RestSettings},
+};
+use crate::{
+    catalog_error::CatalogError,
+    storage::{LocalAccess, Location, Observer, Properties, PropertyReader, S3Clients, S3Settings, assume_role},
+};
+use levada_connector_api::config::KeyError;
+use levada_s3::AssumeRole;
+use std::{collections::BTreeMap, path::Path, sync::Arc};
+
+const USE_SUPPORTED: &str = "set iceberg.catalog.type=rest with iceberg.catalog.uri, or iceberg.catalog.type=hadoop with \
+    a directory in iceberg.catalog.warehouse";
+/// The classes of `io-impl` whose locations can be used.
+const FILE_IOS: [&str; 3] = ["S3FileIO", "HadoopFileIO", "ResolvingFileIO"];
+
+#[derive(Clone, Debug)]
+enum Kind {
+    Rest(Box<RestSettings>),
+    Hadoop { warehouse: String },
+}
+
+/// The checked properties of a catalog.
+#[derive(Clone, Debug)]
+pub struct CatalogConfig {
+    kind: Kind,
+    properties: Properties,
+    s3: S3Settings,
+    role: Option<AssumeRole>,
+    local: LocalAccess,
+    ignored_keys: Vec<String>,
+}
+
+impl CatalogConfig {
+    /// Reads the keys below `iceberg.catalog.`, given without that prefix. Sends and creates nothing.
+    pub fn parse(properties: &BTreeMap<String, String>, local: LocalAccess) -> Result<Self, Vec<KeyError>> {
+        let properties = Properties(properties.clone());
+        let mut reader = PropertyReader::new(&properties);
+        let kind = match catalog_type(&mut reader) {
+            Some("rest") => RestSettings::read(&mut reader).map(|settings| Kind::Rest(Box::new(settings))),
+            Some(_) => warehouse(&mut reader, local).map(|warehouse| Kind::Hadoop { warehouse }),
+            None => None,
+        };
+        if reader.text("io-impl").is_some_and(|class| !FILE_IOS.contains(&simple_name(class))) {
+            reader.reject("io-impl", "only S3 and local directories are supported; remove this key");
+        }
+        let (s3, role) = (S3Settings::read(&mut reader), assume_role(&mut reader));
+        let ignored_keys = reader.finish()?;
+        // There is no kind only after an error.
+        let kind = kind.ok_or_else(Vec::new)?;
+        Ok(Self { kind, properties, s3, role, local, ignored_keys })
+    }
+
+    /// The connector's keys that have no effect.
+    pub fn ignored_keys(&self) -> &[String] {
+        &self.ignored_keys
+    }
+
+    /// Creates the catalog's client, which sends nothing before its first call. `observer` learns of stalled requests.
+    pub fn open(&self, observer: Arc<dyn Observer + Send + Sync>) -> Result<Arc<dyn Catalog>, CatalogError> {
+        let clients = Arc::new(S3Clients::new(Arc::clone(&observer), self.role.clone()));
+        Ok(match &self.kind {
+            Kind::Rest(settings) => {
+                Arc::new(RestCatalog::new(settings, self.properties.clone(), self.local, clients, observer)?)
+            }
+            Kind::Hadoop { warehouse } => Arc::new(HadoopCatalog::new(warehouse, self.local, clients, self.s3.clone())),
+        })
+    }
+}
+
+fn simple_name(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class)
+}
+
+/// `rest` or `hadoop`.
+fn catalog_type(reader: &mut PropertyReader<'_>) -> Option<&'static str> {
+    let of_class = |class| simple_name(class).trim_end_matches("Catalog").to_ascii_lowercase();
+    let (key, name) =
+        match (reader.text("type").map(str::to_ascii_lowercase), reader.text("catalog-impl").map(of_class)) {
+            (Some(name), Some(other)) if name != other => {
+                reader.reject("catalog-impl", "it contradicts iceberg.catalog.type; remove one of the two");
+                return None;
+            }
+            (Some(name), _) => ("type", name),
+            (None, Some(name)) => ("catalog-impl", name),
+            (None, None) => {
+                reader.require("type", &format!("Java's default, hive, is not supported; {USE_SUPPORTED}"));
+                return None;
+            }
+        };
+    let advice = match name.as_str() {
+        "rest" => return Some("rest"),
+        "hadoop" => return Some("hadoop"),
+        "glue" => {
+            "use Glue's REST endpoint: iceberg.catalog.type=rest, iceberg.catalog.uri=https://glue.REGION.amazonaws.com/iceberg, \
+            iceberg.catalog.rest.sigv4-enabled=true and iceberg.catalog.rest.signing-name=glue"
+        }
+        "nessie" => {
+            "use Nessie's REST endpoint: iceberg.catalog.type=rest and iceberg.catalog.uri=http://HOST:19120/iceberg"
+        }
+        _ => USE_SUPPORTED,
+    };
+    reader.reject(key, &format!("the {name} catalog is not supported; {advice}"));
+    None
+}
+
+/// An absolute location without a slash at its end.
+fn warehouse(reader: &mut PropertyReader<'_>, local: LocalAccess) -> Option<String> {
+    let Some(given) = reader.text("warehouse") else {
+        reader.require("warehouse", "set it to the directory for the tables, or to s3://BUCKET/PATH");
+        return None;
+    };
+    let absolute = if given.contains(':') { None } else { std::path::absolute(Path::new(given)).ok() };
+    let location = absolute.map_or_else(|| given.to_owned(), |path| path.to_string_lossy().into_owned());
+    let fault = match Location::parse(&location) {
+        Ok(Location::Local(path)) if path.is_file() => Some("it is a file; choose a directory".to_owned()),
+        Ok(Location::Local(path)) => (local.check)(path).err().map(|error| error.to_string()),
+        Ok(Location::S3 { .. }) => None,
+        Err(error) => Some(error.to_string()),
+    };
+    if let Some(fault) = fault {
+        reader.reject("warehouse", &fault);
+    }
+    Some(location.trim_end_matches('/').to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    fn parse(pairs: &str) -> Result<CatalogConfig, Vec<KeyError>> {
+        let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
+        let check = |path: &Path| if path.starts_with("/own") { Err(io::Error::other("protected")) } else { Ok(()) };
+        let local = LocalAccess { check, ..LocalAccess::UNRESTRICTED };
+        CatalogConfig::parse(&pairs.map(|(name, value)| (name.into(), value.into())).collect(), local)
+    }
+
+    #[test]
+    fn errors_name_the_key_and_the_fix_and_no_secret() {
+        for (pairs, key, text) in [
+            ("", "type", "iceberg.catalog.type=rest"),
+            ("type=hive uri=thrift://h", "type", "the hive catalog is not supported"),
+            ("catalog-impl=org.apache.iceberg.aws.glue.GlueCatalog", "catalog-impl", "signing-name=glue"),
+            ("type=rest catalog-impl=a.HadoopCatalog", "catalog-impl", "contradicts"),
+            ("type=hadoop", "warehouse", "directory"),
+            ("type=hadoop warehouse=hdfs://h/w", "warehouse", "only S3"),
+            ("type=hadoop warehouse=file:///own/w", "warehouse", "protected"),
+            ("type=hadoop warehouse=w io-impl=a.GCSFileIO", "io-impl", "remove"),
+            ("type=hadoop warehouse=w s3.secret-access-key=hush", "s3.access-key-id", "together"),
+            ("type=hadoop warehouse=w s3.sse.type=custom s3.sse.key=hush", "s3.sse.key", "32 bytes"),
+            ("type=hadoop warehouse=w s3.multipart.part-size-bytes=1", "s3.multipart.part-size-bytes", "5242880"),
+            ("type=rest", "uri", "http"),
+            ("type=rest uri=localhost:8181", "uri", "http://"),
+            ("type=rest uri=http://u:hush@h", "uri", "rest.auth.basic"),
+            ("type=rest uri=http://h header.a:b=hush", "header.a:b", "header"),
+            ("type=rest uri=http://h rest.auth.type=google", "rest.auth.type", "oauth2"),
+            ("type=rest uri=http://h rest.auth.type=oauth2", "credential", "token"),
+        ] {
+            let errors = parse(pairs).unwrap_err();
+            let [error] = &errors[..] else { panic!("{pairs}: {errors:?}") };
+            assert_eq!(error.key, format!("iceberg.catalog.{key}"));
+            assert!(error.message.contains(text) && !error.message.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn unused_keys_are_reported_and_secrets_are_not_printed() {
+        let config = parse(
+            "catalog-impl=org.apache.iceberg.rest.RESTCatalog uri=http://h credential=id:hush header.X-Tenant=hush \
+             s3.access-key-id=hush s3.secret-access-key=hush cache-enabled=false clients=",
+        );
+        let config = config.unwrap();
+        assert_eq!(config.ignored_keys(), ["iceberg.catalog.cache-enabled"]);
+        assert!(!format!("{config:?} {:?}", config.open(Arc::new(())).unwrap()).contains("hush"));
+    }
+}

@@ -1,0 +1,245 @@
+//! A catalog without a server, in the layout of Java's `HadoopCatalog`: a table is the directory `WAREHOUSE/NAMESPACE/TABLE`.
+
+use super::{
+    identifier::{MAX_LEVELS, TableIdent, check_namespace},
+    interface::{Catalog, LoadedTable, NewTable},
+    versions::{Version, Versions},
+};
+use crate::{
+    Error, TableMetadata, TableRequirement, TableUpdate,
+    catalog_error::CatalogError,
+    storage::{
+        Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Clients, S3Settings, Storage,
+    },
+};
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
+use std::{
+    fs, io,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::SystemTime,
+};
+use uuid::Uuid;
+
+/// How often a commit whose requirements still hold is applied to a newer version.
+const MAX_ATTEMPTS: usize = 20;
+
+/// Tables in a local directory, or on an S3 store with conditional writes.
+#[derive(Debug)]
+pub struct HadoopCatalog {
+    warehouse: String,
+    storage: Arc<dyn Directories>,
+    /// Whether the store is known to reject a write to an existing file.
+    is_exclusive: AtomicBool,
+}
+
+impl HadoopCatalog {
+    /// A catalog in a directory with an absolute path, without restrictions on local files.
+    pub fn in_directory(directory: &Path) -> Self {
+        Self {
+            warehouse: directory.to_string_lossy().trim_end_matches('/').to_owned(),
+            storage: Arc::new(LocalStorage::new(LocalAccess::UNRESTRICTED)),
+            is_exclusive: AtomicBool::new(true),
+        }
+    }
+
+    pub(super) fn new(warehouse: &str, local: LocalAccess, clients: Arc<S3Clients>, s3: S3Settings) -> Self {
+        let grants = Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone()))));
+        Self {
+            warehouse: warehouse.to_owned(),
+            storage: Arc::new(Router::new(local, clients, grants)),
+            is_exclusive: AtomicBool::new(!matches!(Location::parse(warehouse), Ok(Location::S3 { .. }))),
+        }
+    }
+
+    fn location(&self, table: &TableIdent) -> Result<String, CatalogError> {
+        table.check()?;
+        Ok(format!("{}/{}/{}", self.warehouse, table.namespace.join("/"), table.name))
+    }
+
+    fn missing(&self, table: &TableIdent) -> CatalogError {
+        CatalogError::NotFound(format!("the table {table} does not exist in {}", self.warehouse))
+    }
+
+    fn current(&self, table: &TableIdent, location: &str) -> Result<(Version, TableMetadata), CatalogError> {
+        let version = Versions::new(&*self.storage, location).current()?.ok_or_else(|| self.missing(table))?;
+        let metadata = TableMetadata::parse(&version.content, &version.location).map_err(translate)?;
+        // Paths in metadata are absolute: maintenance of a copy would delete the original's files.
+        if !is_same_place(&metadata.location, location) {
+            return Err(CatalogError::Config(format!(
+                "the table {table} in {location} was moved or copied from {}, which its metadata still refers to; \
+                 set iceberg.catalog.warehouse to the original directory, or use a new table",
+                metadata.location
+            )));
+        }
+        Ok((version, metadata))
+    }
+
+    fn loaded(&self, version: Version, metadata: TableMetadata) -> LoadedTable {
+        let storage: Arc<dyn Storage> = Arc::<dyn Directories>::clone(&self.storage);
+        LoadedTable { metadata: Arc::new(metadata), metadata_location: Some(version.location), storage }
+    }
+
+    /// Some S3 stores ignore `If-None-Match`. Two commits would then overwrite each other.
+    fn require_exclusive_writes(&self, location: &str) -> Result<(), CatalogError> {
+        if self.is_exclusive.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let probe = format!("{location}/metadata/.{}.tmp", Uuid::new_v4());
+        let write = || self.storage.write_if_absent(&probe, Bytes::from_static(b"probe"));
+        let overwrites = write().and_then(|_| write());
+        if let Err(error) = self.storage.delete(&probe) {
+            tracing::debug!(%error, "a temporary file remains");
+        }
+        if overwrites? {
+            return Err(CatalogError::Config(format!(
+                "the store of {} ignores conditional writes (If-None-Match), so commits could be lost; \
+                 set iceberg.catalog.type=rest, or a local directory in iceberg.catalog.warehouse",
+                self.warehouse
+            )));
+        }
+        self.is_exclusive.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Commits `metadata` as the version after `base`. `None` means that another writer was first.
+    fn append(
+        &self,
+        location: &str,
+        base: Option<&Version>,
+        metadata: &TableMetadata,
+    ) -> Result<Option<Version>, CatalogError> {
+        self.require_exclusive_writes(location)?;
+        let has =
+            |name: &str, value: &str| metadata.properties.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+        // Java derives the file's name from the codec, and writers exclude each other only by using the same name.
+        let is_compressed = has("write.metadata.compression-codec", "gzip");
+        let content = encode(metadata, is_compressed)
+            .map_err(|error| CatalogError::Rejected(format!("the metadata of {location} can't be written: {error}")))?;
+        let versions = Versions::new(&*self.storage, location);
+        let Some(version) = versions.append(base, content, is_compressed)? else { return Ok(None) };
+        let completed = versions.publish(version.number).and_then(|listed| {
+            let deletes = has("write.metadata.delete-after-commit.enabled", "true");
+            if deletes { versions.delete_old(&listed, metadata.metadata_log.len()) } else { Ok(()) }
+        });
+        if let Err(error) = completed {
+            tracing::warn!(%error, "the commit is applied, but the version hint or old metadata files were not updated");
+        }
+        Ok(Some(version))
+    }
+}
+
+fn encode(metadata: &TableMetadata, is_compressed: bool) -> io::Result<Bytes> {
+    let json = serde_json::to_vec(metadata)?;
+    if !is_compressed {
+        return Ok(json.into());
+    }
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    io::Write::write_all(&mut encoder, &json)?;
+    Ok(encoder.finish()?.into())
+}
+
+fn is_same_place(one: &str, other: &str) -> bool {
+    match (Location::parse(one.trim_end_matches('/')), Location::parse(other)) {
+        (one, other) if one == other => true,
+        (Ok(Location::Local(one)), Ok(Location::Local(other))) => {
+            fs::canonicalize(one).is_ok_and(|one| fs::canonicalize(other).is_ok_and(|other| one == other))
+        }
+        _ => false,
+    }
+}
+
+fn translate(error: Error) -> CatalogError {
+    match error {
+        Error::Conflict(_) => CatalogError::Conflict(error.to_string()),
+        _ => CatalogError::Rejected(error.to_string()),
+    }
+}
+
+fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+}
+
+impl Catalog for HadoopCatalog {
+    fn check(&self) -> Result<(), CatalogError> {
+        Ok(self.storage.list(&self.warehouse, ".").map(drop)?)
+    }
+
+    fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
+        let location = self.location(table)?;
+        let (version, metadata) = self.current(table, &location)?;
+        if let Err(error) = Versions::new(&*self.storage, &location).repair_hint(version.number) {
+            tracing::warn!(%error, "the version hint is out of date, so some readers miss the last commit");
+        }
+        Ok(self.loaded(version, metadata))
+    }
+
+    /// A namespace is a directory, which appears with its first table.
+    fn create_namespace(&self, namespace: &[String]) -> Result<(), CatalogError> {
+        check_namespace(namespace)
+    }
+
+    fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
+        let location = self.location(table)?;
+        let exists = || CatalogError::Conflict(format!("the table {table} already exists"));
+        if !Versions::new(&*self.storage, &location).list()?.is_empty() {
+            return Err(exists());
+        }
+        let metadata = TableMetadata::new(&location, &new.schema, &new.spec, new.properties.clone(), now_ms());
+        match self.append(&location, None, &metadata.map_err(translate)?) {
+            Ok(Some(_)) => self.load_table(table),
+            Ok(None) => Err(exists()),
+            Err(CatalogError::Unknown(message)) => Err(CatalogError::Unavailable(message)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn commit(
+        &self,
+        table: &TableIdent,
+        requirements: &[TableRequirement],
+        updates: &[TableUpdate],
+    ) -> Result<LoadedTable, CatalogError> {
+        let location = self.location(table)?;
+        for _ in 0..MAX_ATTEMPTS {
+            let (base, current) = self.current(table, &location)?;
+            requirements.iter().try_for_each(|requirement| requirement.check(&current)).map_err(translate)?;
+            let metadata = current.apply(updates, &base.location, now_ms()).map_err(translate)?;
+            if let Some(version) = self.append(&location, Some(&base), &metadata)? {
+                return Ok(self.loaded(version, metadata));
+            }
+        }
+        Err(CatalogError::Conflict(format!("other writers keep changing the table {table}")))
+    }
+
+    fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
+        let existed = Versions::new(&*self.storage, &self.location(table)?).delete_all()?;
+        if existed { Ok(()) } else { Err(self.missing(table)) }
+    }
+
+    fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError> {
+        let (mut tables, mut pending) = (Vec::new(), vec![(self.warehouse.clone(), Vec::<String>::new())]);
+        while let Some((directory, levels)) = pending.pop() {
+            let children = self.storage.list(&directory, "")?.directories;
+            if let [namespace @ .., name] = &levels[..]
+                && !namespace.is_empty()
+                && children.iter().any(|child| child == "metadata")
+                && !Versions::new(&*self.storage, &directory).list()?.is_empty()
+            {
+                tables.push(TableIdent { namespace: namespace.to_vec(), name: name.clone() });
+                // A table's directory may also be a namespace.
+                let others = children.into_iter().filter(|child| !matches!(child.as_str(), "data" | "metadata"));
+                pending.extend(others.map(|child| (format!("{directory}/{child}"), [&levels[..], &[child]].concat())));
+            } else if levels.len() <= MAX_LEVELS {
+                let all = children.into_iter();
+                pending.extend(all.map(|child| (format!("{directory}/{child}"), [&levels[..], &[child]].concat())));
+            }
+        }
+        tables.sort();
+        Ok(tables)
+    }
+}

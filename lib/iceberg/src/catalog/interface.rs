@@ -1,0 +1,58 @@
+//! What every catalog can do.
+
+use super::identifier::TableIdent;
+use crate::{
+    PartitionSpec, Schema, TableMetadata, TableRequirement, TableUpdate, catalog_error::CatalogError, storage::Storage,
+};
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+
+/// A table as its catalog has it.
+#[derive(Clone, Debug)]
+pub struct LoadedTable {
+    /// Its metadata.
+    pub metadata: Arc<TableMetadata>,
+    /// The file with that metadata, if the catalog names it.
+    pub metadata_location: Option<String>,
+    /// Access to its files. It renews the catalog's credentials by itself.
+    pub storage: Arc<dyn Storage>,
+}
+
+/// A table to create, in format version 2. The catalog may assign other field ids.
+#[derive(Clone, Debug)]
+pub struct NewTable {
+    /// Its columns.
+    pub schema: Schema,
+    /// Its partitioning.
+    pub spec: PartitionSpec,
+    /// Its properties.
+    pub properties: BTreeMap<String, String>,
+}
+
+/// Finds, creates and changes tables.
+pub trait Catalog: Debug + Send + Sync {
+    /// Checks that the catalog can be reached and accepts the credentials. Creates nothing.
+    fn check(&self) -> Result<(), CatalogError>;
+
+    /// Loads a table's current metadata.
+    fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError>;
+
+    /// Creates a namespace and its parents, where they are missing.
+    fn create_namespace(&self, namespace: &[String]) -> Result<(), CatalogError>;
+
+    /// Creates a table in an existing namespace. If the table exists, the error is [`CatalogError::Conflict`].
+    fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError>;
+
+    /// Applies all `updates` atomically if all `requirements` hold, and at most once.
+    fn commit(
+        &self,
+        table: &TableIdent,
+        requirements: &[TableRequirement],
+        updates: &[TableUpdate],
+    ) -> Result<LoadedTable, CatalogError>;
+
+    /// Removes a table from the catalog. Its data files remain.
+    fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError>;
+
+    /// The tables of all namespaces, sorted.
+    fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError>;
+}

@@ -1,0 +1,17 @@
+//! Catalogs: where a table's current metadata is found and replaced.
+//!
+//! [`CatalogConfig`] reads the properties of Java's catalogs and opens a REST catalog, or a directory with the layout of Java's
+//! `HadoopCatalog`. All calls block. No message contains a secret (invariant 12).
+
+mod config;
+mod hadoop;
+mod identifier;
+mod interface;
+mod rest;
+mod versions;
+
+pub use crate::catalog_error::CatalogError;
+pub use config::CatalogConfig;
+pub use hadoop::HadoopCatalog;
+pub use identifier::TableIdent;
+pub use interface::{Catalog, LoadedTable, NewTable};

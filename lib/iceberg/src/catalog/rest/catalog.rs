@@ -1,0 +1,243 @@
+//! The operations of a REST catalog.
+
+use super::{
+    client::Request,
+    outcome::Effect,
+    routes::{Routes, with_query},
+    session::{Access, Session, storage_error},
+    settings::RestSettings,
+};
+use crate::{
+    TableMetadata, TableRequirement, TableUpdate,
+    catalog::{
+        identifier::{MAX_LEVELS, TableIdent, check_namespace},
+        interface::{Catalog, LoadedTable, NewTable},
+    },
+    catalog_error::CatalogError,
+    storage::{Grants, LocalAccess, Observer, Properties, Router, S3Clients},
+};
+use levada_http::{Method, Url};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+/// Limits a listing, whatever the server's page tokens say.
+const MAX_PAGES: usize = 10_000;
+
+/// The response to a load, a creation or a commit.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct TableResponse {
+    metadata: TableMetadata,
+    metadata_location: Option<String>,
+    #[serde(default)]
+    config: Json,
+    #[serde(default)]
+    storage_credentials: Json,
+}
+
+/// A table's storage outlives a load, and with it the connections to the store.
+#[derive(Clone, Debug)]
+struct TableStorage {
+    router: Arc<Router>,
+    grants: Arc<Grants>,
+}
+
+/// A catalog behind the REST protocol.
+#[derive(Debug)]
+pub(in crate::catalog) struct RestCatalog {
+    session: Arc<Session>,
+    local: LocalAccess,
+    clients: Arc<S3Clients>,
+    storages: Mutex<HashMap<TableIdent, TableStorage>>,
+}
+
+fn post<'a>(operation: &'a str, url: Url, body: &Json) -> Request<'a> {
+    Request { method: Method::POST, body: body.to_string().into(), ..Request::get(operation, url) }
+}
+
+impl RestCatalog {
+    pub(in crate::catalog) fn new(
+        settings: &RestSettings,
+        properties: Properties,
+        local: LocalAccess,
+        clients: Arc<S3Clients>,
+        observer: Arc<dyn Observer + Send + Sync>,
+    ) -> Result<Self, CatalogError> {
+        let session = Arc::new(Session::new(settings, properties, observer)?);
+        Ok(Self { session, local, clients, storages: Mutex::default() })
+    }
+
+    fn routes(&self) -> Result<&Routes, CatalogError> {
+        Ok(&self.session.negotiated()?.routes)
+    }
+
+    fn table_url(&self, table: &TableIdent) -> Result<Url, CatalogError> {
+        table.check()?;
+        Ok(self.routes()?.table(table))
+    }
+
+    fn storage(&self, table: &TableIdent, url: &Url) -> TableStorage {
+        let create = || {
+            let (session, url, operation) = (Arc::clone(&self.session), url.clone(), format!("loading {table}"));
+            // Every catalog returns credentials with the table, and only some have the separate endpoint.
+            let grants = Arc::new(Grants::new(move || {
+                session.grant(&session.fetch(&Request::get(&operation, url.clone())).map_err(storage_error)?)
+            }));
+            let router = Arc::new(Router::new(self.local, Arc::clone(&self.clients), Arc::clone(&grants)));
+            TableStorage { router, grants }
+        };
+        self.storages.lock().entry(table.clone()).or_insert_with(create).clone()
+    }
+
+    /// For responses that say how to access the table's files, which that to a commit does not.
+    fn loaded(&self, table: &TableIdent, url: &Url, response: TableResponse) -> Result<LoadedTable, CatalogError> {
+        let TableResponse { metadata, metadata_location, config, storage_credentials } = response;
+        let storage = self.storage(table, url);
+        storage.grants.set(self.session.grant(&Access { config, storage_credentials })?);
+        Ok(LoadedTable { metadata: Arc::new(metadata), metadata_location, storage: storage.router })
+    }
+
+    /// A proxy that resends a commit after a lost response gets a conflict with that very commit. The caller would then delete
+    /// files of a live snapshot.
+    fn verify_conflict(
+        &self,
+        table: &TableIdent,
+        body: &Json,
+        conflict: CatalogError,
+    ) -> Result<LoadedTable, CatalogError> {
+        let mut updates = body["updates"].as_array().into_iter().flatten();
+        let Some(added) = updates.find_map(|update| Some(&update["snapshot"]).filter(|added| added.is_object())) else {
+            return Err(conflict);
+        };
+        let loaded =
+            self.load_table(table).map_err(|error| Effect::Commit.undecided(format!("{conflict}, and {error}")))?;
+        let found = added["snapshot-id"].as_i64().and_then(|id| loaded.metadata.snapshot(id));
+        // An earlier attempt may have had the same id, but not the same manifest list.
+        let is_applied = found.is_some_and(|found| added["manifest-list"] == json!(found)["manifest-list"]);
+        if is_applied { Ok(loaded) } else { Err(conflict) }
+    }
+
+    /// The items in `field` of all pages.
+    fn list(&self, operation: &str, url: &Url, field: &str) -> Result<Vec<Json>, CatalogError> {
+        let (mut items, mut token) = (Vec::new(), None::<String>);
+        for _ in 0..MAX_PAGES {
+            let url = with_query(url.clone(), "pageToken", token.as_deref());
+            let page: Json = self.session.fetch(&Request::get(operation, url))?;
+            items.extend(page[field].as_array().into_iter().flatten().cloned());
+            match page["next-page-token"].as_str().filter(|next| !next.is_empty()) {
+                None => return Ok(items),
+                Some(next) if Some(next) == token.as_deref() => break,
+                Some(next) => token = Some(next.to_owned()),
+            }
+        }
+        Err(CatalogError::Rejected(format!("{operation} failed: the catalog's pages do not end")))
+    }
+}
+
+impl Catalog for RestCatalog {
+    fn check(&self) -> Result<(), CatalogError> {
+        self.session.negotiate().map(drop)
+    }
+
+    fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
+        let url = self.table_url(table)?;
+        let response = self.session.fetch(&Request::get(&format!("loading {table}"), url.clone()));
+        if matches!(response, Err(CatalogError::NotFound(_))) {
+            self.storages.lock().remove(table);
+        }
+        self.loaded(table, &url, response?)
+    }
+
+    fn create_namespace(&self, namespace: &[String]) -> Result<(), CatalogError> {
+        check_namespace(namespace)?;
+        let routes = self.routes()?;
+        let operation = format!("creating the namespace {}", namespace.join("."));
+        // A principal may be allowed to create tables in a namespace, and not the namespace.
+        if self.session.execute(&Request::get(&operation, routes.namespace(namespace))).is_ok() {
+            return Ok(());
+        }
+        for depth in 1..=namespace.len() {
+            let body = json!({"namespace": &namespace[..depth], "properties": {}});
+            match self.session.execute(&post(&operation, routes.namespaces(&[]), &body)) {
+                Ok(()) | Err(CatalogError::Conflict(_)) => {}
+                Err(CatalogError::Rejected(_)) if depth < namespace.len() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
+        let (url, mut properties) = (self.table_url(table)?, new.properties.clone());
+        properties.entry("format-version".to_owned()).or_insert_with(|| "2".to_owned());
+        let body = json!({
+            "name": table.name,
+            "schema": new.schema,
+            "partition-spec": new.spec,
+            "stage-create": false,
+            "properties": properties,
+        });
+        let tables = self.routes()?.tables(&table.namespace);
+        self.loaded(table, &url, self.session.fetch(&post(&format!("creating {table}"), tables, &body))?)
+    }
+
+    fn commit(
+        &self,
+        table: &TableIdent,
+        requirements: &[TableRequirement],
+        updates: &[TableUpdate],
+    ) -> Result<LoadedTable, CatalogError> {
+        let (url, operation) = (self.table_url(table)?, format!("committing to {table}"));
+        let identifier = json!({"namespace": table.namespace, "name": table.name});
+        let body = json!({"identifier": identifier, "requirements": requirements, "updates": updates});
+        match self.session.fetch(&Request { effect: Effect::Commit, ..post(&operation, url.clone(), &body) }) {
+            Ok(TableResponse { metadata, metadata_location, .. }) => Ok(LoadedTable {
+                metadata: Arc::new(metadata),
+                metadata_location,
+                storage: self.storage(table, &url).router,
+            }),
+            Err(conflict @ CatalogError::Conflict(_)) => self.verify_conflict(table, &body, conflict),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
+        let (url, operation) = (self.table_url(table)?, format!("dropping {table}"));
+        self.storages.lock().remove(table);
+        self.session.execute(&Request { method: Method::DELETE, ..Request::get(&operation, url) })
+    }
+
+    fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError> {
+        let routes = self.routes()?;
+        let (mut tables, mut pending) = (BTreeSet::new(), BTreeSet::from([Vec::<String>::new()]));
+        while let Some(namespace) = pending.pop_first() {
+            let children = match self.list("listing namespaces", &routes.namespaces(&namespace), "namespaces") {
+                // Catalogs with a single level reject a parent.
+                Err(CatalogError::NotFound(_) | CatalogError::Rejected(_)) if !namespace.is_empty() => Vec::new(),
+                other => other?,
+            };
+            // Others ignore it.
+            let is_below = |child: &Vec<String>| {
+                child.starts_with(&namespace) && (namespace.len() + 1..=MAX_LEVELS).contains(&child.len())
+            };
+            pending
+                .extend(children.into_iter().filter_map(|child| serde_json::from_value(child).ok()).filter(is_below));
+            if namespace.is_empty() {
+                continue;
+            }
+            let operation = format!("listing the tables of {}", namespace.join("."));
+            let listed = match self.list(&operation, &routes.tables(&namespace), "identifiers") {
+                Err(CatalogError::NotFound(_)) => Vec::new(),
+                other => other?,
+            };
+            let names = listed.iter().filter_map(|identifier| identifier["name"].as_str());
+            tables.extend(names.map(|name| TableIdent { namespace: namespace.clone(), name: name.to_owned() }));
+        }
+        Ok(tables.into_iter().collect())
+    }
+}

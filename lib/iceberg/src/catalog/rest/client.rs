@@ -1,0 +1,217 @@
+//! Sends authenticated requests to a catalog, and blocks until their bounded responses arrive.
+
+use super::{
+    outcome::{Effect, failure},
+    settings::RestSettings,
+};
+use crate::{
+    catalog_error::CatalogError,
+    storage::{MISSING_CREDENTIALS, Observer},
+};
+use bytes::Bytes;
+use levada_backoff::Backoff;
+use levada_http::{
+    Auth, Call, CallError, ClientSettings, HttpClient, HttpResponse, Method, Url,
+    header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue},
+    shown,
+};
+use levada_s3::RequestSigner;
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+use tokio::runtime::Runtime;
+
+/// Limit of a response (invariant 9). A table's metadata grows by about 1 KB with each snapshot.
+const MAX_RESPONSE_BYTES: usize = 128 * 1024 * 1024;
+/// Attempts of a GET after the first.
+const RETRIES: u32 = 2;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// Time after which a request is reported as stalled (invariant 11).
+const STALL: Duration = Duration::from_secs(8);
+/// Time that a request gets although its task stops, so that a last commit can succeed.
+const GRACE: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One request.
+pub(super) struct Request<'a> {
+    /// For messages, such as `loading a.b`.
+    pub operation: &'a str,
+    pub effect: Effect,
+    pub method: Method,
+    pub url: Url,
+    pub body: Bytes,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn get(operation: &'a str, url: Url) -> Self {
+        Self { operation, effect: Effect::Repeatable, method: Method::GET, url, body: Bytes::new() }
+    }
+}
+
+pub(super) struct RestClient {
+    http: Arc<HttpClient>,
+    /// Holds the token. It differs from `http` if requests are signed, since the signature needs the `Authorization` header.
+    authenticator: Arc<HttpClient>,
+    signer: Option<RequestSigner>,
+    runtime: Option<Runtime>,
+    observer: Arc<dyn Observer + Send + Sync>,
+}
+
+impl fmt::Debug for RestClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RestClient").finish_non_exhaustive()
+    }
+}
+
+impl RestClient {
+    pub(super) fn new(
+        settings: &RestSettings,
+        observer: Arc<dyn Observer + Send + Sync>,
+    ) -> Result<Self, CatalogError> {
+        let create = |settings: &ClientSettings| {
+            HttpClient::new(settings).map(Arc::new).map_err(|error| CatalogError::Config(error.to_string()))
+        };
+        let authenticator = create(&settings.client)?;
+        let (http, signer) = match settings.signing.clone() {
+            Some(signing) => {
+                let signer = RequestSigner::new(&signing.service, &signing.region, signing.credentials, signing.role);
+                let signer = signer.map_err(|error| signing_failed(&error))?;
+                (create(&ClientSettings { auth: Auth::None, ..settings.client.clone() })?, Some(signer))
+            }
+            None => (Arc::clone(&authenticator), None),
+        };
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).thread_name("iceberg-catalog").enable_all().build();
+        let runtime = runtime.map_err(|cause| {
+            CatalogError::Unavailable(format!("the catalog client can't start its thread: {cause}"))
+        })?;
+        Ok(Self { http, authenticator, signer, runtime: Some(runtime), observer })
+    }
+
+    /// Returns the body of a successful response. Only a GET is retried.
+    pub(super) fn send(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
+        let mut retries = 0;
+        loop {
+            match self.send_once(request, headers) {
+                Err(CatalogError::Unavailable(_))
+                    if request.method == Method::GET && retries < RETRIES && !self.observer.cancelled() =>
+                {
+                    thread::sleep(BACKOFF.delay(retries));
+                    retries += 1;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn send_once(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
+        let mut response = self.exchange(request, headers)?;
+        // A rejected signature has had no effect, and its credentials may have been replaced.
+        if let Some(signer) = &self.signer
+            && matches!(response.status.as_u16(), 401 | 403)
+        {
+            signer.invalidate();
+            response = self.exchange(request, headers)?;
+        }
+        if !response.status.is_success() {
+            return Err(failure(request.operation, request.effect, &response));
+        }
+        if response.cut {
+            return Err(request.effect.undecided(format!(
+                "{} failed: the catalog's response exceeds {MAX_RESPONSE_BYTES} bytes; expire the table's old snapshots",
+                request.operation
+            )));
+        }
+        Ok(response.body)
+    }
+
+    fn exchange(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<HttpResponse, CatalogError> {
+        let failed = |effect: Effect, error| match error {
+            CallError::NoAnswer(cause) => effect.undecided(format!("{} failed: {cause}", request.operation)),
+            CallError::Credentials(cause) => CatalogError::Config(format!(
+                "{cause} (iceberg.catalog.credential, iceberg.catalog.scope, iceberg.catalog.oauth2-server-uri)"
+            )),
+        };
+        // A failure to get a token is not an unknown commit.
+        let authenticator = Arc::clone(&self.authenticator);
+        let authorization = self.wait(&request.url, async move { authenticator.authorization().await });
+        let authorization = authorization.map_err(|error| failed(Effect::Repeatable, error))?;
+
+        let Request { method, url, body, .. } = request;
+        let mut call = Call { method: method.clone(), url: url.clone(), headers: headers.clone(), body: body.clone() };
+        for name in [ACCEPT, CONTENT_TYPE] {
+            call.headers.entry(name).or_insert(HeaderValue::from_static("application/json"));
+        }
+        if let Some(signer) = &self.signer {
+            if let Some(value) = authorization {
+                call.headers.insert("original-authorization", value);
+            }
+            signer
+                .sign(&*self.observer, method, url, &mut call.headers, body)
+                .map_err(|error| signing_failed(&error))?;
+        }
+        let http = Arc::clone(&self.http);
+        let response = self.wait(url, async move { http.call(&call, MAX_RESPONSE_BYTES).await });
+        response.map_err(|error| failed(request.effect, error))
+    }
+
+    /// Runs `future` on the client's thread. The caller may be on any thread, also on another runtime's.
+    fn wait<T: Send + 'static>(
+        &self,
+        url: &Url,
+        future: impl Future<Output = Result<T, CallError>> + Send + 'static,
+    ) -> Result<T, CallError> {
+        let (sender, receiver) = mpsc::channel();
+        let task = self.runtime.as_ref().map(|runtime| runtime.spawn(async move { drop(sender.send(future.await)) }));
+        let (started, mut stalled) = (Instant::now(), false);
+        loop {
+            match receiver.recv_timeout(CHECK_INTERVAL) {
+                Ok(result) => {
+                    if stalled {
+                        self.observer.resumed();
+                    }
+                    return result;
+                }
+                Err(RecvTimeoutError::Timeout) if started.elapsed() < GRACE || !self.observer.cancelled() => {}
+                Err(_) => break,
+            }
+            if !stalled && started.elapsed() >= STALL {
+                stalled = true;
+                self.observer
+                    .stalled(&format!("{} does not respond; check the catalog and the network path to it", shown(url)));
+            }
+        }
+        if let Some(task) = task {
+            task.abort();
+        }
+        Err(CallError::NoAnswer(format!("{} has not responded, and the request was abandoned", shown(url))))
+    }
+}
+
+fn signing_failed(error: &levada_s3::Error) -> CatalogError {
+    if error.is_missing_credentials() {
+        CatalogError::Config(format!(
+            "there are no credentials to sign the catalog's requests: set iceberg.catalog.rest.access-key-id and \
+             iceberg.catalog.rest.secret-access-key, {MISSING_CREDENTIALS}"
+        ))
+    } else if error.is_transient() {
+        CatalogError::Unavailable(error.to_string())
+    } else {
+        CatalogError::Config(error.to_string())
+    }
+}
+
+impl Drop for RestClient {
+    /// A plain drop would wait for name lookups, and panic on an async thread.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The client of a REST catalog, as Iceberg's `rest-catalog-open-api.yaml` specifies it.
+
+mod catalog;
+mod client;
+mod outcome;
+mod routes;
+mod session;
+mod settings;
+
+pub(super) use catalog::RestCatalog;
+pub(super) use settings::RestSettings;

@@ -1,0 +1,26 @@
+//! A table's files, on S3 or in local directories.
+//!
+//! A location is a literal string and is never percent-decoded: `s3://bucket/key` (also `s3a` and `s3n`), `file:/path` or `/path`.
+//! Files are written once and never changed. All calls block.
+
+mod error;
+mod interface;
+mod local;
+mod location;
+mod properties;
+mod router;
+mod s3;
+mod s3_settings;
+mod vended;
+
+pub use error::StorageError;
+pub(crate) use interface::{Directories, Listing};
+pub use interface::{Storage, Upload};
+pub use levada_s3::Observer;
+pub use local::{LocalAccess, LocalStorage};
+pub(crate) use location::Location;
+pub(crate) use properties::{KEY_PREFIX, Properties, PropertyReader};
+pub(crate) use router::Router;
+pub(crate) use s3::{MISSING_CREDENTIALS, S3Clients};
+pub(crate) use s3_settings::{S3Settings, assume_role, credential_source, region, session_keys};
+pub(crate) use vended::{Grant, Grants};

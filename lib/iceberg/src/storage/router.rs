@@ -1,0 +1,72 @@
+//! Selects local or S3 storage by a location's scheme.
+
+use super::{
+    error::StorageError,
+    interface::{Directories, Listing, Storage, Upload},
+    local::{LocalAccess, LocalStorage},
+    location::Location,
+    s3::{S3Clients, S3Storage},
+    vended::Grants,
+};
+use bytes::Bytes;
+use std::{ops::Range, sync::Arc};
+
+/// The storage of a table, whose files may be in both places.
+#[derive(Debug)]
+pub(crate) struct Router {
+    local: LocalStorage,
+    s3: S3Storage,
+}
+
+impl Router {
+    pub(crate) fn new(local: LocalAccess, clients: Arc<S3Clients>, grants: Arc<Grants>) -> Self {
+        Self { local: LocalStorage::new(local), s3: S3Storage::new(clients, grants) }
+    }
+
+    fn of(&self, location: &str) -> Result<&dyn Directories, StorageError> {
+        Ok(match Location::parse(location)? {
+            Location::Local(_) => &self.local,
+            Location::S3 { .. } => &self.s3,
+        })
+    }
+}
+
+impl Storage for Router {
+    fn create(&self, location: &str) -> Result<Box<dyn Upload>, StorageError> {
+        self.of(location)?.create(location)
+    }
+
+    fn write(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
+        self.of(location)?.write(location, content)
+    }
+
+    fn read(&self, location: &str) -> Result<Bytes, StorageError> {
+        self.of(location)?.read(location)
+    }
+
+    fn read_range(&self, location: &str, range: Range<u64>) -> Result<Bytes, StorageError> {
+        self.of(location)?.read_range(location, range)
+    }
+
+    fn size(&self, location: &str) -> Result<u64, StorageError> {
+        self.of(location)?.size(location)
+    }
+
+    fn delete(&self, location: &str) -> Result<(), StorageError> {
+        self.of(location)?.delete(location)
+    }
+}
+
+impl Directories for Router {
+    fn write_if_absent(&self, location: &str, content: Bytes) -> Result<bool, StorageError> {
+        self.of(location)?.write_if_absent(location, content)
+    }
+
+    fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
+        self.of(location)?.replace(location, content)
+    }
+
+    fn list(&self, directory: &str, prefix: &str) -> Result<Listing, StorageError> {
+        self.of(directory)?.list(directory, prefix)
+    }
+}
