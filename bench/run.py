@@ -19,6 +19,7 @@ import expressions  # noqa: E402
 import external  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
+import iceberg  # noqa: E402
 import many  # noqa: E402
 import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
@@ -34,7 +35,7 @@ from measure import levada  # noqa: E402
 
 SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
-            "s3": s3, "http": http_sink, "csv": csv_source, "expressions": expressions,
+            "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many}
 
@@ -50,6 +51,8 @@ def main():
     parser.add_argument("--events", type=int, default=300_000, help="changes of the PostgreSQL catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
+    parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")
+    parser.add_argument("--commits", type=int, default=1000, help="commits before the Iceberg section's scan")
     parser.add_argument("--lines-of-words", type=int, default=1_000_000, help="lines of the streams section")
     parser.add_argument("--transactions", type=int, default=1000, help="transactions of 100 records in each run of the transactions section")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave Apache Kafka and Connect out")

@@ -2,7 +2,7 @@
 # make demo: the package index of this machine goes file -> topic -> file through connectors posted with curl.
 # Run 1 has no accident: the copy must be byte-identical. In run 2 the daemon gets kill -9 half-way and is started
 # again: the copy must be byte-identical too, because source and sink are exactly-once. Then PostgreSQL (demo_postgres.sh),
-# S3 and HTTP (demo_objects.sh), and a stream application (demo_streams.py).
+# S3 and HTTP (demo_objects.sh), Iceberg (demo_iceberg.sh), and a stream application (demo_streams.py).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
@@ -131,8 +131,10 @@ stop
 . "$ROOT/scripts/demo_postgres.sh"
 # shellcheck source=scripts/demo_objects.sh
 . "$ROOT/scripts/demo_objects.sh"
+# shellcheck source=scripts/demo_iceberg.sh
+. "$ROOT/scripts/demo_iceberg.sh"
 
-say "Run 6: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
+say "Run 7: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
 "$PYTHON" "$ROOT/scripts/demo_streams.py" "$ROOT/target/$PROFILE/order-totals" || fail "the totals did not come"
 
 say "Try next"

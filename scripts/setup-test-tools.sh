@@ -250,6 +250,37 @@ setup_kafka_streams() {
   stamped kafka-streams
 }
 
+# A Java program of the Iceberg suites, with its jars.
+setup_iceberg_java() { # setup_iceberg_java catalog|engine
+  local dir=tests/foreign/iceberg/$1 to=$TOOLS/iceberg-$1
+  stamp "iceberg-$1" "$dir/pom.xml" "$dir"/*.java && [ -d "$to/classes" ] && return
+  say "Iceberg's Java $1 into target/test-tools/iceberg-$1"
+  rm -rf "$to"
+  mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$to/libs" </dev/null
+  # The jars name annotations and other jars that are not needed.
+  javac -Xlint:all,-classfile,-path -Werror -proc:none -d "$to/classes" -cp "$to/libs/*" "$dir"/*.java
+  stamped "iceberg-$1"
+}
+
+setup_duckdb_iceberg() {
+  local requirements=tests/foreign/iceberg/duckdb-requirements.txt to=$TOOLS/duckdb-iceberg
+  stamp duckdb-iceberg $requirements && [ -d "$to" ] && return
+  say "DuckDB with its Iceberg extension into target/test-tools/duckdb-iceberg"
+  rm -rf "$to"
+  "$VENV/bin/pip" -q --disable-pip-version-check install --no-deps --target "$to" -r $requirements
+  stamped duckdb-iceberg
+}
+
+# Apache's Iceberg sink, which `make bench` runs beside Levada's.
+setup_iceberg_sink() {
+  local pom=bench/peers/iceberg/pom.xml to=$TOOLS/iceberg-sink
+  stamp iceberg-sink $pom && [ -d "$to" ] && return
+  say "Apache's Iceberg sink into target/test-tools/iceberg-sink"
+  rm -rf "$to"
+  mvn -q -B -f $pom dependency:copy-dependencies -DincludeScope=runtime -DexcludeGroupIds=org.apache.kafka -DoutputDirectory="$to/iceberg" </dev/null
+  stamped iceberg-sink
+}
+
 # The schema registry that the long tests compare Levada's with, and run the converters against.
 setup_apicurio() {
   local pom=tests/foreign/apicurio/pom.xml dir=$TOOLS/apicurio
@@ -311,6 +342,7 @@ setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
   setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams
   setup_prometheus; setup_helm
+  setup_duckdb_iceberg; setup_iceberg_java catalog
 }
 
 setup_check() { # setup_check CRATE
@@ -329,7 +361,8 @@ case "${1:-test}" in
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) want wget wget; setup_test; setup_apicurio; setup_seaweedfs; setup_mysql; cargo_tool cargo-semver-checks 0.51.0 ;;
-  bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
+  long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; cargo_tool cargo-semver-checks 0.51.0 ;;
+  bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
+    setup_duckdb_iceberg; setup_iceberg_sink ;;
   *) say "unknown: $1 (build, package, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac

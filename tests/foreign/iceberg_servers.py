@@ -1,0 +1,178 @@
+"""Servers for the Iceberg suites, all on loopback: the reference REST catalog, two S3 stores, and a proxy that injects faults."""
+import contextlib
+import dataclasses
+import http.client
+import http.server
+import json
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import urllib.parse
+
+import boto3
+import botocore.auth
+import botocore.awsrequest
+import botocore.config
+import botocore.credentials
+import botocore.exceptions
+
+import levada
+from iceberg_readers import JAVA, S3_KEY, S3_REGION, S3_SECRET, Warehouse, classpath
+
+BUCKET = "lake"
+
+
+@contextlib.contextmanager
+def _process(command, log_path):
+    with open(log_path, "wb") as log:
+        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait(10)
+
+
+def _wait_for_port(port, log_path):
+    def listens():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+    levada.wait_for(listens, 120, lambda: f"port {port} is open: {log_path.read_text(errors='replace')[-2000:]}")
+
+
+def s3_client(url):
+    config = botocore.config.Config(retries={"max_attempts": 0}, request_checksum_calculation="when_required")
+    return boto3.client("s3", endpoint_url=url, region_name=S3_REGION, aws_access_key_id=S3_KEY, aws_secret_access_key=S3_SECRET, config=config)
+
+
+def _create_bucket(port, log_path):
+    _wait_for_port(port, log_path)
+    url = f"http://127.0.0.1:{port}"
+    client = s3_client(url)
+
+    def writable():
+        with contextlib.suppress(botocore.exceptions.ClientError):
+            client.create_bucket(Bucket=BUCKET)
+        with contextlib.suppress(botocore.exceptions.ClientError):
+            return client.put_object(Bucket=BUCKET, Key="ready", Body=b"x")
+
+    levada.wait_for(writable, 120, f"{url} accepts an object")
+    return url
+
+
+@contextlib.contextmanager
+def servers(directory):
+    """Yields two warehouses of the REST catalog: one in a local directory, and one on moto."""
+    store, local, remote = (levada.free_port() for _ in range(3))
+    locations = f"file://{directory}/warehouse", f"s3://{BUCKET}/rest"
+    catalog = [*JAVA, "-cp", classpath("catalog"), "Catalog", local, locations[0], remote, locations[1]]
+    moto = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", store]
+    with _process(catalog, directory / "catalog.log"), _process(moto, directory / "moto.log"):
+        url = _create_bucket(store, directory / "moto.log")
+        _wait_for_port(remote, directory / "catalog.log")
+        yield Warehouse(locations[0], f"http://127.0.0.1:{local}"), Warehouse(locations[1], f"http://127.0.0.1:{remote}", url)
+
+
+@contextlib.contextmanager
+def seaweedfs(directory):
+    """Yields the address of a store that checks signatures and payload hashes."""
+    identity = {"name": "test", "credentials": [{"accessKey": S3_KEY, "secretKey": S3_SECRET}], "actions": ["Admin"]}
+    (directory / "identities.json").write_text(json.dumps({"identities": [identity]}))
+    ports = {f"{part}.port{kind}": levada.free_port() for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")}
+    command = [levada.TOOLS / "seaweedfs/bin/weed", "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+               "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-filer", "-s3", "-s3.port.iceberg=0",
+               f"-filer.localSocket={directory}/f.sock", f"-s3.localSocket={directory}/s.sock", f"-s3.config={directory}/identities.json",
+               *(f"-{name}={port}" for name, port in ports.items())]
+    with _process(command, directory / "log"):
+        yield _create_bucket(ports["s3.port"], directory / "log")
+
+
+@dataclasses.dataclass
+class Response:
+    status: int
+    body: bytes = b""
+    headers: dict = dataclasses.field(default_factory=dict)
+
+    @classmethod
+    def of(cls, status, document):
+        return cls(status, json.dumps(document).encode(), {"content-type": "application/json"})
+
+    @classmethod
+    def error(cls, status, kind, message):
+        return cls.of(status, {"error": {"code": status, "type": kind, "message": message}})
+
+
+@dataclasses.dataclass
+class Request:
+    """Header names are in lower case."""
+
+    method: str
+    path: str
+    headers: dict
+    body: bytes
+    upstream: str
+
+    @property
+    def is_commit(self):
+        return self.method == "POST" and b'"add-snapshot"' in self.body
+
+    def forward(self):
+        with contextlib.closing(http.client.HTTPConnection(urllib.parse.urlsplit(self.upstream).netloc, timeout=60)) as connection:
+            connection.request(self.method, self.path, self.body or None, self.headers)
+            response = connection.getresponse()
+            return Response(response.status, response.read(), {name.lower(): value for name, value in response.getheaders()})
+
+    def access_key(self):
+        return self.headers.get("authorization", "").partition("Credential=")[2].partition("/")[0]
+
+    def is_signed_with(self, secret, service, region):
+        """Whether botocore computes the same signature from the signed headers and the body that arrived."""
+        authorization = self.headers.get("authorization", "")
+        names = authorization.partition("SignedHeaders=")[2].partition(",")[0].split(";")
+        if not {"host", "x-amz-date", "x-amz-content-sha256"} <= set(names):
+            return False
+        request = botocore.awsrequest.AWSRequest(self.method, f"http://{self.headers['host']}{self.path}",
+                                                 {name: self.headers[name] for name in names}, self.body)
+        request.context["timestamp"] = self.headers["x-amz-date"]
+        kind = botocore.auth.S3SigV4Auth if service == "s3" else botocore.auth.SigV4Auth
+        signer = kind(botocore.credentials.Credentials(self.access_key(), secret), service, region)
+        signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
+        return authorization.endswith(f"Signature={signature}") and self.headers["x-amz-content-sha256"] == signer.payload(request)
+
+
+@contextlib.contextmanager
+def proxy(upstream, handle, certificate=None):
+    """Yields the address of a server that responds with `handle(request)`, or closes the connection if that is None."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
+
+        def serve(self):
+            headers = {name.lower(): value for name, value in self.headers.items()}
+            body = self.rfile.read(int(headers.get("content-length", 0)))
+            response = handle(Request(self.command, self.path, headers, body, upstream))
+            self.close_connection = response is None
+            if response is None:
+                return
+            self.send_response_only(response.status)
+            length = {} if self.command == "HEAD" else {"content-length": len(response.body)}
+            for name, value in {**response.headers, **length}.items():
+                if name not in ("connection", "transfer-encoding"):
+                    self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(response.body)
+
+        do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = serve
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate)
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield f"{'https' if certificate else 'http'}://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
