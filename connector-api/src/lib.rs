@@ -29,6 +29,7 @@ mod source;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
+pub mod transform;
 mod value;
 
 pub use bytes::Bytes;

@@ -23,6 +23,8 @@ pub fn structs() -> Vec<StructDescription> {
         ConnectorContext::describe(),
         Connector::describe(),
         PluginEntry::describe(),
+        super::layout::Transform::describe(),
+        super::layout::TransformsEntry::describe(),
     ]
 }
 

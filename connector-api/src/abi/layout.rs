@@ -16,6 +16,8 @@ pub const ABI_MAJOR: u16 = 0;
 pub const ABI_MINOR: u16 = 6;
 /// Name of the symbol that a library exports.
 pub const ENTRY_SYMBOL: &str = "levada_plugin_entry";
+/// Name of the symbol that a library with transforms exports.
+pub const TRANSFORMS_SYMBOL: &str = "levada_transforms_entry";
 
 /// [`Connector::kind`] of a source.
 pub const KIND_SOURCE: u32 = 1;
@@ -272,12 +274,57 @@ abi_struct! {
         /// Zero.
         reserved: u32,
     } calls {}
+
+    /// A transform class (minor version 7). `info` and `create` may be called from several threads at once;
+    /// calls to one instance come one at a time, from whatever thread. No call may be null.
+    struct Transform = "levada_transform" {
+        /// Size of this struct in the library.
+        struct_size: u32,
+        /// Zero.
+        reserved: u32,
+    } calls {
+        /// Describes the class, in the JSON of a connector's `info`.
+        info(out: *mut Buffer) -> i32;
+        /// Creates an instance. `config`: JSON object of strings, without the prefix "transforms.ALIAS.".
+        /// Validation calls it too; LEVADA_CONFIG rejects the configuration.
+        create(config: Slice, transform: *mut *mut c_void, out: *mut Buffer) -> i32;
+        /// Takes a source or sink batch. Result: an outcome for each record, then the changed records
+        /// (docs/reference/plugin-abi.md). Any other status than 0 fails the task, whatever errors.tolerance says.
+        apply(transform: *mut c_void, batch: Slice, out: *mut Buffer) -> i32;
+        /// Frees the instance.
+        release(transform: *mut c_void) -> ();
+    }
+
+    /// The symbol `levada_transforms_entry` (minor version 7). A library exports it beside `levada_plugin_entry`,
+    /// or alone.
+    struct TransformsEntry = "levada_transforms" {
+        /// LEVADA_MAGIC.
+        magic: u64,
+        /// Size of this struct in the library.
+        struct_size: u32,
+        /// LEVADA_ABI_MAJOR that the library was built for.
+        abi_major: u16,
+        /// LEVADA_ABI_MINOR that the library was built for.
+        abi_minor: u16,
+        /// Name of the library.
+        name: Slice,
+        /// Version of the library.
+        version: Slice,
+        /// The transform classes.
+        transforms: *const Pointer<Transform>,
+        /// How many.
+        transform_count: u32,
+        /// Zero.
+        reserved: u32,
+    } calls {}
 }
 
 // SAFETY: the tables are constants; nothing behind their pointers is ever written.
 unsafe impl Sync for Connector {}
 // SAFETY: as above.
 unsafe impl Sync for PluginEntry {}
+// SAFETY: as above.
+unsafe impl Sync for TransformsEntry {}
 // SAFETY: as above; it only ever points to a constant table.
 unsafe impl<T: Sync> Sync for Pointer<T> {}
 

@@ -2,6 +2,7 @@
 //!
 //! - [`layout`]: the structs of the boundary, from which `connector.h` is printed ([`header`]).
 //! - [`batch`]: records as bytes; [`json`]: everything else that has structure.
+//! - [`stage`]: transforms, predicates and converters outside of the daemon.
 //! - [`plugin`]: the library's side, behind [`crate::export_connectors!`].
 //! - [`host`]: the daemon's side: libraries become the traits of this crate again, and nothing above
 //!   knows where a connector lives.
@@ -22,6 +23,7 @@ pub mod layout;
 mod memory;
 pub mod plugin;
 mod sized;
+pub mod stage;
 mod status;
 
 pub use memory::OwnedBuffer;

@@ -5,7 +5,10 @@ use super::{
     schemas::{Schemas, Texts},
     write,
 };
-use crate::{Header, Reach, Result, Schema, SinkRecord, SourceBatch, SourcePartition, TimestampType, Value};
+use crate::{
+    Checkpoint, Header, Reach, Result, Schema, SinkRecord, SourceBatch, SourcePartition, SourceRecord, TimestampType,
+    Value,
+};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
@@ -19,8 +22,13 @@ struct Writer {
 
 /// A source batch as bytes.
 pub fn write_source(batch: &SourceBatch) -> Result<Vec<u8>> {
+    write_source_records(&batch.records, &batch.checkpoints)
+}
+
+/// As [`write_source`], for borrowed parts.
+pub(crate) fn write_source_records(records: &[SourceRecord], positions: &[Checkpoint]) -> Result<Vec<u8>> {
     let mut writer = Writer::default();
-    for record in &batch.records {
+    for record in records {
         let topic = writer.topic(&record.topic)?;
         let partition = record.partition.unwrap_or(-1);
         let timestamp = record.timestamp.unwrap_or(NO_TIMESTAMP);
@@ -32,8 +40,8 @@ pub fn write_source(batch: &SourceBatch) -> Result<Vec<u8>> {
             headers(out, schemas, &record.headers)
         })?;
     }
-    let mut out = writer.finish(SOURCE, batch.records.len())?;
-    checkpoints(&mut out, batch)?;
+    let mut out = writer.finish(SOURCE, records.len())?;
+    checkpoints(&mut out, positions)?;
     Ok(out)
 }
 
@@ -105,11 +113,11 @@ fn headers(out: &mut Vec<u8>, schemas: &mut Schemas, headers: &[Header]) -> Resu
     Ok(())
 }
 
-fn checkpoints(out: &mut Vec<u8>, batch: &SourceBatch) -> Result<()> {
+fn checkpoints(out: &mut Vec<u8>, checkpoints: &[Checkpoint]) -> Result<()> {
     let text = |map: &SourcePartition| Json::Object(map.clone()).to_string().into_bytes();
     let mut partitions = Texts::<*const SourcePartition>::default();
     let mut rows = Vec::new();
-    for checkpoint in &batch.checkpoints {
+    for checkpoint in checkpoints {
         let key = Arc::as_ptr(&checkpoint.partition);
         let partition = partitions.intern(key, || text(&checkpoint.partition))?;
         write::count(&mut rows, checkpoint.after)?;
@@ -123,7 +131,7 @@ fn checkpoints(out: &mut Vec<u8>, batch: &SourceBatch) -> Result<()> {
     let (count, table) = partitions.finish();
     write::count(out, count)?;
     out.extend_from_slice(&table);
-    write::count(out, batch.checkpoints.len())?;
+    write::count(out, checkpoints.len())?;
     out.extend_from_slice(&rows);
     Ok(())
 }

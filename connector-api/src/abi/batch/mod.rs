@@ -55,7 +55,13 @@ mod schemas;
 mod write;
 
 pub use decode::{read_sink, read_source};
+pub(super) use encode::write_source_records;
 pub use encode::{write_sink, write_source};
+
+/// Whether a batch says that it has sink records.
+pub(super) fn is_sink_batch(batch: &[u8]) -> bool {
+    batch.get(MAGIC.len()) == Some(&SINK)
+}
 
 /// Values and schemas nested deeper than this are rejected, since they are read, compared and dropped
 /// by recursion.

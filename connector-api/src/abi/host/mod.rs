@@ -11,7 +11,9 @@ mod library;
 mod load;
 mod sink_task;
 mod source_task;
+mod transform;
 
 pub use library::{Library, LibraryConnector, LibraryError};
 #[cfg(feature = "host")]
-pub use load::load;
+pub use load::{load, load_transforms};
+pub use transform::TransformLibrary;

@@ -8,10 +8,12 @@ mod context;
 mod sink_task;
 mod source_task;
 mod task;
+mod transform;
 
 use super::layout::{ABI_MAJOR, ABI_MINOR, Connector, MAGIC, PluginEntry, Pointer, Slice};
 
 pub use connector::{OfSink, OfSource};
+pub use transform::ExportTransform;
 
 /// A type that is a connector; `Kind` is found by inference, as no type is both.
 pub trait Export<Kind> {
