@@ -1,6 +1,6 @@
 //! What source and sink connectors have in common.
 
-use crate::{ConfigDef, OffsetMap};
+use crate::{ConfigDef, ConnectorError, OffsetMap, Result, SourceOffset, SourcePartition};
 use std::{fmt, sync::Arc};
 
 /// Source or sink.
@@ -34,24 +34,60 @@ impl ConnectorInfo {
     }
 }
 
-/// What the runtime gives a connector when it starts.
+type OffsetReader = dyn Fn(&[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> + Send + Sync;
+
+/// What the runtime gives a connector when it starts. Any thread may call it, also during `start`.
 #[derive(Clone)]
 pub struct ConnectorContext {
     /// The connector's name.
     pub name: String,
     reconfigure: Option<Arc<dyn Fn() + Send + Sync>>,
+    raise: Option<Arc<dyn Fn(ConnectorError) + Send + Sync>>,
+    read_offsets: Option<Arc<OffsetReader>>,
 }
 
 impl ConnectorContext {
     /// Of a runtime that divides the work only when the connector starts.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), reconfigure: None }
+        Self { name: name.into(), reconfigure: None, raise: None, read_offsets: None }
     }
 
     /// Of a runtime that divides the work again whenever `ask` was called. It must not block.
     #[must_use]
     pub fn with_reconfiguration(self, ask: impl Fn() + Send + Sync + 'static) -> Self {
         Self { reconfigure: Some(Arc::new(ask)), ..self }
+    }
+
+    /// Sets the receiver of [`Self::raise_error`]. It must not block.
+    #[must_use]
+    pub fn with_error_handler(self, raise: impl Fn(ConnectorError) + Send + Sync + 'static) -> Self {
+        Self { raise: Some(Arc::new(raise)), ..self }
+    }
+
+    /// Sets the implementation of [`Self::offsets`].
+    #[must_use]
+    pub fn with_offset_reader(
+        self,
+        read: impl Fn(&[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { read_offsets: Some(Arc::new(read)), ..self }
+    }
+
+    /// Reports a failure outside of any call, such as that of a monitoring thread. The connector becomes FAILED with this
+    /// error as its trace, and the restart policy applies. A runtime without an error handler only logs it.
+    pub fn raise_error(&self, error: ConnectorError) {
+        match &self.raise {
+            Some(raise) => raise(error),
+            None => tracing::error!(connector = %self.name, %error, "the connector raised an error"),
+        }
+    }
+
+    /// The committed offset of each partition of a source connector, in order; `None` where there is none. Blocks.
+    pub fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
+        match &self.read_offsets {
+            Some(read) => read(partitions),
+            None => Err(ConnectorError::fatal("this runtime cannot read source offsets for a connector")),
+        }
     }
 
     /// Asks for new task configurations: the runtime calls `task_configs` soon, and restarts the tasks whose
@@ -80,7 +116,7 @@ impl fmt::Debug for ConnectorContext {
 pub enum ExactlyOnceSupport {
     /// It can.
     Supported,
-    /// It can't.
+    /// It cannot, or it does not say (`null` in Java). Its tasks never write in transactions.
     Unsupported,
 }
 

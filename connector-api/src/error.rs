@@ -74,4 +74,20 @@ impl ConnectorError {
         self.source = Some(Box::new(source));
         self
     }
+
+    /// Sets the cause to a stack trace from another runtime, such as a JVM. The status shows it in full.
+    #[must_use]
+    pub fn with_stack_trace(self, trace: impl Into<String>) -> Self {
+        self.caused_by(StackTrace(trace.into()))
+    }
+
+    /// The text given to [`Self::with_stack_trace`].
+    pub fn stack_trace(&self) -> Option<&str> {
+        self.source.as_ref()?.downcast_ref::<StackTrace>().map(|trace| trace.0.as_str())
+    }
 }
+
+/// The cause that [`ConnectorError::with_stack_trace`] sets: a stack trace of several lines.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct StackTrace(String);

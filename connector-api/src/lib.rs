@@ -34,7 +34,7 @@ mod value;
 pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange};
-pub use error::{ConnectorError, ErrorKind, Result};
+pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Writes [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;
 /// Writes [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
@@ -48,8 +48,8 @@ pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, Timestamp
 pub use schema::{Field, Schema, SchemaType, logical};
 pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext, TopicPartition};
 pub use source::{
-    Checkpoint, Reach, SignalCheck, SignalTopic, SourceBatch, SourceConnector, SourceTask, SourceTaskContext,
-    TaskSignal,
+    Checkpoint, Reach, RecordMetadata, SignalCheck, SignalTopic, SourceBatch, SourceConnector, SourceTask,
+    SourceTaskContext, TaskSignal, TransactionEnd,
 };
 pub use text::Str;
 pub use value::{Struct, Value};

@@ -98,8 +98,26 @@ pub trait SinkTaskContext: Send + Sync {
         Ok(())
     }
 
-    /// Reads on at `offset` in a partition that the call of `open` gives to the task, whatever its group has committed: for
-    /// a sink that keeps its offsets beside what it writes. It takes effect when `open` returns.
+    /// Whether a [reported](SinkTaskContext::report) record leaves a trace: the connector has a dead letter topic or
+    /// `errors.log.enable=true`.
+    fn has_error_reporter(&self) -> bool {
+        false
+    }
+
+    /// Stops delivering records of assigned partitions until [`SinkTaskContext::resume`], or until they are closed. Any thread
+    /// may call it. It takes effect before the next `put`, except that a batch which is retried stays the same.
+    fn pause(&self, _partitions: &[TopicPartition]) -> Result<()> {
+        Err(ConnectorError::fatal("this runtime cannot pause partitions"))
+    }
+
+    /// Undoes [`SinkTaskContext::pause`]. Any thread may call it.
+    fn resume(&self, _partitions: &[TopicPartition]) -> Result<()> {
+        Err(ConnectorError::fatal("this runtime cannot resume partitions"))
+    }
+
+    /// Continues an assigned partition at `offset`, whatever its group has committed: for a sink that stores its offsets with
+    /// its data, or that must read records again. Any thread may call it, also during `open` or `put`. It takes effect before
+    /// the next `put` or `pre_commit`.
     fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<()> {
         Err(ConnectorError::fatal(format!(
             "this runtime can't read partition {}-{} from offset {offset}; set that offset by PATCH \
@@ -168,6 +186,13 @@ pub trait SinkTask: Send {
     /// A shorter interval between commits than `offset.flush.interval.ms`, for a task whose `pre_commit` is cheap. Lag counts from the
     /// committed offset, so it then falls as the task writes. Asked once, after `start`.
     fn commit_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// With `Some`, the task gets an empty `put` whenever it has had no `put` for this long, so that it can act on time. It also
+    /// gets `pre_commit` when nothing new was put: at each commit interval, on request and before `close`. It is never
+    /// suspended. Asked once, after `start`.
+    fn idle_put_interval(&self) -> Option<Duration> {
         None
     }
 

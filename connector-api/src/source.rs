@@ -28,6 +28,12 @@ pub trait SourceConnector: Send + Sync {
         ExactlyOnceSupport::Unsupported
     }
 
+    /// Whether `transaction.boundary=connector` works with this configuration. Transactions then end at each checkpoint, unless
+    /// the task calls [`SourceTaskContext::define_transactions`].
+    fn can_define_transaction_boundaries(&self, _config: &Config) -> bool {
+        true
+    }
+
     /// Checks a change of stored offsets; `Ok(true)` when the connector vouches for it, `Ok(false)`
     /// when it has no opinion, an error when it refuses.
     fn alter_offsets(&self, _config: &Config, _changes: &[OffsetChange]) -> Result<bool> {
@@ -96,6 +102,49 @@ pub enum Reach {
     Partition,
 }
 
+/// Where a record was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordMetadata {
+    /// The topic, after transforms.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: i32,
+    /// The offset; -1 if the broker did not return one, which happens for a resent duplicate.
+    pub offset: i64,
+    /// The record's timestamp, in milliseconds since the epoch.
+    pub timestamp: i64,
+}
+
+impl RecordMetadata {
+    /// The metadata of one record.
+    pub fn new(topic: Arc<str>, partition: i32, offset: i64, timestamp: i64) -> Self {
+        Self { topic, partition, offset, timestamp }
+    }
+}
+
+/// The end of a transaction that the task defines; see [`SourceTaskContext::define_transactions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionEnd {
+    /// How many records of the batch precede it; may be 0 or all of them. It follows the checkpoints with the same `after`.
+    pub after: usize,
+    /// Whether the transaction's records are discarded. Its offsets are committed even then, as in Kafka Connect.
+    pub is_abort: bool,
+}
+
+impl TransactionEnd {
+    /// Commits after so many records of the batch.
+    pub fn commit(after: usize) -> Self {
+        Self { after, is_abort: false }
+    }
+
+    /// Aborts after so many records of the batch.
+    pub fn abort(after: usize) -> Self {
+        Self { after, is_abort: true }
+    }
+}
+
 /// What the runtime offers a source task. Cheap to clone.
 pub trait SourceTaskContext: Send + Sync {
     /// The connector's name.
@@ -124,6 +173,18 @@ pub trait SourceTaskContext: Send + Sync {
     /// Asks for calls of [`SourceTask::acknowledged`]. False where the runtime makes none: [`SourceTask::committed`] is then
     /// the first word of a record that is in the log.
     fn tell_acknowledged(&self) -> bool {
+        false
+    }
+
+    /// Asks for calls of [`SourceTask::records_committed`] and [`SourceTask::offsets_flushed`]. Call it in `start`. False if the
+    /// runtime makes none.
+    fn request_record_metadata(&self) -> bool {
+        false
+    }
+
+    /// Asks that transactions end only where [`SourceTask::take_transaction_ends`] says, instead of at each checkpoint. Call it
+    /// in `start`. False, and without effect, unless the task runs with `transaction.boundary=connector`.
+    fn define_transactions(&self) -> bool {
         false
     }
 
@@ -221,6 +282,25 @@ pub trait SourceTask: Send {
 
     /// Tells which offsets are now committed in the offsets topic.
     fn committed(&mut self, _offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
+        Ok(())
+    }
+
+    /// The ends of transactions in the batch that `poll` has just returned, ordered by `after`. Called directly after each
+    /// successful poll, also an empty one, if [`SourceTaskContext::define_transactions`] returned true.
+    fn take_transaction_ends(&mut self) -> Vec<TransactionEnd> {
+        Vec::new()
+    }
+
+    /// Reports the outcome of polled records: one entry for each, in poll order, continuing where the last call ended. An entry
+    /// is `None` if a transform dropped the record, its error was tolerated or the task aborted its transaction. Records of a
+    /// transaction are reported after it has ended. Records that are still unacknowledged when the task ends are never
+    /// reported. Called only after [`SourceTaskContext::request_record_metadata`].
+    fn records_committed(&mut self, _records: &[Option<RecordMetadata>]) {}
+
+    /// Called after each commit of offsets, following [`SourceTask::records_committed`] and [`SourceTask::committed`], and once
+    /// in each `offset.flush.interval.ms` in which there was nothing to commit. An error is logged. Called only after
+    /// [`SourceTaskContext::request_record_metadata`].
+    fn offsets_flushed(&mut self) -> Result<()> {
         Ok(())
     }
 
