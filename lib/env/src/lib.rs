@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "this crate is where the banned operating-system calls live")]
 
 pub mod blocking;
+pub mod child;
 mod clock;
 pub mod crash;
 pub mod disk;
