@@ -5,7 +5,7 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 RELEASE = cargo build --release --locked -p levada
 .DEFAULT_GOAL := help
-.PHONY: help build demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
+.PHONY: help build plugins demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
 
 # No test may contact a cloud's instance metadata service.
 check test test-long test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
@@ -16,6 +16,12 @@ help: ## this list
 build: ## the release binary, target/release/levada
 	@scripts/setup-test-tools.sh build
 	$(RELEASE)
+
+PLUGINS = file http postgres s3
+plugins: ## the file, HTTP, PostgreSQL and S3 connectors as libraries for plugin.path, in target/plugins
+	@scripts/setup-test-tools.sh build
+	cargo build --release --locked -p levada $(PLUGINS:%=-p levada-connector-%-plugin)
+	install -D -t target/plugins $(PLUGINS:%=target/release/liblevada_connector_%.so)
 
 demo: PROFILE ?= quick
 demo: ## files, PostgreSQL, S3 and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed

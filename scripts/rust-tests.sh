@@ -34,6 +34,6 @@ done
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
 cargo nextest run "${options[@]}" "${packages[@]}" --no-tests "$([ $# = 0 ] && echo warn || echo fail)" "$@"
 case "$# ${packages[*]}" in
-  *xtask | *-bench | *levada-connector-file-plugin) ;; # they have no library with documentation
+  *xtask | *-bench | *-plugin) ;; # they have no library with documentation
   "0 "*) cargo test "${options[@]}" "${packages[@]}" --doc --quiet ;;
 esac

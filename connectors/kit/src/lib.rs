@@ -7,6 +7,7 @@
 //! - `partition`: the directory of a record, by the rules of Confluent's storage partitioners.
 //! - `template`: file names from `{{topic}}` and similar variables, by the rules of Aiven's connectors.
 
+pub mod export;
 #[cfg(feature = "jdbc")]
 pub mod jdbc;
 pub mod local_files;

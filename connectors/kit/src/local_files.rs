@@ -3,27 +3,31 @@
 //! The node installs one [`FilePolicy`] at its start, and checks the paths that a configuration names. A connector calls [`open`]
 //! or [`check`] for each path that it finds or builds later, since links and directories change while it runs.
 
+use crate::node_settings::NodeSettings;
 use std::{
     fs::{self, File, Metadata, OpenOptions},
     io,
     os::{fd::AsRawFd, unix::fs::MetadataExt},
     path::{Component, Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, LazyLock, PoisonError, RwLock},
 };
 
 /// Linux's own limit of symbolic links in one path.
 const MAX_LINKS: usize = 40;
 /// Files below `/proc` that show a process's secrets.
 const PROCESS_SECRETS: [&str; 3] = ["environ", "cmdline", "mem"];
+/// Extensions of the files in `plugin.path` that the node runs.
+const CODE_EXTENSIONS: [&str; 4] = ["so", "jar", "zip", "class"];
 
-static POLICY: RwLock<Option<Arc<FilePolicy>>> = RwLock::new(None);
+static POLICY: LazyLock<RwLock<Option<Arc<FilePolicy>>>> =
+    LazyLock::new(|| RwLock::new(NodeSettings::inherited().map(|node| Arc::new(node.files.clone()))));
 
 /// Which local files connectors may use.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilePolicy {
     /// Files and directories of the node. They need not exist.
     pub protected: Vec<PathBuf>,
-    /// Directories from which the node loads `*.so` files. Other files in them are not protected.
+    /// Directories from which the node loads libraries, jars and classes. Other files in them are not protected.
     pub library_directories: Vec<PathBuf>,
     /// If not empty, the only files and directories that connectors may use.
     pub allowed: Vec<PathBuf>,
@@ -84,7 +88,7 @@ impl FilePolicy {
         if real.starts_with("/proc") && PROCESS_SECRETS.iter().any(|name| real.ends_with(name)) {
             return true;
         }
-        if real.extension().is_some_and(|extension| extension == "so")
+        if real.extension().is_some_and(|extension| CODE_EXTENSIONS.iter().any(|code| extension == *code))
             && self.library_directories.iter().any(|directory| real.starts_with(resolve(directory)))
         {
             return true;
@@ -177,9 +181,10 @@ mod tests {
         fs::hard_link(at("data/log/topic-0/0.log"), at("segment")).unwrap();
         fs::hard_link(at("users"), at("data/in/users")).unwrap();
         let direct = ["data/log", "data/log/new/file", "users", "levada.toml", "plugins/a/b.so", "data/none/../log/x"];
+        let code = ["plugins/a.jar", "plugins/a.zip", "plugins/a/b/C.class"];
         let linked =
             ["data/in/directory/x", "data/in/directory/../log", "dangling", "chain", "segment", "data/in/users"];
-        for path in direct.into_iter().chain(linked).chain(["/proc/self/environ"]) {
+        for path in direct.into_iter().chain(code).chain(linked).chain(["/proc/self/environ"]) {
             assert!(policy.check(&at(path)).is_err_and(|error| error.to_string().contains("own files")), "{path}");
         }
     }

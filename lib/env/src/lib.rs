@@ -10,6 +10,7 @@ pub mod blocking;
 mod clock;
 pub mod crash;
 pub mod disk;
+mod file_identity;
 pub mod memory;
 pub mod net;
 pub mod permissions;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 pub use clock::{Clock, RealClock};
 pub use disk::{Disk, DiskFile, IoClass, OpenOptions, RealDisk};
+pub use file_identity::FileIdentity;
 pub use rng::{Rng, SeededRng, SystemRng};
 pub use time::Instant;
 

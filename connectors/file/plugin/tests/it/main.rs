@@ -33,7 +33,7 @@ fn no_module_of_the_suite_is_left_out() {
     let modules = |text: &str| -> Vec<String> {
         let names = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
         // The library is of this suite alone, the README's tests are about text, those with logrotate take long and ask nothing
-        // more of the interface, and the connectors of directories are not in the library.
+        // more of the interface, and those of directories use more of the crate than its connectors.
         let others = ["library", "readme", "logrotate", "spool", "spool_formats", "directory", "directory_types"];
         names.filter(|name| !others.contains(name)).map(str::to_owned).collect()
     };
