@@ -17,6 +17,7 @@ pub mod config;
 mod connector;
 mod error;
 pub mod java_text;
+mod node;
 mod offset;
 mod output;
 mod preview;
@@ -39,6 +40,7 @@ pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 pub use levada_connector_derive::ConfigEnum;
 /// Writes [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
 pub use levada_connector_derive::ConnectorConfig;
+pub use node::NodeSettings;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
 pub use output::{OutputRecord, OutputTopic};
 pub use preview::{PlannedWrite, PreviewLimits};

@@ -135,6 +135,12 @@ pub trait SinkTaskContext: Send + Sync {
         None
     }
 
+    /// Reports a failure outside of any call, such as that of a background thread. The task stops, also while it is idle or
+    /// paused, and becomes FAILED with this error; the restart policy applies.
+    fn raise_error(&self, error: ConnectorError) {
+        tracing::error!(connector = self.connector(), task = self.task(), %error, "the task raised an error");
+    }
+
     /// Tells how far the task has come; the last word stands until the next. Cheap enough for once a second, not for each
     /// record.
     fn set_progress(&self, _progress: Progress) {}
@@ -165,6 +171,12 @@ pub trait SinkTask: Send {
     /// Takes records in order. They may be buffered; nothing is durable before `pre_commit` says so.
     /// The same records come again after a retriable error.
     fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
+
+    /// [`SinkTask::put`] in the [batch layout](crate::abi::batch), for a host that only forwards it.
+    #[doc(hidden)]
+    fn put_encoded(&mut self, batch: bytes::Bytes) -> Result<()> {
+        self.put(&crate::abi::batch::read_sink(batch)?)
+    }
 
     /// Makes durable what was put and says what to commit: for each partition in `consumed` (the
     /// next offset after the last `put`) at most that offset, with metadata. Leaving a partition out

@@ -193,6 +193,12 @@ pub trait SourceTaskContext: Send + Sync {
         tracing::warn!(connector = self.connector(), task = self.task(), "{text}");
     }
 
+    /// Reports a failure outside of any call, such as that of a background thread. The task stops, also while it is idle or
+    /// paused, and becomes FAILED with this error; the restart policy applies.
+    fn raise_error(&self, error: ConnectorError) {
+        tracing::error!(connector = self.connector(), task = self.task(), %error, "the task raised an error");
+    }
+
     /// Tells how far the task has come; the last word stands until the next. Cheap enough for once a second, not for each
     /// record.
     fn set_progress(&self, _progress: Progress) {}
@@ -274,6 +280,16 @@ pub trait SourceTask: Send {
     /// The next records. Waits for some, but no longer than about `max_wait`; an empty batch says
     /// there are none yet. `max_wait` is a hint that keeps pause, stop and offset commits prompt.
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch>;
+
+    /// [`SourceTask::poll`] in the [batch layout](crate::abi::batch), for a host that only forwards it. No bytes are an empty batch.
+    #[doc(hidden)]
+    fn poll_encoded(&mut self, max_wait: Duration) -> Result<bytes::Bytes> {
+        let batch = self.poll(max_wait)?;
+        if batch.records.is_empty() && batch.checkpoints.is_empty() {
+            return Ok(bytes::Bytes::new());
+        }
+        Ok(crate::abi::batch::write_source(&batch)?.into())
+    }
 
     /// Tells up to which offsets all records are in the log, soon after they are and before the offsets are committed: for a
     /// task that answers who sent them. The same offset may come again. Called after a poll, and only where
