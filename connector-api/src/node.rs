@@ -1,5 +1,6 @@
 //! Settings of the node that apply to every connector in a process.
 
+use serde_json::{Value, json};
 use std::{path::PathBuf, sync::OnceLock};
 
 static INSTALLED: OnceLock<NodeSettings> = OnceLock::new();
@@ -13,12 +14,44 @@ pub struct NodeSettings {
     pub data_directory: Option<PathBuf>,
     /// Whether clients may ask the cloud's instance metadata service for credentials.
     pub allows_instance_metadata: bool,
+    /// The node's own files and directories, which a configuration must not make a connector read or write.
+    pub protected_paths: Vec<PathBuf>,
+    /// `plugin.path`: the libraries and jars below these are protected too.
+    pub plugin_paths: Vec<PathBuf>,
+    /// `file.allowed.paths`: if not empty, the only files and directories that connectors may use.
+    pub allowed_paths: Vec<PathBuf>,
 }
 
 impl NodeSettings {
     /// Creates settings.
     pub fn new(data_directory: Option<PathBuf>, allows_instance_metadata: bool) -> Self {
-        Self { data_directory, allows_instance_metadata }
+        Self { data_directory, allows_instance_metadata, ..Self::default() }
+    }
+
+    /// The form in which the settings reach a library or a plugin process.
+    pub fn to_json(&self) -> Value {
+        let paths =
+            |paths: &[PathBuf]| -> Value { paths.iter().map(|path| path.to_string_lossy().into_owned()).collect() };
+        json!({
+            "data_directory": self.data_directory.as_ref().map(|path| path.to_string_lossy()),
+            "allows_instance_metadata": self.allows_instance_metadata,
+            "protected_paths": paths(&self.protected_paths),
+            "plugin_paths": paths(&self.plugin_paths),
+            "allowed_paths": paths(&self.allowed_paths),
+        })
+    }
+
+    /// Reads [`Self::to_json`]. A missing member has its default.
+    pub fn from_json(json: &Value) -> Self {
+        let path = |value: &Value| value.as_str().map(PathBuf::from);
+        let paths = |name: &str| json[name].as_array().into_iter().flatten().filter_map(path).collect();
+        Self {
+            data_directory: path(&json["data_directory"]),
+            allows_instance_metadata: json["allows_instance_metadata"] == true,
+            protected_paths: paths("protected_paths"),
+            plugin_paths: paths("plugin_paths"),
+            allowed_paths: paths("allowed_paths"),
+        }
     }
 
     /// Makes these the settings of the process. Only the first call has an effect.

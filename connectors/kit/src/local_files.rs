@@ -3,13 +3,13 @@
 //! The node installs one [`FilePolicy`] at its start, and checks the paths that a configuration names. A connector calls [`open`]
 //! or [`check`] for each path that it finds or builds later, since links and directories change while it runs.
 
-use crate::node_settings::NodeSettings;
+use levada_connector_api::NodeSettings;
 use std::{
     fs::{self, File, Metadata, OpenOptions},
     io,
     os::{fd::AsRawFd, unix::fs::MetadataExt},
     path::{Component, Path, PathBuf},
-    sync::{Arc, LazyLock, PoisonError, RwLock},
+    sync::{Arc, PoisonError, RwLock},
 };
 
 /// Linux's own limit of symbolic links in one path.
@@ -19,11 +19,10 @@ const PROCESS_SECRETS: [&str; 3] = ["environ", "cmdline", "mem"];
 /// Extensions of the files in `plugin.path` that the node runs.
 const CODE_EXTENSIONS: [&str; 4] = ["so", "jar", "zip", "class"];
 
-static POLICY: LazyLock<RwLock<Option<Arc<FilePolicy>>>> =
-    LazyLock::new(|| RwLock::new(NodeSettings::inherited().map(|node| Arc::new(node.files.clone()))));
+static POLICY: RwLock<Option<Arc<FilePolicy>>> = RwLock::new(None);
 
 /// Which local files connectors may use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct FilePolicy {
     /// Files and directories of the node. They need not exist.
     pub protected: Vec<PathBuf>,
@@ -38,8 +37,17 @@ pub fn install(policy: FilePolicy) {
     *POLICY.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(policy));
 }
 
+/// A library and a plugin process have no policy of their own, and get the node's.
 fn installed() -> Option<Arc<FilePolicy>> {
-    POLICY.read().unwrap_or_else(PoisonError::into_inner).clone()
+    let own = POLICY.read().unwrap_or_else(PoisonError::into_inner).clone();
+    own.or_else(|| {
+        let node = NodeSettings::installed()?;
+        Some(Arc::new(FilePolicy {
+            protected: node.protected_paths.clone(),
+            library_directories: node.plugin_paths.clone(),
+            allowed: node.allowed_paths.clone(),
+        }))
+    })
 }
 
 /// Checks that a connector may read, write, move or list `path`, which need not exist. Costs a few system calls for each component.
