@@ -1,12 +1,12 @@
 //! Avro with the mapping of Confluent's AvroData: what Java's connectors and converters write and read.
 //!
 //! The binary form is simple and Connect's schema says all that its writer needs, so values go straight from Connect's model
-//! to bytes and back. [`AvroWriter`] and [`AvroReader`] are for object container files; [`avro_schema`], [`AvroPlan`] and
+//! to bytes and back. `AvroWriter` and [`AvroReader`] are for object container files; [`avro_schema`], [`AvroPlan`] and
 //! [`AvroSchema`] for single values, whose schema is kept elsewhere.
 
 mod decode;
 mod default;
-mod encode;
+pub mod encode;
 mod file_schema;
 mod mapping;
 mod node;
@@ -24,10 +24,10 @@ mod writer;
 pub use mapping::AvroMapping;
 pub use node::AvroSchema;
 pub use plan::AvroPlan;
-pub(crate) use reader::AvroReader;
+pub use reader::AvroReader;
 pub use schema::avro_schema;
 pub(crate) use writer::AvroWriter;
-pub use writer::{AvroCodec, AvroOptions};
+pub use writer::{AvroCodec, AvroOptions, container_file};
 
 /// Parameter with an Avro logical type that Connect has no name for, such as `timestamp-micros`. It lets sinks choose a native
 /// type, and is left out wherever a schema is written.

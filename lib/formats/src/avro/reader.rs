@@ -42,10 +42,11 @@ impl Codec {
 }
 
 /// Reads the values of a file, with the schema that it brings.
-pub(crate) struct AvroReader {
+pub struct AvroReader {
     input: BufReader<Box<dyn Read + Send>>,
     codec: Codec,
     schema: AvroSchema,
+    schema_text: String,
     sync: [u8; 16],
     block: Cursor,
     /// Values that are left in the block.
@@ -65,7 +66,7 @@ impl AvroReader {
     }
 
     /// Reads the header.
-    pub(crate) fn with_limits(input: Box<dyn Read + Send>, limits: ReadLimits) -> Result<Self> {
+    pub fn with_limits(input: Box<dyn Read + Send>, limits: ReadLimits) -> Result<Self> {
         let mut input = BufReader::with_capacity(64 * 1024, input);
         let mut magic = [0; 4];
         input.read_exact(&mut magic).map_err(|cause| failed(&cause))?;
@@ -94,10 +95,25 @@ impl AvroReader {
         }
         let mut sync = [0; 16];
         input.read_exact(&mut sync).map_err(|cause| failed(&cause))?;
-        let schema =
+        let schema_text =
             schema.and_then(|schema| String::from_utf8(schema).ok()).ok_or_else(|| damaged("it has no schema"))?;
-        let schema = AvroSchema::parse(&schema, &[], AvroMapping::FILES)?;
-        Ok(Self { input, codec, schema, sync, block: Cursor::default(), left: 0, empty_records: 0, limits })
+        let schema = AvroSchema::parse(&schema_text, &[], AvroMapping::FILES)?;
+        Ok(Self {
+            input,
+            codec,
+            schema,
+            schema_text,
+            sync,
+            block: Cursor::default(),
+            left: 0,
+            empty_records: 0,
+            limits,
+        })
+    }
+
+    /// The file's schema as its writer gave it, with the attributes that Connect's model lacks.
+    pub fn schema_text(&self) -> &str {
+        &self.schema_text
     }
 
     fn next_block(&mut self) -> Result<bool> {

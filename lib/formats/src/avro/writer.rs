@@ -77,18 +77,6 @@ impl AvroWriter {
         Self { options, begun: None, block: Vec::new(), count: 0 }
     }
 
-    /// The head of the file.
-    fn begin(&self, begun: &Begun, out: &mut Vec<u8>) {
-        out.extend_from_slice(MAGIC);
-        encode::long(2, out);
-        for (name, value) in [("avro.schema", begun.text.as_str()), ("avro.codec", self.options.codec.name())] {
-            encode::bytes(name.as_bytes(), out);
-            encode::bytes(value.as_bytes(), out);
-        }
-        encode::long(0, out);
-        out.extend_from_slice(&begun.sync);
-    }
-
     fn end_block(&mut self, out: &mut Vec<u8>) -> Result<()> {
         let Some(begun) = self.begun.as_ref().filter(|_| self.count > 0) else { return Ok(()) };
         encode::long(self.count, out);
@@ -98,6 +86,35 @@ impl AvroWriter {
         self.count = 0;
         Ok(())
     }
+}
+
+fn header(schema: &str, codec: AvroCodec, metadata: &[(&str, &str)], sync: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(MAGIC);
+    encode::block(2 + metadata.len(), out);
+    for (name, value) in [("avro.schema", schema), ("avro.codec", codec.name())].iter().chain(metadata) {
+        encode::bytes(name.as_bytes(), out);
+        encode::bytes(value.as_bytes(), out);
+    }
+    encode::long(0, out);
+    out.extend_from_slice(sync);
+}
+
+/// A whole file around `count` records that are already encoded by `schema`, with further entries in its header.
+pub fn container_file(
+    schema: &str,
+    metadata: &[(&str, &str)],
+    codec: AvroCodec,
+    count: usize,
+    records: &[u8],
+) -> Result<Vec<u8>> {
+    let (sync, mut out) = (marker(schema.as_bytes()), Vec::new());
+    header(schema, codec, metadata, &sync, &mut out);
+    if count > 0 {
+        encode::block(count, &mut out);
+        encode::bytes(&packed(codec, records)?, &mut out);
+        out.extend_from_slice(&sync);
+    }
+    Ok(out)
 }
 
 /// Sixteen bytes that are the same for the same schema, so that the same records give the same file: FNV-1a twice.
@@ -146,7 +163,7 @@ impl FormatWriter for AvroWriter {
             return Err(error);
         }
         if let Some(begun) = new {
-            self.begin(&begun, out);
+            header(&begun.text, self.options.codec, &[], &begun.sync, out);
             self.begun = Some(begun);
         }
         self.count += 1;

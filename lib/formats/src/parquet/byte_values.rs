@@ -5,31 +5,38 @@ use parquet::data_type::ByteArray;
 
 /// Values are copied in: a slice of its record would keep the whole fetched batch in memory until the row group ends.
 #[derive(Debug, Default)]
-pub(super) struct ByteValues {
+pub struct ByteValues {
     data: Vec<u8>,
     ends: Vec<usize>,
 }
 
 impl ByteValues {
     /// Adds a value, and returns what it counts for in the size of a row group.
-    pub(super) fn push(&mut self, value: &[u8]) -> usize {
+    pub fn push(&mut self, value: &[u8]) -> usize {
         self.data.extend_from_slice(value);
         self.ends.push(self.data.len());
         value.len() + size_of::<ByteArray>()
     }
 
-    pub(super) fn pop(&mut self) {
+    /// Removes the last value.
+    pub fn pop(&mut self) {
         self.ends.pop();
         self.data.truncate(self.ends.last().copied().unwrap_or(0));
     }
 
+    /// The values, in order.
+    pub fn values(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| &self.data[std::mem::replace(&mut start, *end)..*end])
+    }
+
     /// Bytes of all values.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.data.len()
     }
 
     /// Removes the values, and returns them as the library takes them.
-    pub(super) fn take<T: From<ByteArray>>(&mut self) -> Vec<T> {
+    pub fn take<T: From<ByteArray>>(&mut self) -> Vec<T> {
         let Self { data, ends } = std::mem::take(self);
         let (data, mut start) = (Bytes::from(data), 0);
         ends.into_iter()
@@ -38,7 +45,7 @@ impl ByteValues {
     }
 
     /// Makes room for so many bytes.
-    pub(super) fn reserve(&mut self, bytes: usize) {
+    pub fn reserve(&mut self, bytes: usize) {
         self.data.reserve(bytes);
     }
 }

@@ -9,6 +9,7 @@ mod schema;
 mod thrift;
 mod writer;
 
-pub use reader::{ParquetReader, Unsigned64};
+pub use byte_values::ByteValues;
+pub use reader::{ParquetReader, Unsigned64, parquet_footer, without_panic};
 pub(crate) use writer::ParquetWriter;
 pub use writer::{ParquetCodec, ParquetOptions};

@@ -10,7 +10,7 @@ use parquet::{
     basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical},
     data_type::Decimal,
     file::{
-        metadata::{ColumnChunkMetaData, ParquetMetaData},
+        metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader},
         reader::{ChunkReader, FileReader, Length, SerializedFileReader},
         statistics::Statistics,
     },
@@ -72,8 +72,16 @@ pub(super) fn damaged(cause: impl std::fmt::Display) -> FormatError {
     FormatError::file(format!("the file is not a valid Parquet file: {cause}"))
 }
 
-/// The library asserts on the contents of files.
-fn without_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
+/// Checks and decodes the footer in `tail`, which is the end of a Parquet file.
+pub fn parquet_footer(tail: &Bytes, limits: ReadLimits) -> Result<ParquetMetaData> {
+    let shared = tail.clone();
+    let read_at: Box<ReadAt> = Box::new(move |start| Ok(Box::new(shared.get_read(start)?) as Box<dyn Read>));
+    bounds::check_footer(&*read_at, Length::len(tail), limits)?;
+    without_panic(|| ParquetMetaDataReader::new().parse_and_finish(tail).map_err(damaged))
+}
+
+/// Turns a panic of the Parquet library, which asserts on the contents of files, into an error.
+pub fn without_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| {
         let reason = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
         Err(damaged(reason.unwrap_or("its structure is not supported")))

@@ -34,6 +34,20 @@ pub enum ParquetCodec {
     Brotli,
 }
 
+impl ParquetCodec {
+    /// The library's setting, at the default level.
+    pub fn compression(self) -> Compression {
+        match self {
+            Self::None => Compression::UNCOMPRESSED,
+            Self::Gzip => Compression::GZIP(GzipLevel::default()),
+            Self::Snappy => Compression::SNAPPY,
+            Self::Zstd => Compression::ZSTD(ZstdLevel::default()),
+            Self::Lz4 => Compression::LZ4_RAW,
+            Self::Brotli => Compression::BROTLI(BrotliLevel::default()),
+        }
+    }
+}
+
 /// Options of Parquet files.
 #[derive(Clone, Copy, Debug)]
 pub struct ParquetOptions {
@@ -92,16 +106,8 @@ impl ParquetWriter {
 
     fn begin(&self, schema: &Arc<Schema>) -> Result<Begun> {
         let (kind, root, leaves) = parquet_schema(schema)?;
-        let compression = match self.options.codec {
-            ParquetCodec::None => Compression::UNCOMPRESSED,
-            ParquetCodec::Gzip => Compression::GZIP(GzipLevel::default()),
-            ParquetCodec::Snappy => Compression::SNAPPY,
-            ParquetCodec::Zstd => Compression::ZSTD(ZstdLevel::default()),
-            ParquetCodec::Lz4 => Compression::LZ4_RAW,
-            ParquetCodec::Brotli => Compression::BROTLI(BrotliLevel::default()),
-        };
         let properties = WriterProperties::builder()
-            .set_compression(compression)
+            .set_compression(self.options.codec.compression())
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_created_by(concat!("levada ", env!("CARGO_PKG_VERSION")).to_owned())
             .build();
