@@ -13,7 +13,7 @@ const MAX_SCALE: u32 = 16_383;
 
 /// Where the scale of a decimal is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DecimalField {
+pub enum DecimalField {
     /// In the schema.
     Fixed(i32),
     /// In each value.
@@ -21,7 +21,8 @@ pub(super) enum DecimalField {
 }
 
 impl DecimalField {
-    pub(super) fn of(schema: &Schema) -> Option<Self> {
+    /// `None` for a schema of any other logical type.
+    pub fn of(schema: &Schema) -> Option<Self> {
         match (schema.kind, schema.name.as_deref()?) {
             (SchemaType::Bytes, logical::DECIMAL) => schema.scale().map(Self::Fixed),
             (SchemaType::Struct, "io.debezium.data.VariableScaleDecimal") => Some(Self::Variable),
@@ -30,7 +31,7 @@ impl DecimalField {
     }
 
     /// The unscaled value and the scale.
-    fn read(self, value: &Value) -> Result<(&[u8], i32), Unfit> {
+    pub fn read(self, value: &Value) -> Result<(&[u8], i32), Unfit> {
         let (unscaled, scale) = match (self, value) {
             (Self::Fixed(scale), Value::Bytes(unscaled)) => (unscaled, scale),
             (Self::Variable, Value::Struct(parts)) => match parts.values.as_slice() {
@@ -48,7 +49,7 @@ impl DecimalField {
     }
 
     /// All digits, without an exponent.
-    pub(super) fn text(self, value: &Value) -> Result<String, Unfit> {
+    pub fn text(self, value: &Value) -> Result<String, Unfit> {
         let (unscaled, scale) = self.read(value)?;
         let mut text = Vec::new();
         write_plain(unscaled, scale, &mut text);

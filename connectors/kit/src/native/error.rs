@@ -4,7 +4,8 @@ use levada_formats::FormatError;
 
 /// What is wrong with a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unfit {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Unfit {
     #[error("the value is not of its schema's type")]
     Type,
     #[error("the schema is nested deeper than {0} levels")]

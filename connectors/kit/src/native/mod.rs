@@ -10,7 +10,9 @@ mod rewriter;
 mod tests;
 mod time;
 
+pub use decimal::DecimalField;
 pub(crate) use decimal::decimal_text;
+pub use error::Unfit;
 pub use rewriter::NativeTypes;
 pub(crate) use rewriter::Rewriter;
-pub(crate) use time::{Moment, TimeField, parse_iso};
+pub use time::{Moment, TimeField, parse_iso};

@@ -17,23 +17,25 @@ const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 
 /// A date, time or timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub enum Moment {
     /// Nanoseconds since 1970-01-01T00:00, or since midnight.
     At(i128),
+    /// Later than all others.
     Infinity,
+    /// Earlier than all others.
     MinusInfinity,
 }
 
 /// A field that holds a date or a time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TimeField {
+pub struct TimeField {
     /// What it means. The unit is that of its numbers, or microseconds if its values are strings or structs.
     pub native: NativeType,
 }
 
 impl TimeField {
     /// `None` for a schema of any other logical type.
-    pub(crate) fn of(schema: &Schema) -> Option<Self> {
+    pub fn of(schema: &Schema) -> Option<Self> {
         use {
             Clock::{Local, Utc},
             NativeType::{Date, Time, Timestamp},
@@ -68,7 +70,7 @@ impl TimeField {
     }
 
     /// Reads a value that is not null.
-    pub(crate) fn read(self, value: &Value) -> Result<Moment, Unfit> {
+    pub fn read(self, value: &Value) -> Result<Moment, Unfit> {
         let is_time = matches!(self.native, NativeType::Time(..));
         match value {
             Value::Int32(number) => self.read_number((*number).into()),
@@ -99,7 +101,7 @@ impl TimeField {
     }
 
     /// The value in ISO 8601, with `Z` if it is in UTC, or `infinity` or `-infinity`.
-    pub(crate) fn text(self, value: &Value) -> Result<String, Unfit> {
+    pub fn text(self, value: &Value) -> Result<String, Unfit> {
         let nanos = match self.read(value)? {
             Moment::At(nanos) => nanos,
             Moment::Infinity => return Ok("infinity".to_owned()),
@@ -132,7 +134,7 @@ impl TimeField {
 impl Moment {
     /// The number that stands for it in a column of type `native`. With `infinite`, infinity is the type's largest number and
     /// its negation, as DuckDB reads and writes it.
-    pub(super) fn number(self, native: NativeType, infinite: bool) -> Result<Value, Unfit> {
+    pub fn number(self, native: NativeType, infinite: bool) -> Result<Value, Unfit> {
         let narrow = native.kind() == SchemaType::Int32;
         let largest = if narrow { i32::MAX.into() } else { i64::MAX };
         let number = match self {
@@ -196,7 +198,7 @@ fn write_clock(nanos: i128, out: &mut String) {
 
 /// Parses a date or a timestamp, and reports whether it is a date. A timestamp without an offset is taken as UTC. Unlike
 /// `jiff`, this reads all of PostgreSQL's years, in the form that Java gives them.
-pub(crate) fn parse_iso(text: &str) -> Option<(Moment, bool)> {
+pub fn parse_iso(text: &str) -> Option<(Moment, bool)> {
     match text {
         "infinity" | "+infinity" => return Some((Moment::Infinity, false)),
         "-infinity" => return Some((Moment::MinusInfinity, false)),

@@ -1,11 +1,11 @@
 //! What a record asks for: a row, a deletion, a truncation, or nothing.
 
 use super::{Dialect, Settings};
-use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Struct, Value};
+use crate::debezium::{is_about_capture, is_envelope};
+use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use std::sync::Arc;
 
-/// The header that names the fields which the CDC source was not sent.
-pub const UNSENT: &str = "__levada.unavailable";
+pub use crate::debezium::{Placeholder, UNSENT, unsent};
 
 /// What a record asks for.
 #[derive(Debug)]
@@ -20,21 +20,6 @@ pub enum Change<'a> {
     Truncate,
     /// Nothing.
     Skip,
-}
-
-/// Whether values of a schema are Debezium's change events.
-fn is_envelope(schema: &Schema) -> bool {
-    let named = schema.name.as_deref().is_some_and(|name| name.ends_with(".Envelope") || name == "Envelope");
-    schema.kind == SchemaType::Struct
-        && schema.field("op").is_some_and(|(_, field)| field.schema.kind == SchemaType::String)
-        && (named || (schema.field("after").is_some() && schema.field("source").is_some()))
-}
-
-/// Records of Debezium's that are about the capture, not about rows.
-fn is_about_capture(schema: &Schema) -> bool {
-    let Some(name) = schema.name.as_deref() else { return false };
-    let known = ["Heartbeat", "TransactionMetadataValue", "SchemaChangeValue", "MessageValue"];
-    known.iter().any(|known| name.ends_with(known)) && name.contains("io.debezium")
 }
 
 /// Whether it is the envelope of CloudEvents, by the attributes that each must have.
@@ -110,94 +95,5 @@ fn envelope<'a>(value: &'a Struct, settings: &Settings) -> Result<Change<'a>, St
             _ => Err("the change event has no `after`".to_owned()),
         },
         other => Err(format!("the change event's `op` is {other:?}, which is not known")),
-    }
-}
-
-/// The forms of what stands for a value that the source was not sent.
-#[derive(Clone, Debug)]
-pub struct Placeholder {
-    /// As a string.
-    pub text: Str,
-    /// As bytes; as numbers they are Java's, from -128 to 127.
-    pub bytes: Bytes,
-    /// As a JSON object with one entry, whose key and value are the string.
-    pub object: Str,
-}
-
-/// Names of fields that the source was not sent, where nothing in their places tells so: of the header that our source
-/// adds, as a converter of headers may give it.
-pub fn unsent(record: &SinkRecord) -> Vec<&str> {
-    let Some(header) = record.headers.iter().find(|header| header.key == *UNSENT) else { return Vec::new() };
-    match &header.value {
-        Value::Array(names) => names.iter().filter_map(as_text).collect(),
-        Value::String(text) => {
-            let names = text.trim_start_matches('[').trim_end_matches(']').split(',');
-            names.map(|name| name.trim().trim_matches('"')).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-impl Placeholder {
-    /// Of `unavailable.value.placeholder`.
-    pub fn new(configured: &str) -> Self {
-        let bytes = configured.strip_prefix("hex:").and_then(|digits| hex::decode(digits).ok());
-        let bytes = Bytes::from(bytes.unwrap_or_else(|| configured.as_bytes().to_vec()));
-        let text = Str::from(String::from_utf8_lossy(&bytes).into_owned());
-        let quoted = serde_json::Value::from(text.as_str());
-        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes }
-    }
-
-    /// Whether it is what stands there: as text, as bytes, or in the list or map that its schema asks for.
-    #[inline]
-    pub fn is(&self, value: &Value) -> bool {
-        match value {
-            Value::String(text) => *text == self.text || *text == self.object,
-            Value::Bytes(bytes) => *bytes == self.bytes,
-            Value::Array(items) => self.is_list(items),
-            Value::Map(entries) => matches!(entries.as_slice(), [(key, value)] if self.is(key) && self.is(value)),
-            _ => false,
-        }
-    }
-
-    fn is_list(&self, items: &[Value]) -> bool {
-        if let [item @ (Value::String(_) | Value::Bytes(_))] = items {
-            return self.is(item);
-        }
-        let code = |item: &Value| match item {
-            Value::Int16(code) => i64::from(*code),
-            Value::Int32(code) => i64::from(*code),
-            Value::Int64(code) => *code,
-            _ => i64::MIN,
-        };
-        let bytes = &self.bytes;
-        items.len() == bytes.len()
-            && !bytes.is_empty()
-            && items.iter().zip(bytes.iter()).all(|(item, byte)| code(item) == i64::from(*byte as i8))
-    }
-}
-
-fn as_text(value: &Value) -> Option<&str> {
-    match value {
-        Value::String(text) => Some(text.as_str()),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn placeholders_are_told_in_every_form() {
-        let placeholder = Placeholder::new("ab");
-        let list = |items: Vec<Value>| placeholder.is(&Value::Array(items));
-        assert!(placeholder.is(&Value::string("ab")) && !placeholder.is(&Value::string("abc")));
-        assert!(placeholder.is(&Value::Bytes("ab".into())));
-        assert!(list(vec![Value::string("ab")]) && !list(vec![Value::string("ab"), Value::string("ab")]));
-        assert!(list(vec![Value::Int32(97), Value::Int32(98)]) && !list(vec![Value::Int32(97)]));
-        let in_hex = Placeholder::new("hex:6162");
-        assert!(in_hex.is(&Value::string("ab")) && !in_hex.is(&Value::string("hex:6162")));
-        assert!(!list(Vec::new()) && !Placeholder::new("").is(&Value::Array(Vec::new())));
     }
 }
