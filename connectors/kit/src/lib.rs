@@ -12,6 +12,7 @@
 
 #[cfg(feature = "debezium")]
 pub mod debezium;
+pub mod export;
 #[cfg(feature = "jdbc")]
 pub mod jdbc;
 pub mod local_files;
