@@ -17,6 +17,7 @@ pub mod config;
 mod connector;
 mod error;
 pub mod java_text;
+mod node;
 mod offset;
 mod output;
 mod preview;
@@ -29,16 +30,18 @@ mod source;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
+pub mod transform;
 mod value;
 
 pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange};
-pub use error::{ConnectorError, ErrorKind, Result};
+pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Writes [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;
 /// Writes [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
 pub use levada_connector_derive::ConnectorConfig;
+pub use node::NodeSettings;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
 pub use output::{OutputRecord, OutputTopic};
 pub use preview::{PlannedWrite, PreviewLimits};
@@ -48,8 +51,8 @@ pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, Timestamp
 pub use schema::{Field, Schema, SchemaType, logical};
 pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext, TopicPartition};
 pub use source::{
-    Checkpoint, Reach, SignalCheck, SignalTopic, SourceBatch, SourceConnector, SourceTask, SourceTaskContext,
-    TaskSignal,
+    Checkpoint, Reach, RecordMetadata, SignalCheck, SignalTopic, SourceBatch, SourceConnector, SourceTask,
+    SourceTaskContext, TaskSignal, TransactionEnd,
 };
 pub use text::Str;
 pub use value::{Struct, Value};
