@@ -24,13 +24,13 @@ plugins: ## the file, HTTP, PostgreSQL and S3 connectors as libraries for plugin
 	install -D -t target/plugins $(PLUGINS:%=target/release/liblevada_connector_%.so)
 
 demo: PROFILE ?= quick
-demo: ## files, PostgreSQL, S3 and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
+demo: ## files, PostgreSQL, S3, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
 	@echo "The first run takes about 8 minutes on two cores, later ones less than one."
 	@echo "[1/3] Installing what the demo needs"
 	@scripts/setup-test-tools.sh demo
 	@echo "[2/3] Building Levada with the profile '$(PROFILE)'"
 	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench --bin levada --bin order-totals \
-		--no-default-features --features levada/http,levada/postgres,levada/s3,levada/sql
+		--no-default-features --features levada/http,levada/iceberg,levada/postgres,levada/s3,levada/sql
 	@echo "[3/3] Running the demo"
 	@scripts/demo.sh $(PROFILE)
 

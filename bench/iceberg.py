@@ -78,10 +78,13 @@ class Run:
                 raise SystemExit(f"the sink has not written {end} records: {status.text}")
             time.sleep(pause)
 
-    @contextlib.contextmanager
-    def measured(self, who: str, mode: str, records: int) -> Iterator[None]:
+    def catch_up(self, who: str, mode: str, ids: Iterable[int], records: int) -> None:
+        """Produces while the sink is paused, and measures from its resumption to its last commit."""
+        self.worker.put(f"/connectors/{self.name}/pause")
+        self.worker.wait_for_states(self.name, "PAUSED", "PAUSED")
+        self.produce(ids, 1)
         before, start = cpu_seconds(*self.pids), time.monotonic()
-        yield
+        self.worker.put(f"/connectors/{self.name}/resume")
         self.wait()
         seconds, cpu = time.monotonic() - start, cpu_seconds(*self.pids) - before
         figure("iceberg", who=who, mode=mode, records=records, seconds=seconds, records_per_s=int(records / seconds),
@@ -106,21 +109,20 @@ def on_levada(name: str) -> Iterator[Run]:
 
 
 def appends(run: Run, who: str, count: int) -> None:
-    run.produce(range(count))
-    with run.measured(who, "append", count):
-        run.start(1000, {})
-    run.expect_rows(count)
+    """The first record is not measured: Apache's sink takes many seconds to start."""
+    run.produce([0])
+    run.start(1000, {})
+    run.expect_rows(1)
+    run.catch_up(who, "append", range(1, count + 1), count)
+    run.expect_rows(count + 1)
 
 
 def upserts(run: Run, keys: int, updates: int) -> None:
-    run.produce(range(keys))
-    with run.measured("levada", "upsert of new keys", keys):
-        run.start(5000, UPSERT)
-    run.worker.put(f"/connectors/{run.name}/pause")
-    run.worker.wait_for_states(run.name, "PAUSED", "PAUSED")
-    run.produce((number * STRIDE % keys for number in range(updates)), 1)
-    with run.measured("levada", f"upsert over {keys} keys", updates):
-        run.worker.put(f"/connectors/{run.name}/resume")
+    run.produce([0])
+    run.start(5000, UPSERT)
+    run.wait()
+    run.catch_up("levada", "upsert of new keys", range(keys), keys)
+    run.catch_up("levada", f"upsert over {keys} keys", (number * STRIDE % keys for number in range(updates)), updates)
     run.expect_rows(keys)
 
 

@@ -23,7 +23,7 @@ use aws_credential_types::{
     credential_fn::provide_credentials_fn,
     provider::{ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future},
 };
-use levada_connector_api::config::Secret;
+use levada_connector_api::{NodeSettings, config::Secret};
 use parking_lot::Mutex;
 use std::{
     env,
@@ -45,6 +45,12 @@ static INSTANCE_METADATA_ALLOWED: AtomicBool = AtomicBool::new(false);
 /// may be at its address.
 pub fn use_instance_metadata(allowed: bool) {
     INSTANCE_METADATA_ALLOWED.store(allowed, Ordering::Relaxed);
+}
+
+/// In a library or a plugin process, the setting arrives with the node's settings.
+fn allows_instance_metadata() -> bool {
+    INSTANCE_METADATA_ALLOWED.load(Ordering::Relaxed)
+        || NodeSettings::installed().is_some_and(|node| node.allows_instance_metadata)
 }
 
 /// Where the base credentials come from.
@@ -237,7 +243,7 @@ impl Loader {
             transient: unavailable.load(Ordering::Relaxed),
         };
         let mut base = issued.ok_or_else(|| Error::Credentials { message: NONE_FOUND.to_owned(), transient: false });
-        for source in candidates(&self.source, INSTANCE_METADATA_ALLOWED.load(Ordering::Relaxed)) {
+        for source in candidates(&self.source, allows_instance_metadata()) {
             match self.base_provider(&source, &unavailable)?.provide_credentials().await {
                 Ok(credentials) => {
                     base = Ok(credentials);
@@ -301,7 +307,7 @@ impl Loader {
                 SharedCredentialsProvider::new(builder.configure(&self.config(transport)).build())
             }
             CredentialSource::Profile => {
-                let instance = if INSTANCE_METADATA_ALLOWED.load(Ordering::Relaxed) {
+                let instance = if allows_instance_metadata() {
                     self.base_provider(&CredentialSource::Instance, unavailable)?
                 } else {
                     absent("credential_source=Ec2InstanceMetadata needs aws.instance.metadata=true for the worker")
