@@ -1,0 +1,2 @@
+/** Runs and validates a plugin's {@code Connector}. */
+package levada.host.connector;

@@ -1,0 +1,2 @@
+/** Finds, loads and describes the plugin classes of one location on {@code plugin.path}. */
+package levada.host.plugin;

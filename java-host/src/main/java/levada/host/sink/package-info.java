@@ -1,0 +1,2 @@
+/** Runs a plugin's {@code SinkTask}. */
+package levada.host.sink;

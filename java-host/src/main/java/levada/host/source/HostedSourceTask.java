@@ -1,0 +1,139 @@
+package levada.host.source;
+
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.function.Function;
+import levada.host.batch.Input;
+import levada.host.json.Json;
+import levada.host.json.JsonValue;
+import levada.host.plugin.Plugins;
+import levada.host.rpc.Failure;
+import levada.host.rpc.HostedObject;
+import levada.host.rpc.Peer;
+import levada.host.rpc.Request;
+import levada.host.rpc.Response;
+import levada.host.telemetry.Gauges;
+import org.apache.kafka.connect.source.SourceRecord;
+import org.apache.kafka.connect.source.SourceTask;
+
+/**
+ * Serves the requests to a source task. As in Kafka Connect, {@code start}, {@code poll} and {@code stop} share one thread, and
+ * {@code commitRecord} and {@code commit} come from another.
+ */
+public final class HostedSourceTask implements HostedObject {
+    /** How long {@code stop} waits for the last {@code poll}: less than {@code task.shutdown.graceful.timeout.ms}. */
+    private static final long LAST_POLL_TIMEOUT_MS = 2000;
+    private static final long FULL_WAIT_MS = 10;
+
+    private final Peer peer;
+    private final Function<Map<String, String>, SourceTask> factory;
+    private final Gauges gauges;
+    private final ExecutorService taskThread;
+    private final Poller poller;
+    private SourceTask task;
+    private Transactions transactions;
+    private Acknowledgements acknowledgements;
+    private boolean needsStop;
+
+    public HostedSourceTask(Peer peer, Function<Map<String, String>, SourceTask> factory) {
+        this.peer = peer;
+        this.factory = factory;
+        gauges = Gauges.ofTask(peer);
+        taskThread = Executors.newSingleThreadExecutor(work -> new Thread(work, "levada-source-task-" + peer.object()));
+        poller = new Poller(taskThread, this::pollTask);
+    }
+
+    @Override
+    public Response handle(Request request) throws InterruptedException {
+        switch (request.method()) {
+            case "start" -> {
+                onTaskThread(() -> start(request.param("config").strings()));
+                return Response.of(Json.object("version", Plugins.version(task)));
+            }
+            case "poll" -> {
+                return poll(request.param("max_wait_ms").longValue());
+            }
+            case "records_committed" -> acknowledgements.recordsCommitted(
+                    request.param("topics").items().stream().map(JsonValue::text).toList(), new Input(request.data()));
+            case "offsets_flushed" -> acknowledgements.offsetsFlushed();
+            case "stop" -> stop();
+            case "acknowledged", "committed", "suspend" -> {
+                // Java has no such calls.
+            }
+            default -> throw request.unknown();
+        }
+        return Response.EMPTY;
+    }
+
+    @Override
+    public void cancel() {
+        poller.cancel();
+    }
+
+    @Override
+    public void release() throws InterruptedException {
+        try {
+            stop();
+        } finally {
+            taskThread.shutdownNow();
+            gauges.close();
+        }
+    }
+
+    private void start(Map<String, String> config) {
+        task = factory.apply(config);
+        transactions = peer.call("define_transactions").isTrue() ? new Transactions() : null;
+        acknowledgements = new Acknowledgements(task, transactions != null);
+        if (acknowledgements.areWanted() && !peer.call("request_record_metadata").isTrue()) {
+            throw Failure.fatal("this runtime does not report committed records, which " + task.getClass().getName() + " needs", null);
+        }
+        task.initialize(new Context(config, new OffsetReader(peer), transactions, gauges));
+        needsStop = true;
+        task.start(new LinkedHashMap<>(config));
+    }
+
+    private Response poll(long maxWaitMs) throws InterruptedException {
+        if (acknowledgements.isFull()) {
+            Thread.sleep(Math.min(maxWaitMs, FULL_WAIT_MS));
+            return Response.EMPTY;
+        }
+        PolledBatch batch = poller.next(maxWaitMs);
+        if (batch == null) {
+            return Response.EMPTY;
+        }
+        acknowledgements.retain(batch);
+        return batch.toResponse();
+    }
+
+    private List<PolledBatch> pollTask() throws InterruptedException {
+        List<SourceRecord> records = task.poll();
+        return PolledBatch.encode(records == null ? List.of() : records, transactions, peer.connection().maxDataBytes() / 4);
+    }
+
+    private void stop() throws InterruptedException {
+        if (!needsStop) {
+            return;
+        }
+        needsStop = false;
+        poller.cancel();
+        if (poller.awaitIdle(LAST_POLL_TIMEOUT_MS)) {
+            onTaskThread(task::stop);
+        } else {
+            // The API allows this, and some tasks end their poll only when they are stopped. Others need the interrupt.
+            taskThread.shutdownNow();
+            task.stop();
+        }
+    }
+
+    private void onTaskThread(Runnable call) throws InterruptedException {
+        try {
+            taskThread.submit(call).get();
+        } catch (ExecutionException e) {
+            throw Failure.of(e.getCause());
+        }
+    }
+}

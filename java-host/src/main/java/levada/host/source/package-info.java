@@ -1,0 +1,2 @@
+/** Runs a plugin's {@code SourceTask}. */
+package levada.host.source;
