@@ -3,6 +3,7 @@
 //! The node installs one [`FilePolicy`] at its start, and checks the paths that a configuration names. A connector calls [`open`]
 //! or [`check`] for each path that it finds or builds later, since links and directories change while it runs.
 
+use levada_connector_api::NodeSettings;
 use std::{
     fs::{self, File, Metadata, OpenOptions},
     io,
@@ -15,6 +16,8 @@ use std::{
 const MAX_LINKS: usize = 40;
 /// Files below `/proc` that show a process's secrets.
 const PROCESS_SECRETS: [&str; 3] = ["environ", "cmdline", "mem"];
+/// Extensions of the files in `plugin.path` that the node runs.
+const CODE_EXTENSIONS: [&str; 4] = ["so", "jar", "zip", "class"];
 
 static POLICY: RwLock<Option<Arc<FilePolicy>>> = RwLock::new(None);
 
@@ -23,7 +26,7 @@ static POLICY: RwLock<Option<Arc<FilePolicy>>> = RwLock::new(None);
 pub struct FilePolicy {
     /// Files and directories of the node. They need not exist.
     pub protected: Vec<PathBuf>,
-    /// Directories from which the node loads `*.so` files. Other files in them are not protected.
+    /// Directories from which the node loads libraries, jars and classes. Other files in them are not protected.
     pub library_directories: Vec<PathBuf>,
     /// If not empty, the only files and directories that connectors may use.
     pub allowed: Vec<PathBuf>,
@@ -34,8 +37,17 @@ pub fn install(policy: FilePolicy) {
     *POLICY.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(policy));
 }
 
+/// A library and a plugin process have no policy of their own, and get the node's.
 fn installed() -> Option<Arc<FilePolicy>> {
-    POLICY.read().unwrap_or_else(PoisonError::into_inner).clone()
+    let own = POLICY.read().unwrap_or_else(PoisonError::into_inner).clone();
+    own.or_else(|| {
+        let node = NodeSettings::installed()?;
+        Some(Arc::new(FilePolicy {
+            protected: node.protected_paths.clone(),
+            library_directories: node.plugin_paths.clone(),
+            allowed: node.allowed_paths.clone(),
+        }))
+    })
 }
 
 /// Checks that a connector may read, write, move or list `path`, which need not exist. Costs a few system calls for each component.
@@ -84,7 +96,7 @@ impl FilePolicy {
         if real.starts_with("/proc") && PROCESS_SECRETS.iter().any(|name| real.ends_with(name)) {
             return true;
         }
-        if real.extension().is_some_and(|extension| extension == "so")
+        if real.extension().is_some_and(|extension| CODE_EXTENSIONS.iter().any(|code| extension == *code))
             && self.library_directories.iter().any(|directory| real.starts_with(resolve(directory)))
         {
             return true;
@@ -177,9 +189,10 @@ mod tests {
         fs::hard_link(at("data/log/topic-0/0.log"), at("segment")).unwrap();
         fs::hard_link(at("users"), at("data/in/users")).unwrap();
         let direct = ["data/log", "data/log/new/file", "users", "levada.toml", "plugins/a/b.so", "data/none/../log/x"];
+        let code = ["plugins/a.jar", "plugins/a.zip", "plugins/a/b/C.class"];
         let linked =
             ["data/in/directory/x", "data/in/directory/../log", "dangling", "chain", "segment", "data/in/users"];
-        for path in direct.into_iter().chain(linked).chain(["/proc/self/environ"]) {
+        for path in direct.into_iter().chain(code).chain(linked).chain(["/proc/self/environ"]) {
             assert!(policy.check(&at(path)).is_err_and(|error| error.to_string().contains("own files")), "{path}");
         }
     }
