@@ -5,12 +5,25 @@ WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked --package levada --features vendored-openssl
 
+FROM maven:3.9-eclipse-temurin-17 AS java-host
+WORKDIR /src
+COPY LICENSE ./
+COPY scripts/java-host.sh scripts/
+COPY java-host java-host
+RUN scripts/java-host.sh
+
 FROM debian:bookworm-slim
+# `--build-arg JAVA=true` adds the JVM that Kafka Connect plugin jars need.
+ARG JAVA=false
+RUN if [ "$JAVA" = true ]; then \
+      apt-get update && apt-get install -y --no-install-recommends default-jre-headless && rm -rf /var/lib/apt/lists/*; \
+    fi
 # A worker without a trust store trusts the system's authorities, for hosted clusters and token endpoints.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada \
     && install -d -o levada -g levada -m 700 /var/lib/levada/data
 COPY --from=build /src/target/dist/levada /usr/local/bin/levada
+COPY --from=java-host /src/target/java-host /usr/local/share/levada/java-host
 COPY LICENSE /usr/share/doc/levada/LICENSE
 USER levada
 WORKDIR /var/lib/levada

@@ -5,7 +5,7 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 RELEASE = cargo build --release --locked -p levada
 .DEFAULT_GOAL := help
-.PHONY: help build plugins demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
+.PHONY: help build plugins java-host demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
 
 # No test may contact a cloud's instance metadata service.
 check test test-long test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
@@ -22,6 +22,10 @@ plugins: ## the file, HTTP, PostgreSQL and S3 connectors as libraries for plugin
 	@scripts/setup-test-tools.sh build
 	cargo build --release --locked -p levada $(PLUGINS:%=-p levada-connector-%-plugin)
 	install -D -t target/plugins $(PLUGINS:%=target/release/liblevada_connector_%.so)
+
+java-host: ## the host for Kafka Connect plugin jars, in target/java-host; needs a JDK 17 and Maven
+	@scripts/setup-test-tools.sh java-host
+	scripts/java-host.sh
 
 demo: PROFILE ?= quick
 demo: ## files, PostgreSQL, S3 and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
@@ -48,6 +52,7 @@ test: ## everything CI runs: linters, Rust tests, packages, foreign clients agai
 	@$(PART) "Python and JavaScript linters" scripts/lint-scripts.sh
 	@$(PART) "dependency rules" cargo deny --locked check --hide-inclusion-graph bans licenses sources
 	@$(PART) "release build" $(RELEASE)
+	@$(PART) "Java host" scripts/java-host.sh
 	@$(PART) "clippy and build of all targets" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Rust tests" scripts/rust-tests.sh workspace
 	@$(PART) packages scripts/package.sh
@@ -57,6 +62,7 @@ test: ## everything CI runs: linters, Rust tests, packages, foreign clients agai
 test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Rust API, and a soak test (LEVADA_SOAK_SECONDS, 3600)
 	@scripts/setup-test-tools.sh long
 	scripts/check-api.sh
+	scripts/java-host.sh
 	$(RELEASE)
 	scripts/rust-tests.sh workspace
 	NEXTEST_PROFILE=long scripts/rust-tests.sh workspace --run-ignored only
@@ -82,6 +88,7 @@ fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [AR
 bench: PROFILE ?= release
 bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, or profiling
 	@scripts/setup-test-tools.sh bench
+	@scripts/java-host.sh
 	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench
 	@LEVADA_BIN=$${LEVADA_BIN:-$(CURDIR)/target/$(PROFILE)/levada} target/test-venv/bin/python bench/run.py $(ARGS)
 

@@ -19,6 +19,7 @@ import expressions  # noqa: E402
 import external  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
+import java_source  # noqa: E402
 import many  # noqa: E402
 import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
@@ -35,7 +36,7 @@ from measure import levada  # noqa: E402
 SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "http": http_sink, "csv": csv_source, "expressions": expressions,
-            "tls": tls, "cluster": three_nodes, "streams": streams,
+            "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many}
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make package: a Debian package and a tar archive of $LEVADA_BIN (target/release/levada), in target/package.
-# Both hold the same tree: /usr/bin/levada, /etc/levada/levada.toml, /var/lib/levada, the service, the completions and connector.h.
+# Both hold the same tree: /usr/bin/levada, /etc/levada/levada.toml, /var/lib/levada, the service, the completions, connector.h and the Java host.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 BINARY=${LEVADA_BIN:-target/release/levada}
@@ -14,6 +14,9 @@ install -D -m 755 "$BINARY" "$TREE/usr/bin/levada"
 install -D -m 644 deploy/debian/levada.toml "$TREE/etc/levada/levada.toml"
 install -D -m 644 deploy/debian/levada.service "$TREE/usr/lib/systemd/system/levada.service"
 install -D -m 644 connector-api/connector.h "$TREE/usr/include/levada/connector.h"
+scripts/java-host.sh
+install -D -m 644 -t "$TREE/usr/share/levada/java-host" target/java-host/{levada-java-host.jar,LICENSE,NOTICE}
+install -D -m 644 -t "$TREE/usr/share/levada/java-host/lib" target/java-host/lib/*.jar
 install -d -m 750 "$TREE/var/lib/levada"
 install -d "$TREE/usr/share/doc/levada"
 # The manual and the files that it links to, laid out as in the repository so that the links work.
@@ -58,6 +61,7 @@ Section: net
 Priority: optional
 Installed-Size: $(du -sk "$TREE" | cut -f1)
 Depends: libc6 (>= ${LIBC#GLIBC_}), libgcc-s1$OPENSSL, passwd
+Suggests: default-jre-headless (>= 2:1.17) | java17-runtime-headless
 Description: Kafka-compatible log with connectors in one program
  Levada keeps records in topics for Kafka clients, and runs connectors that
  are deployed by the REST interface of Kafka Connect.

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Installs what the cross-process suites, the demo and the benches need, and nothing that is already there.
 #   scripts/setup-test-tools.sh build    what `cargo build` needs (C and C++ compilers, make, OpenSSL's headers, the Rust toolchain)
-#   scripts/setup-test-tools.sh package  ... and perl, to compile OpenSSL
+#   scripts/setup-test-tools.sh package  ... and perl, to compile OpenSSL, and what the Java host needs
+#   scripts/setup-test-tools.sh java-host  a JDK and Maven
 #   scripts/setup-test-tools.sh check CRATE  ... and nextest, and the servers that the tests of CRATE start
 #   scripts/setup-test-tools.sh lint     ... and cargo-deny, ruff, mypy, ESLint
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python; Chromium, MariaDB, Prometheus, Helm
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
-#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL and cargo-semver-checks for `make test-long`
+#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB, Java connectors and cargo-semver-checks for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -58,6 +59,11 @@ want_build() {
   pkg-config --exists openssl 2>/dev/null || WANT+=(libssl-dev)
 }
 
+want_java() {
+  want javac default-jdk-headless
+  want mvn maven
+}
+
 # Debian's perl-base lacks modules that OpenSSL's build uses.
 want_package() {
   perl -MFindBin -MIPC::Cmd -e 1 2>/dev/null || WANT+=(perl)
@@ -106,8 +112,7 @@ want_test() {
   want openssl openssl
   have chromium || have google-chrome || WANT+=(chromium fonts-dejavu-core)
   want objdump binutils
-  want javac default-jdk-headless
-  want mvn maven
+  want_java
   have go || [ -x /usr/local/go/bin/go ] || WANT+=(golang-go)
 }
 
@@ -179,6 +184,32 @@ setup_java() {
     javac -nowarn -d "$TOOLS/java" -cp "$TOOLS/kafka/libs/*" $dir/*.java
     stamped javac
   fi
+}
+
+# The plugin with which the tests probe the Java host. It has no service manifests, and lacks one class on purpose.
+setup_java_probe() {
+  local source=tests/foreign/java-plugins/probe dir=$TOOLS/java-plugins/probe
+  stamp java-probe $source/*.java && [ -f "$dir/probe.jar" ] && return
+  say "compiling the Java test plugin"
+  rm -rf "$dir"
+  javac --release 17 -encoding UTF-8 -Xlint:all,-path -Werror -proc:none -d "$dir/classes" -cp "$TOOLS/kafka/libs/*" $source/*.java
+  rm "$dir/classes/probe/Broken\$Absent.class"
+  jar --create --file "$dir/probe.jar" -C "$dir/classes" .
+  rm -r "$dir/classes"
+  stamped java-probe
+}
+
+# Real connectors for the Java host, each into target/test-tools/java-plugins/NAME.
+setup_java_plugins() { # setup_java_plugins NAME...
+  local name pom dir
+  for name in "$@"; do
+    pom=tests/foreign/java-plugins/$name/pom.xml dir=$TOOLS/java-plugins/$name
+    stamp "java-plugin-$name" "$pom" && [ -d "$dir" ] && continue
+    say "the Java plugin $name into target/test-tools/java-plugins"
+    rm -rf "$dir"
+    mvn -q -B -f "$pom" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$dir" </dev/null
+    stamped "java-plugin-$name"
+  done
 }
 
 setup_go() {
@@ -297,6 +328,19 @@ setup_mysql() {
   { have micromamba && micromamba create -y -q -p "$TOOLS/mysql" -c conda-forge mysql-server >/dev/null; } || say "no MySQL: its tests are skipped"
 }
 
+# For the long test of MongoDB's Java connector, which is skipped if the server is missing.
+setup_mongodb() {
+  [ -x "$TOOLS/mongodb/bin/mongod" ] && return
+  say "MongoDB from conda-forge into target/test-tools/mongodb"
+  { have micromamba && micromamba create -y -q -p "$TOOLS/mongodb" -c conda-forge mongodb=8.0 >/dev/null; } || say "no MongoDB: its test is skipped"
+}
+
+# What the long tests run in the Java host, and the servers that those connectors need.
+setup_java_long() {
+  setup_java_plugins debezium-mariadb mongodb; setup_debezium; setup_mongodb
+  pip_install python-mongodb tests/foreign/java-plugins/mongodb/requirements.txt "MongoDB's Python client"
+}
+
 # The second S3 server of the long tests. Debian has no package of it.
 setup_seaweedfs() {
   local dir=$TOOLS/seaweedfs
@@ -310,7 +354,7 @@ setup_seaweedfs() {
 setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
   setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams
-  setup_prometheus; setup_helm
+  setup_prometheus; setup_helm; setup_java_probe; setup_java_plugins iceberg
 }
 
 setup_check() { # setup_check CRATE
@@ -324,12 +368,13 @@ setup_check() { # setup_check CRATE
 
 case "${1:-test}" in
   build) want_build; apt_install; check_cargo ;;
-  package) want_build; want_package; apt_install; check_cargo ;;
+  package) want_build; want_package; want_java; apt_install; check_cargo ;;
+  java-host) want_java; apt_install ;;
   check) setup_check "$2" ;;
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) want wget wget; setup_test; setup_apicurio; setup_seaweedfs; setup_mysql; cargo_tool cargo-semver-checks 0.51.0 ;;
+  long) want wget wget; setup_test; setup_apicurio; setup_seaweedfs; setup_mysql; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams ;;
-  *) say "unknown: $1 (build, package, check, lint, demo, test, long or bench)"; exit 2 ;;
+  *) say "unknown: $1 (build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac

@@ -29,7 +29,6 @@ public final class HostedConnector implements HostedObject {
     private final Plugins plugins;
     private final Connector connector;
     private final Peer peer;
-    private Map<String, String> config = Map.of();
     private boolean needsStop;
 
     public HostedConnector(Plugins plugins, String className, Peer peer) {
@@ -67,10 +66,9 @@ public final class HostedConnector implements HostedObject {
     }
 
     private void start(Map<String, String> config) {
-        this.config = config;
         connector.initialize(new Context(peer));
         needsStop = true;
-        connector.start(new LinkedHashMap<>(config));
+        connector.start(config);
     }
 
     private Object query(Request request) {
@@ -91,16 +89,11 @@ public final class HostedConnector implements HostedObject {
         };
     }
 
-    /** Adds what Kafka Connect adds to a task's configuration, and drops null values, which the node cannot store. */
+    /** Adds the task's class, as Kafka Connect does, and drops null values, which the node cannot store. */
     private Map<String, String> complete(Map<String, String> taskConfig) {
         Map<String, String> complete = new LinkedHashMap<>(taskConfig);
         complete.values().removeIf(value -> value == null);
         complete.put(TASK_CLASS, connector.taskClass().getName());
-        for (String key : List.of(SinkTask.TOPICS_CONFIG, SinkTask.TOPICS_REGEX_CONFIG)) {
-            if (config.containsKey(key)) {
-                complete.put(key, config.get(key));
-            }
-        }
         return complete;
     }
 

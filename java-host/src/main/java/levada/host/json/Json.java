@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.LinkedHashMap;
@@ -50,7 +51,7 @@ public final class Json {
             return new JsonValue(in.nextToken() == null ? null : read(in));
         } catch (IOException e) {
             // Jackson's message can quote the input, which may hold secrets.
-            throw new DataException("the daemon sent malformed JSON");
+            throw new DataException("the node sent malformed JSON");
         }
     }
 
@@ -58,7 +59,7 @@ public final class Json {
         if (value == null) {
             out.writeNull();
         } else if (value instanceof String text) {
-            out.writeString(text);
+            out.writeString(wellFormed(text));
         } else if (value instanceof Boolean flag) {
             out.writeBoolean(flag);
         } else if (value instanceof Number number) {
@@ -66,7 +67,7 @@ public final class Json {
         } else if (value instanceof Map<?, ?> map) {
             out.writeStartObject();
             for (Map.Entry<?, ?> member : map.entrySet()) {
-                out.writeFieldName(String.valueOf(member.getKey()));
+                out.writeFieldName(wellFormed(String.valueOf(member.getKey())));
                 write(out, member.getValue());
             }
             out.writeEndObject();
@@ -85,6 +86,11 @@ public final class Json {
         } else {
             throw new DataException("a " + value.getClass().getName() + " cannot be written as JSON");
         }
+    }
+
+    /** Replaces unpaired surrogates, whose escapes the node's parser would reject. */
+    private static String wellFormed(String text) {
+        return new String(text.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
     }
 
     private static void writeNumber(JsonGenerator out, Number number) throws IOException {

@@ -62,7 +62,7 @@ public record JsonValue(Object value) {
 
     private <T> T as(Class<T> type) {
         if (!type.isInstance(value)) {
-            throw new DataException("the daemon sent JSON without an expected " + type.getSimpleName());
+            throw new DataException("the node sent JSON without an expected " + type.getSimpleName());
         }
         return type.cast(value);
     }

@@ -14,7 +14,7 @@ final class ConfigKeys {
         if (definition == null) {
             return List.of();
         }
-        // Internal keys are hidden, except passwords: the daemon masks only the keys that it knows.
+        // Internal keys are hidden, except passwords: the node masks only the keys that it knows.
         return definition.configKeys().values().stream()
                 .filter(key -> !key.name.isEmpty() && (!key.internalConfig || key.type == ConfigDef.Type.PASSWORD))
                 .map(ConfigKeys::describe)

@@ -30,7 +30,7 @@ final class PluginLoader extends URLClassLoader {
     }
 
     PluginLoader(Location location) throws MalformedURLException {
-        super("plugin", new URL[0], PluginLoader.class.getClassLoader());
+        super(new URL[0], PluginLoader.class.getClassLoader());
         for (var entry : location.classPath()) {
             addURL(entry.toUri().toURL());
         }

@@ -78,12 +78,12 @@ public final class Plugins {
     }
 
     /** Never fails: plugins read their version from resources that repackaged jars often lack. */
-    public static String version(Object plugin) {
+    public static String version(Versioned plugin) {
         try {
-            String version = plugin instanceof Versioned versioned ? versioned.version() : null;
+            String version = plugin.version();
             return version != null ? version : "undefined";
         } catch (RuntimeException | LinkageError e) {
-            LOG.debug("{} has no version", plugin.getClass().getName(), e);
+            LOG.debug("the plugin has no version", e);
             return "undefined";
         }
     }

@@ -49,7 +49,7 @@ public final class HostedSinkTask implements HostedObject {
         switch (request.method()) {
             case "start" -> {
                 start(request.param("config").strings(), request.param("has_error_reporter").isTrue());
-                return Response.of(Json.object("version", Plugins.version(task), "idle_put_interval_ms", IDLE_PUT_INTERVAL_MS));
+                return Response.of(Json.object("version", Plugins.version(task::version), "idle_put_interval_ms", IDLE_PUT_INTERVAL_MS));
             }
             case "open" -> open(request.param("added").items());
             case "put" -> put(request.data());

@@ -52,7 +52,7 @@ public final class HostedSourceTask implements HostedObject {
         switch (request.method()) {
             case "start" -> {
                 onTaskThread(() -> start(request.param("config").strings()));
-                return Response.of(Json.object("version", Plugins.version(task)));
+                return Response.of(Json.object("version", Plugins.version(task::version)));
             }
             case "poll" -> {
                 return poll(request.param("max_wait_ms").longValue());
