@@ -1,7 +1,7 @@
 """file -> topic -> file: 1,000,000 lines of 100 bytes from the first POST to the last byte fsynced in the output.
 
 Levada's classes, Apache's classes on Levada, and Apache Connect with its own broker; one task, default settings. Levada's
-classes also run at least once, as Apache Connect does."""
+classes also run at least once, as Apache Connect does, and with each connector in a process of its own."""
 import os
 import time
 
@@ -41,20 +41,22 @@ def move(url, source, sink, out, size):
     return time.monotonic() - start
 
 
-def report(who, classes, converter, lines, seconds, pids, cpu, source="at-least-once"):
-    figure("files", who=who, classes=classes, converter=converter, source=source, lines=lines, seconds=seconds,
+def report(who, classes, converter, lines, seconds, pids, cpu, source="at-least-once", placement="static"):
+    figure("files", who=who, classes=classes, converter=converter, source=source, placement=placement, lines=lines, seconds=seconds,
            lines_per_s=int(lines / seconds), peak_rss_mb=memory_mb("VmHWM", *pids), cpu_s=cpu)
 
 
-def levada_run(classes, converter, lines, path, source="exactly-once"):
+def levada_run(classes, converter, lines, path, source="exactly-once", placement="static"):
     home = daemon(f"files-{classes}", *SOURCES[source])
     try:
         out = home.directory / "out"
         make_source, make_sink = {"levada": (connect.levada_source, connect.levada_sink),
                                   "apache": (connect.file_source, connect.file_sink)}[classes]
-        settings = CONVERTERS[converter]
+        settings = {**CONVERTERS[converter], "plugin.placement": placement}
         seconds = move(home.rest_url, make_source(path, "bench", **settings), make_sink(out, "bench", **settings), out, lines * 100)
-        report("Levada", classes, converter, lines, seconds, [home.pid], cpu_seconds(home.pid), source)
+        pids = [home.pid, *home.children()]
+        assert len(pids) == (3 if placement == "process" else 1), pids
+        report("Levada", classes, converter, lines, seconds, pids, cpu_seconds(*pids), source, placement)
         assert out.read_bytes() == path.read_bytes(), "the copy differs"
         assert home.stop() == 0
     finally:
@@ -82,6 +84,7 @@ def main(options):
         for _ in range(options.runs):
             for source in SOURCES:
                 levada_run("levada", converter, options.lines, path, source)
+            levada_run("levada", converter, options.lines, path, placement="process")
         levada_run("apache", converter, options.lines, path)
         if options.peer:
             peer_run(converter, options.lines, path)

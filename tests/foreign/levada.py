@@ -140,6 +140,16 @@ class Daemon:
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
+    def children(self):
+        """The ids of its plugin processes, including zombies."""
+        found = set()
+        for thread in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
+            try:
+                found.update(map(int, (thread / "children").read_text().split()))
+            except OSError:
+                continue  # the thread has ended
+        return found
+
     def kill9(self):
         """SIGKILL, and wait until the process is gone."""
         self.process.kill()

@@ -97,6 +97,9 @@ pub(super) enum Command {
     Acls(AclsArgs),
     /// Print a shell completion script
     Completions(CompletionsArgs),
+    /// Host one connector; the node runs this itself
+    #[command(hide = true)]
+    PluginHost,
     /// Load and describe one connector library; the node runs this itself
     #[command(hide = true)]
     PluginScan(PluginScanArgs),

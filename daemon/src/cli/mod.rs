@@ -17,6 +17,7 @@ mod health;
 mod logs;
 mod offsets;
 mod output;
+mod plugin_host;
 mod plugin_scan;
 mod plugins;
 mod records;
@@ -129,6 +130,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Doctor(arguments) => doctor::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments),
         Command::Users(arguments) => users::run(&arguments),
+        Command::PluginHost => plugin_host::run(),
         Command::PluginScan(arguments) => plugin_scan::run(&arguments),
     };
     let code = outcome.err().map_or(0, CliError::report);

@@ -43,6 +43,7 @@ use levada_rest::{
 };
 use levada_telemetry::LogControl;
 use log::Log;
+pub(crate) use plugins::builtin;
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::{sync::watch, task::JoinSet};

@@ -103,7 +103,7 @@ impl jdbc::Drivers for Databases {
     ];
 }
 
-pub(super) fn builtin(registry: &mut Registry) {
+pub(crate) fn builtin(registry: &mut Registry) {
     let sources = levada_connector_file::sources().into_iter();
     let sinks = levada_connector_file::sinks().into_iter();
     #[cfg(feature = "http")]

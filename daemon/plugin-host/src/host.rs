@@ -1,0 +1,119 @@
+//! The node's handle of one child.
+
+use crate::{
+    description::{Description, Validation},
+    protocol::{HOST, MAX_DATA_BYTES, Reply, VERSION, decode},
+    spec::{Deadline, HostSpec},
+    supervisor::{self, Process, Watched},
+};
+use levada_connector_api::{Config, ConnectorError, NodeSettings, Result, abi::json};
+use parking_lot::Mutex;
+use serde_json::{Value as Json, json};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+/// A running child. It ends when this handle and all of its proxies are dropped. Calls block, each up to a deadline.
+pub struct Host {
+    pub(crate) process: Arc<Process>,
+    last_object: AtomicU32,
+    /// The level that the child knows.
+    log_level: Mutex<&'static str>,
+}
+
+impl Host {
+    /// Starts a child and has it load the plugin.
+    pub fn spawn(spec: &HostSpec) -> Result<Arc<Self>> {
+        let load = serde_json::to_value(&spec.load)
+            .map_err(|_| ConnectorError::fatal("the plugin's path is not valid UTF-8; rename it"))?;
+        let log_level = supervisor::log_level();
+        let process = supervisor::start(spec)?;
+        let host = Self { process, last_object: AtomicU32::new(HOST), log_level: Mutex::new(log_level) };
+        let hello = json!({
+            "protocol": VERSION,
+            "name": spec.name,
+            "log_level": log_level,
+            "max_data_bytes": MAX_DATA_BYTES,
+            "load": load,
+            "node": NodeSettings::installed().map(NodeSettings::to_json),
+        });
+        let result = host.call_host("hello", spec.limits.start, hello)?;
+        if result["protocol"] != VERSION {
+            return Err(ConnectorError::fatal(format!(
+                "the plugin host uses version {} of the plugin protocol, and this node version {VERSION}; install the host of \
+                 this release",
+                result["protocol"]
+            )));
+        }
+        Ok(Arc::new(host))
+    }
+
+    /// The child's process id.
+    pub fn pid(&self) -> u32 {
+        self.process.pid
+    }
+
+    /// False once the child has ended or is about to.
+    pub fn is_alive(&self) -> bool {
+        self.process.is_alive()
+    }
+
+    /// Whether a connector's next instance or task should join this child. A connector that has stopped entirely gets a new one.
+    pub fn is_reusable(&self) -> bool {
+        self.is_alive() && !self.process.has_finished()
+    }
+
+    /// Kills the child soon, which fails whatever it hosts. Does not block.
+    pub fn kill(&self) {
+        self.process.kill();
+    }
+
+    /// The classes that the child has loaded.
+    pub fn describe(&self) -> Result<Description> {
+        decode(self.call_host("describe", self.process.limits.start, Json::Null)?, "describe")
+    }
+
+    /// Validates a configuration with the code of a connector class.
+    pub fn validate(&self, class: &str, config: &Config) -> Result<Validation> {
+        let result =
+            self.call_host("validate", self.process.limits.call, json!({ "class": class, "config": config }))?;
+        let findings =
+            |name: &str| if result[name].is_null() { Ok(Vec::new()) } else { json::to_key_errors(&result[name]) };
+        let values = decode::<Option<_>>(result["values"].clone(), "validate")?.unwrap_or_default();
+        Ok(Validation { errors: findings("errors")?, advice: findings("advice")?, values })
+    }
+
+    fn call_host(&self, method: &'static str, deadline: Deadline, params: Json) -> Result<Json> {
+        let call = Watched { object: HOST, method, deadline, cancellation: None };
+        self.call(call, params, &[]).map(|reply| reply.result)
+    }
+
+    pub(crate) fn call(&self, call: Watched, params: Json, data: &[u8]) -> Result<Reply> {
+        let level = supervisor::log_level();
+        if std::mem::replace(&mut *self.log_level.lock(), level) != level {
+            let process = Arc::clone(&self.process);
+            self.process.in_background(move || process.peer.notify(HOST, "log_level", json!({ "level": level })));
+        }
+        self.process.call(call, params, data)
+    }
+
+    pub(crate) fn next_object(&self) -> u32 {
+        self.last_object.fetch_add(1, Ordering::Relaxed) + 1
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.process.release();
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("name", &self.process.name).field("pid", &self.pid()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,175 @@
+//! A connector in a child.
+
+use super::{
+    object::{Object, TaskObject},
+    sink::SinkProxy,
+    source::SourceProxy,
+};
+use crate::{
+    description::ClassKind,
+    host::Host,
+    protocol::{Message, Reply, decode, millis, payload, unknown_method},
+    supervisor::Listener,
+};
+use levada_connector_api::{
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PlannedWrite,
+    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePartition, SourceRecord,
+    SourceTask, abi::batch,
+};
+use serde_json::json;
+use std::sync::Arc;
+
+impl Host {
+    /// Creates a source connector of the class that `info` describes.
+    pub fn source(self: &Arc<Self>, info: &ConnectorInfo) -> Result<Box<dyn SourceConnector>> {
+        Ok(Box::new(ConnectorProxy::create(self, ClassKind::Source, info)?))
+    }
+
+    /// Creates a sink connector of the class that `info` describes.
+    pub fn sink(self: &Arc<Self>, info: &ConnectorInfo) -> Result<Box<dyn SinkConnector>> {
+        Ok(Box::new(ConnectorProxy::create(self, ClassKind::Sink, info)?))
+    }
+}
+
+struct ConnectorProxy {
+    object: Object,
+    info: ConnectorInfo,
+}
+
+impl ConnectorProxy {
+    fn create(host: &Arc<Host>, kind: ClassKind, info: &ConnectorInfo) -> Result<Self> {
+        let object = Object::create(host, json!({ "kind": kind, "class": info.class }), host.process.limits.call)?;
+        Ok(Self { object, info: info.clone() })
+    }
+
+    fn start(&mut self, context: ConnectorContext, config: &Config) -> Result<()> {
+        let can_reconfigure = context.can_request_task_reconfiguration();
+        let params = json!({ "name": context.name, "config": config, "can_reconfigure": can_reconfigure });
+        self.object.start(Arc::new(context), None, params).map(drop)
+    }
+
+    fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
+        self.object.query("task_configs", json!({ "max_tasks": max_tasks.min(i32::MAX as usize) }))
+    }
+
+    fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
+        self.object.query("alter_offsets", json!({ "config": config, "offsets": changes }))
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits, data: &[u8]) -> Result<Reply> {
+        let timeout_ms = millis(limits.timeout);
+        let params =
+            json!({ "config": config, "records": limits.records, "bytes": limits.bytes, "timeout_ms": timeout_ms });
+        self.object.call("preview", params, data)
+    }
+
+    /// False unless the connector says yes.
+    fn supports(&self, method: &'static str, config: &Config) -> bool {
+        let outcome = self.object.query::<Option<bool>>(method, json!({ "config": config }));
+        self.object.logged(method, outcome) == Some(Some(true))
+    }
+}
+
+impl SourceConnector for ConnectorProxy {
+    fn info(&self) -> ConnectorInfo {
+        self.info.clone()
+    }
+
+    fn start(&mut self, context: ConnectorContext, config: Config) -> Result<()> {
+        Self::start(self, context, &config)
+    }
+
+    fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
+        Self::task_configs(self, max_tasks)
+    }
+
+    fn task(&self) -> Box<dyn SourceTask> {
+        Box::new(SourceProxy::new(TaskObject::of(&self.object)))
+    }
+
+    fn exactly_once_support(&self, config: &Config) -> ExactlyOnceSupport {
+        if self.supports("exactly_once_support", config) {
+            ExactlyOnceSupport::Supported
+        } else {
+            ExactlyOnceSupport::Unsupported
+        }
+    }
+
+    fn can_define_transaction_boundaries(&self, config: &Config) -> bool {
+        self.supports("can_define_transaction_boundaries", config)
+    }
+
+    fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
+        Self::alter_offsets(self, config, changes)
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        let Reply { result, data } = Self::preview(self, config, limits, &[])?;
+        let is_supported = decode::<Option<bool>>(result, "preview")? == Some(true);
+        is_supported.then(|| batch::read_source(data).map(|batch| batch.records)).transpose()
+    }
+
+    fn stop(&mut self) {
+        self.object.stop();
+    }
+}
+
+impl SinkConnector for ConnectorProxy {
+    fn info(&self) -> ConnectorInfo {
+        self.info.clone()
+    }
+
+    fn start(&mut self, context: ConnectorContext, config: Config) -> Result<()> {
+        Self::start(self, context, &config)
+    }
+
+    fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
+        Self::task_configs(self, max_tasks)
+    }
+
+    fn task(&self) -> Box<dyn SinkTask> {
+        Box::new(SinkProxy::new(TaskObject::of(&self.object)))
+    }
+
+    fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
+        Self::alter_offsets(self, config, changes)
+    }
+
+    fn preview(
+        &self,
+        config: &Config,
+        records: &[SinkRecord],
+        limits: &PreviewLimits,
+    ) -> Result<Option<Vec<PlannedWrite>>> {
+        let reply = Self::preview(self, config, limits, &batch::write_sink(records)?)?;
+        payload::to_planned_writes(reply.result, records.len())
+    }
+
+    fn stop(&mut self) {
+        self.object.stop();
+    }
+}
+
+impl Listener for ConnectorContext {
+    fn task(&self) -> Option<usize> {
+        None
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        Self::raise_error(self, error);
+    }
+
+    fn notified(&self, message: &mut Message) -> Result<()> {
+        if message.method == "request_task_reconfiguration" {
+            self.request_task_reconfiguration();
+        }
+        Ok(())
+    }
+
+    fn requested(&self, message: &mut Message) -> Result<Reply> {
+        match message.method.as_str() {
+            "offsets" => self.offsets(&message.take::<Vec<SourcePartition>>("partitions")?).map(Reply::of),
+            _ => Err(unknown_method(message)),
+        }
+    }
+}

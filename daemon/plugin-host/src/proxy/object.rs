@@ -1,0 +1,138 @@
+//! An object in a child, from its creation to its release.
+
+use crate::{
+    host::Host,
+    protocol::{Reply, decode, is_host_failure},
+    spec::Deadline,
+    supervisor::{Cancellation, Listener, Watched},
+};
+use levada_connector_api::{ConnectorError, Result};
+use serde::de::DeserializeOwned;
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+
+pub(super) struct Object {
+    pub(super) host: Arc<Host>,
+    pub(super) id: u32,
+    /// For its calls.
+    deadline: Deadline,
+    cancellation: Option<Arc<Cancellation>>,
+    /// False once it is released, and while it is not created.
+    exists: bool,
+}
+
+impl Object {
+    /// Creates a connector or a stage.
+    pub(super) fn create(host: &Arc<Host>, params: Json, deadline: Deadline) -> Result<Self> {
+        let mut object = Self::reserve(host, host.process.limits.call);
+        object.request("create", params)?;
+        (object.exists, object.deadline) = (true, deadline);
+        Ok(object)
+    }
+
+    /// Has this connector create a task.
+    pub(super) fn create_task(&self) -> Result<Self> {
+        let mut task = Self::reserve(&self.host, self.host.process.limits.task_call);
+        self.request("task", json!({ "task": task.id }))?;
+        task.exists = true;
+        Ok(task)
+    }
+
+    fn reserve(host: &Arc<Host>, deadline: Deadline) -> Self {
+        Self { host: Arc::clone(host), id: host.next_object(), deadline, cancellation: None, exists: false }
+    }
+
+    /// Connects it to its context, and starts it.
+    pub(super) fn start(
+        &mut self,
+        listener: Arc<dyn Listener>,
+        cancellation: Option<Arc<Cancellation>>,
+        params: Json,
+    ) -> Result<Json> {
+        self.cancellation = cancellation;
+        self.host.process.listen(self.id, listener);
+        self.request("start", params)
+    }
+
+    pub(super) fn call(&self, method: &'static str, params: Json, data: &[u8]) -> Result<Reply> {
+        let call =
+            Watched { object: self.id, method, deadline: self.deadline, cancellation: self.cancellation.clone() };
+        self.host.call(call, params, data)
+    }
+
+    /// A call without data.
+    pub(super) fn request(&self, method: &'static str, params: Json) -> Result<Json> {
+        self.call(method, params, &[]).map(|reply| reply.result)
+    }
+
+    /// A call with a result of a type.
+    pub(super) fn query<T: DeserializeOwned>(&self, method: &'static str, params: Json) -> Result<T> {
+        decode(self.request(method, params)?, method)
+    }
+
+    /// For a method whose trait cannot return an error. The end of the child is reported through the contexts.
+    pub(super) fn logged<T>(&self, method: &str, outcome: Result<T>) -> Option<T> {
+        let log = |error: &ConnectorError| {
+            if !is_host_failure(error) {
+                tracing::warn!(connector = self.host.process.name, %error, trace = error.stack_trace(), "{method} failed");
+            }
+        };
+        outcome.inspect_err(log).ok()
+    }
+
+    pub(super) fn stop(&self) {
+        self.host.process.set_stopped(self.id);
+        self.logged("stop", self.request("stop", Json::Null));
+    }
+
+    /// Drops it in the child, and waits for that.
+    pub(super) fn release(&mut self) {
+        if std::mem::take(&mut self.exists) {
+            self.logged("release", self.request("release", Json::Null));
+            self.host.process.forget(self.id);
+        }
+    }
+}
+
+/// The runtime may drop a proxy on a thread that must not block.
+impl Drop for Object {
+    fn drop(&mut self) {
+        if !self.exists {
+            return;
+        }
+        self.host.process.set_stopped(self.id);
+        let (host, id, deadline) = (Arc::clone(&self.host), self.id, self.deadline);
+        self.host
+            .process
+            .in_background(move || Self { host, id, deadline, cancellation: None, exists: true }.release());
+    }
+}
+
+/// A task's object, or why there is none: `task` cannot return an error, so `start` does.
+pub(super) struct TaskObject(Result<Object, Option<ConnectorError>>);
+
+impl TaskObject {
+    pub(super) fn of(connector: &Object) -> Self {
+        Self(connector.create_task().map_err(Some))
+    }
+
+    pub(super) fn get(&mut self) -> Result<&mut Object> {
+        self.0
+            .as_mut()
+            .map_err(|error| error.take().unwrap_or_else(|| ConnectorError::fatal("the task was never created")))
+    }
+
+    /// A call whose trait cannot return an error.
+    pub(super) fn notify(&self, method: &'static str, params: Json, data: &[u8]) -> Option<Json> {
+        let object = self.0.as_ref().ok()?;
+        object.logged(method, object.call(method, params, data)).map(|reply| reply.result)
+    }
+
+    /// Also releases it, so that a successor never meets its locks or files.
+    pub(super) fn stop(&mut self) {
+        if let Ok(object) = &mut self.0 {
+            object.stop();
+            object.release();
+        }
+    }
+}

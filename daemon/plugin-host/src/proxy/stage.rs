@@ -1,0 +1,31 @@
+//! A transform, predicate or converter in a child.
+
+use super::object::Object;
+use crate::{description::StageSpec, host::Host};
+use bytes::Bytes;
+use levada_connector_api::Result;
+use serde_json::{Value as Json, json};
+use std::{fmt, sync::Arc};
+
+/// A configured instance, which is closed when this is dropped.
+pub struct Stage(Object);
+
+impl Host {
+    /// Creates and configures a transform, predicate or converter.
+    pub fn stage(self: &Arc<Self>, spec: &StageSpec) -> Result<Stage> {
+        Object::create(self, json!(spec), self.process.limits.task_call).map(Stage)
+    }
+}
+
+impl Stage {
+    /// Returns the outcomes for an encoded batch. An error concerns the whole call and not a record.
+    pub fn apply(&self, batch: &[u8]) -> Result<Bytes> {
+        self.0.call("apply", Json::Null, batch).map(|reply| reply.data)
+    }
+}
+
+impl fmt::Debug for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Stage").field(&self.0.host).finish()
+    }
+}
