@@ -1,1 +1,44 @@
-//! Apache Iceberg tables: metadata, manifests, data files, commits, catalogs and maintenance.
+//! Apache Iceberg tables of format version 2: metadata, manifests, data files, commits, catalogs and maintenance.
+//!
+//! A [`catalog::Catalog`] loads a table's [`TableMetadata`] and its [`storage::Storage`], which together make a [`Table`]. A
+//! writer then
+//! 1. writes data files with a [`DataWriter`], and deletes rows with [`Table::write_position_deletes`],
+//! 2. prepares a snapshot with [`Table::stage`] and sends its [`Commit`] to the catalog, repeating both after a conflict,
+//! 3. calls [`Table::maintain`].
+//!
+//! Rows are slices of Connect values in the order of the schema's fields; [`Type`] gives the form of each. All calls block.
+
+pub mod catalog;
+mod catalog_error;
+mod data;
+mod data_file;
+mod error;
+mod literal;
+mod maintenance;
+mod manifest;
+mod metadata;
+mod partition;
+mod properties;
+mod scan;
+mod schema;
+mod snapshot;
+pub mod storage;
+mod summary;
+mod table;
+mod tiers;
+mod transform;
+mod update;
+
+pub use data::{DataWriter, RowReader, check_row};
+pub use data_file::{Content, DataFile, Metrics};
+pub use error::{Error, Result};
+pub use maintenance::{Maintained, Maintenance};
+pub use metadata::{MAIN_BRANCH, MetadataLogEntry, RefKind, Snapshot, SnapshotLogEntry, SnapshotRef, TableMetadata};
+pub use partition::{Partition, PartitionField, PartitionSpec, Partitioner};
+pub use properties::{check_properties, default_properties};
+pub use scan::{LiveFile, LiveFiles};
+pub use schema::{Field, Schema, Type};
+pub use snapshot::{Change, Staged, new_snapshot_id};
+pub use table::Table;
+pub use transform::Transform;
+pub use update::{Commit, TableRequirement, TableUpdate};

@@ -1,0 +1,14 @@
+//! Parquet data files and position delete files.
+
+mod check;
+mod columns;
+mod cursor;
+mod metrics;
+mod projection;
+mod reader;
+mod writer;
+
+pub use check::check_row;
+pub(crate) use metrics::MetricsMode;
+pub use reader::RowReader;
+pub use writer::DataWriter;

@@ -1,0 +1,172 @@
+//! Reads the rows of one Parquet file, with their positions.
+
+use super::{
+    cursor::{Cursor, Window, damaged},
+    projection::Projection,
+};
+use crate::{DataFile, Error, Field, Result, TableMetadata, storage::Storage};
+use levada_connector_api::Value;
+use levada_formats::{FormatError, ReadLimits, parquet_footer, without_panic};
+use parquet::file::metadata::ParquetMetaData;
+use std::{ops::Range, sync::Arc};
+
+/// The first request reads so much of a file's end: all of a small file, and usually the footer of a large one.
+const TAIL_BYTES: u64 = 512 << 10;
+/// Column chunks with less than this between them are fetched together, up to `REQUEST_BYTES`.
+const GAP_BYTES: u64 = 256 << 10;
+const REQUEST_BYTES: u64 = 32 << 20;
+/// Most rows that are decoded at a time, and the memory that they should stay within.
+const BATCH_ROWS: u64 = 1024;
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// Reads rows in the order of their positions. It holds the compressed columns of one row group.
+pub struct RowReader {
+    storage: Arc<dyn Storage>,
+    path: String,
+    tail: Window,
+    footer: ParquetMetaData,
+    projection: Projection,
+    cursors: Vec<Cursor>,
+    next_group: usize,
+    batch_rows: u64,
+    /// The position of the next row, and where its batch, its row group and the file end.
+    position: u64,
+    batch_end: u64,
+    group_end: u64,
+    file_end: u64,
+}
+
+/// Runs a step of the Parquet library.
+fn decode<T>(path: &str, step: impl FnOnce() -> parquet::errors::Result<T>) -> Result<T> {
+    without_panic(|| step().map_err(|cause| FormatError::file(cause.to_string()))).map_err(|cause| Error::corrupt(path, cause))
+}
+
+impl RowReader {
+    pub(crate) fn open(storage: Arc<dyn Storage>, metadata: &TableMetadata, file: &DataFile, fields: &[Field]) -> Result<Self> {
+        let (path, size) = (&file.path, file.size_bytes);
+        if !file.is_readable() {
+            return Err(Error::Unsupported(format!(
+                "{path} is not an unencrypted Parquet file; rewrite the table with write.format.default=parquet"
+            )));
+        }
+        let last = |length: u64| -> Result<Window> {
+            let start = size.saturating_sub(length);
+            Ok(Window { start, bytes: storage.read_range(path, start..size)? })
+        };
+        let (mut tail, limits) = (last(TAIL_BYTES)?, ReadLimits::default());
+        if let Some(&[a, b, c, d, b'P', b'A', b'R', b'1']) = tail.bytes.last_chunk::<8>() {
+            let footer_bytes = u64::from(u32::from_le_bytes([a, b, c, d])) + 8;
+            if footer_bytes > TAIL_BYTES {
+                tail = last(footer_bytes.min(limits.buffer_bytes(2) as u64))?;
+            }
+        }
+        let footer = parquet_footer(&tail.bytes, limits).map_err(|cause| Error::corrupt(path, cause))?;
+        let rows = footer.row_groups().iter().try_fold(0_u64, |sum, group| sum.checked_add(group.num_rows().try_into().ok()?));
+        if rows != Some(file.record_count) {
+            return Err(Error::corrupt(path, format_args!("it does not have the {} rows of its manifest entry", file.record_count)));
+        }
+        Ok(Self {
+            projection: Projection::new(metadata, file, footer.file_metadata().schema_descr(), fields)?,
+            storage,
+            path: path.clone(),
+            tail,
+            footer,
+            cursors: Vec::new(),
+            next_group: 0,
+            batch_rows: BATCH_ROWS,
+            position: 0,
+            batch_end: 0,
+            group_end: 0,
+            file_end: file.record_count,
+        })
+    }
+
+    /// The next row and its position. After an error, the reader must not be used again.
+    pub fn next_row(&mut self) -> Result<Option<(u64, Vec<Value>)>> {
+        if self.position >= self.batch_end {
+            if self.position >= self.file_end {
+                return Ok(None);
+            }
+            self.load_batch()?;
+        }
+        let mut row = Vec::with_capacity(self.projection.plans.len());
+        for plan in &self.projection.plans {
+            let value = plan.read(&mut self.cursors);
+            row.push(value.ok_or_else(|| Error::corrupt(&self.path, "a value is missing or not valid for its type"))?);
+        }
+        self.position += 1;
+        Ok(Some((self.position - 1, row)))
+    }
+
+    /// Makes `position` the next row. Row groups before it are not fetched.
+    pub fn skip_to(&mut self, position: u64) -> Result<()> {
+        if position < self.position {
+            return Err(Error::Invalid(format!("row {position} of {} has already been read", self.path)));
+        }
+        if position < self.batch_end {
+            for cursor in &mut self.cursors {
+                (self.position..position).for_each(|_| cursor.skip_entry(0));
+            }
+        }
+        self.position = position;
+        Ok(())
+    }
+
+    fn load_batch(&mut self) -> Result<()> {
+        if self.position >= self.group_end {
+            self.cursors.clear();
+            while self.position >= self.group_end {
+                self.batch_end = self.group_end;
+                self.group_end += self.footer.row_group(self.next_group).num_rows() as u64;
+                self.next_group += 1;
+            }
+            self.open_group(self.next_group - 1)?;
+        }
+        let (skipped, rows) = (self.position - self.batch_end, self.batch_rows.min(self.group_end - self.position));
+        decode(&self.path, || self.cursors.iter_mut().try_for_each(|cursor| cursor.load(skipped as usize, rows as usize)))?;
+        self.batch_end = self.position + rows;
+        Ok(())
+    }
+
+    fn open_group(&mut self, index: usize) -> Result<()> {
+        let (group, columns) = (self.footer.row_group(index), &self.projection.columns);
+        let size = self.tail.start + self.tail.bytes.len() as u64;
+        let range = |(column, _): &(usize, _)| {
+            let (start, length) = group.column(*column).byte_range();
+            let end = start.checked_add(length).filter(|end| *end <= size);
+            Ok(start..end.ok_or_else(|| damaged("a column chunk lies outside the file"))?)
+        };
+        let ranges: Vec<Range<u64>> = decode(&self.path, || columns.iter().map(range).collect())?;
+        let mut windows = Vec::new();
+        for request in coalesce(ranges.clone()) {
+            let bytes = match self.tail.slice(request.start, request.end - request.start) {
+                Some(bytes) => bytes,
+                None => self.storage.read_range(&self.path, request.clone())?,
+            };
+            windows.push(Window { start: request.start, bytes });
+        }
+        let (rows, mut plain_bytes) = (group.num_rows() as u64, 0_u64);
+        for ((column, conversion), range) in columns.iter().zip(ranges) {
+            let chunk = group.column(*column);
+            let bytes = windows.iter().find_map(|window| window.slice(range.start, range.end - range.start));
+            let window = Window { start: range.start, bytes: bytes.unwrap_or_default() };
+            self.cursors.push(decode(&self.path, || Cursor::new(window, chunk, rows, *conversion))?);
+            plain_bytes = plain_bytes.saturating_add(chunk.uncompressed_size() as u64);
+        }
+        self.batch_rows = (BATCH_BYTES / (plain_bytes / rows).max(1)).clamp(1, BATCH_ROWS);
+        Ok(())
+    }
+}
+
+/// The requests that cover all ranges.
+fn coalesce(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup_by(|next, request| {
+        let joins = next.start.saturating_sub(request.end) <= GAP_BYTES && next.end - request.start <= REQUEST_BYTES;
+        if joins {
+            request.end = request.end.max(next.end);
+        }
+        joins
+    });
+    ranges
+}

@@ -1,0 +1,180 @@
+//! Writes one Parquet file, a row group at a time.
+
+use super::{
+    MetricsMode, check_row,
+    columns::{self, Column, Levels, Node},
+};
+use crate::{
+    Content, DataFile, Error, Field, Result, Schema,
+    data_file::PARQUET,
+    properties::Properties,
+    storage::{Storage, StorageError, Upload},
+};
+use levada_connector_api::Value;
+use parquet::{
+    errors::ParquetError,
+    file::{
+        properties::{EnabledStatistics, WriterProperties},
+        writer::SerializedFileWriter,
+    },
+    schema::types::ColumnPath,
+};
+use std::{io::Write, sync::Arc};
+
+/// Writes the rows of one partition to one file. Dropping it before [`Self::finish`] leaves no file.
+pub struct DataWriter {
+    storage: Arc<dyn Storage>,
+    fields: Vec<Field>,
+    nodes: Vec<Node>,
+    columns: Vec<Column>,
+    encoder: SerializedFileWriter<Vec<u8>>,
+    /// Begins with the first full row group. A smaller file is written in one request.
+    upload: Option<Box<dyn Upload>>,
+    file: DataFile,
+    row_group_bytes: usize,
+    buffered_bytes: usize,
+    /// The memory that the encoded row groups took before.
+    drained_bytes: u64,
+    failed: bool,
+}
+
+fn encoding_failed(cause: ParquetError) -> Error {
+    Error::Invalid(format!("the Parquet file cannot be encoded: {cause}"))
+}
+
+impl DataWriter {
+    /// `file` has the content, path and partition.
+    pub(crate) fn new(storage: Arc<dyn Storage>, schema: &Schema, properties: Properties<'_>, file: DataFile) -> Result<Self> {
+        let (root, nodes, mut columns) = columns::layout(&schema.fields).map_err(encoding_failed)?;
+        let mut settings = WriterProperties::builder()
+            .set_compression(properties.compression()?)
+            .set_statistics_enabled(EnabledStatistics::Chunk)
+            .set_created_by(concat!("levada version ", env!("CARGO_PKG_VERSION")).to_owned());
+        if file.content == Content::Data {
+            for (index, column) in columns.iter_mut().enumerate() {
+                // Fields inside lists and maps have no full name, and readers use no metrics of them.
+                if let Some(name) = schema.full_name(column.id) {
+                    column.mode = properties.metrics(&name, index)?;
+                }
+            }
+        } else {
+            // Readers match a delete file to its data file by the complete bounds of the path.
+            for column in &mut columns {
+                column.mode = MetricsMode::FULL;
+            }
+            settings = settings.set_statistics_truncate_length(None).set_column_dictionary_enabled(ColumnPath::from("pos"), false);
+        }
+        Ok(Self {
+            storage,
+            fields: schema.fields.clone(),
+            nodes,
+            columns,
+            encoder: SerializedFileWriter::new(Vec::new(), root, Arc::new(settings.build())).map_err(encoding_failed)?,
+            upload: None,
+            file: DataFile { format: PARQUET.to_owned(), ..file },
+            row_group_bytes: properties.row_group_bytes()?,
+            buffered_bytes: 0,
+            drained_bytes: 0,
+            failed: false,
+        })
+    }
+
+    /// Adds a row and returns its position. After any error but [`Error::Row`], the file is lost.
+    pub fn write(&mut self, row: &[Value]) -> Result<u64> {
+        self.check_usable()?;
+        check_row(&self.fields, row)?;
+        for (node, value) in self.nodes.iter().zip(row) {
+            self.buffered_bytes += node.push(value, Levels::default(), &mut self.columns);
+        }
+        self.file.record_count += 1;
+        if self.buffered_bytes >= self.row_group_bytes {
+            self.failed = true;
+            self.encode_row_group().map_err(encoding_failed)?;
+            self.upload_encoded()?;
+            self.failed = false;
+        }
+        Ok(self.file.record_count - 1)
+    }
+
+    /// The file's location.
+    pub fn path(&self) -> &str {
+        &self.file.path
+    }
+
+    /// The rows so far.
+    pub fn rows(&self) -> u64 {
+        self.file.record_count
+    }
+
+    /// The memory of the rows that are not encoded yet.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
+    /// An estimate of the file's size if it ended now.
+    pub fn size_bytes(&self) -> u64 {
+        let encoded = self.encoder.bytes_written() as u64;
+        let ratio = if self.drained_bytes == 0 { 0.25 } else { encoded as f64 / self.drained_bytes as f64 };
+        encoded + (self.buffered_bytes as f64 * ratio) as u64
+    }
+
+    /// Completes the file. It is durable on return.
+    pub fn finish(mut self) -> Result<DataFile> {
+        self.check_usable()?;
+        self.encode_row_group().and_then(|()| self.encoder.finish()).map_err(encoding_failed)?;
+        self.file.size_bytes = self.encoder.bytes_written() as u64;
+        if self.upload.is_some() {
+            self.upload_encoded()?;
+        }
+        match self.upload.take() {
+            Some(upload) => upload.finish().map(drop)?,
+            None => {
+                let content = self.take_encoded()?;
+                self.storage.write(&self.file.path, content.into())?;
+            }
+        }
+        for Column { id, kind, mode, statistics, .. } in &self.columns {
+            statistics.report(*id, kind, *mode, &mut self.file.metrics);
+        }
+        Ok(self.file)
+    }
+
+    fn check_usable(&self) -> Result<()> {
+        if self.failed {
+            return Err(StorageError::Unavailable(format!("an earlier write to {} failed", self.file.path)).into());
+        }
+        Ok(())
+    }
+
+    fn encode_row_group(&mut self) -> Result<(), ParquetError> {
+        if self.buffered_bytes == 0 {
+            return Ok(());
+        }
+        self.file.split_offsets.push(self.encoder.bytes_written() as i64);
+        let mut group = self.encoder.next_row_group()?;
+        for column in &mut self.columns {
+            let Some(mut writer) = group.next_column()? else { break };
+            column.drain_into(&mut writer)?;
+            writer.close()?;
+        }
+        for (column, chunk) in self.columns.iter_mut().zip(group.close()?.columns()) {
+            column.statistics.bytes += chunk.compressed_size();
+        }
+        self.drained_bytes += std::mem::take(&mut self.buffered_bytes) as u64;
+        Ok(())
+    }
+
+    fn take_encoded(&mut self) -> Result<Vec<u8>> {
+        self.encoder.flush().map_err(|cause| encoding_failed(cause.into()))?;
+        Ok(std::mem::take(self.encoder.inner_mut()))
+    }
+
+    fn upload_encoded(&mut self) -> Result<()> {
+        let (encoded, path) = (self.take_encoded()?, &self.file.path);
+        let upload = match &mut self.upload {
+            Some(upload) => upload,
+            absent => absent.insert(self.storage.create(path)?),
+        };
+        Ok(upload.write_all(&encoded).map_err(|cause| StorageError::from_io(path, cause))?)
+    }
+}

@@ -1,0 +1,102 @@
+//! Expires snapshots, and deletes the files that only they named.
+
+use super::{retention, step::Step};
+use crate::{
+    Commit, Error, Result, Snapshot, TableUpdate, catalog::CatalogError, manifest::Manifest, properties::Properties,
+    storage::StorageError, summary,
+};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+/// Another engine may already have deleted a file of an expired snapshot.
+fn unless_missing<T>(read: Result<Arc<[T]>>) -> Result<Arc<[T]>> {
+    match read {
+        Err(Error::Storage(StorageError::NotFound { .. })) => Ok(Vec::new().into()),
+        other => other,
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn expire(&mut self) -> Result<()> {
+        let before = Arc::clone(&self.table.metadata);
+        let policy = Properties(&before.properties).retention()?;
+        let mut due = retention::due(&before, &policy, self.options.branch, self.options.now_ms);
+        if !policy.enabled || due.is_empty() {
+            return Ok(());
+        }
+        self.check_cancelled()?;
+        let mut commit = Commit::on(&before, before.refs.keys().map(String::as_str));
+        // Older Java catalogs accept only one id in an update.
+        commit.updates = due.iter().map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }).collect();
+        match self.commit(&commit) {
+            Err(CatalogError::Conflict(_)) => return self.reload(),
+            outcome => outcome??,
+        }
+        // The catalog's response decides, since it also shows concurrent commits.
+        let after = Arc::clone(&self.table.metadata);
+        due.retain(|snapshot| after.snapshot(snapshot.snapshot_id).is_none());
+        self.done.expired_snapshots = due.len();
+        if Properties(&after.properties).retention()?.enabled {
+            let unreachable = self.unreachable_files(&due)?;
+            let own = unreachable.iter().map(String::as_str).filter(|location| self.owns(location));
+            self.done.deleted_files = self.table.delete_locations(own.take_while(|_| !(self.options.cancelled)()));
+        }
+        Ok(())
+    }
+
+    /// Files that were imported from elsewhere are not the table's to delete.
+    fn owns(&self, location: &str) -> bool {
+        let root = self.table.metadata.location.trim_end_matches('/');
+        let [data, metadata] = ["data", "metadata"].map(|kind| self.table.properties().directory(root, kind));
+        let is_below = |directory: &str| location.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
+        [root, &data, &metadata].into_iter().any(is_below) && location.split('/').all(|segment| segment != "..")
+    }
+
+    /// The data files, manifests and lists of `expired` that no snapshot of the current metadata names.
+    fn unreachable_files(&self, expired: &[&Snapshot]) -> Result<Vec<String>> {
+        let table = &*self.table;
+        let mut lists: HashSet<&String> = expired.iter().filter_map(|it| it.manifest_list.as_ref()).collect();
+        let mut manifests: HashMap<String, Manifest> = HashMap::new();
+        for snapshot in expired.iter().filter(|snapshot| snapshot.manifest_list.is_some()) {
+            self.check_cancelled()?;
+            manifests.extend(unless_missing(table.read_list(snapshot))?.iter().map(|it| (it.path.clone(), it.clone())));
+        }
+
+        // Most snapshots need not be read. One of ours has only its parent's files and new ones, and new ones cannot be in
+        // a snapshot with a lower sequence number. So its retained parent answers for it.
+        let newest = expired.iter().map(|snapshot| snapshot.sequence_number).max().unwrap_or(i64::MAX);
+        let sequence_numbers: HashMap<i64, i64> = table.metadata.snapshots.iter().map(|it| (it.snapshot_id, it.sequence_number)).collect();
+        let mut retained: HashMap<String, Manifest> = HashMap::new();
+        for snapshot in &table.metadata.snapshots {
+            if let Some(list) = &snapshot.manifest_list {
+                lists.remove(list);
+            }
+            let parent = snapshot.parent_snapshot_id.and_then(|id| sequence_numbers.get(&id));
+            let has_parent = parent.is_some_and(|parent| *parent < snapshot.sequence_number);
+            if !(has_parent && summary::is_ours(snapshot) && snapshot.sequence_number > newest) {
+                self.check_cancelled()?;
+                retained.extend(table.read_list(snapshot)?.iter().map(|it| (it.path.clone(), it.clone())));
+            }
+        }
+        manifests.retain(|path, _| !retained.contains_key(path));
+
+        let mut files = HashSet::new();
+        for manifest in manifests.values().filter(|manifest| manifest.live_files() > 0) {
+            self.check_cancelled()?;
+            let entries = unless_missing(table.read_entries(manifest))?;
+            files.extend(entries.iter().filter(|entry| entry.is_live()).map(|entry| entry.file.path.clone()));
+        }
+        for manifest in retained.values() {
+            if files.is_empty() {
+                break;
+            }
+            self.check_cancelled()?;
+            for entry in table.read_entries(manifest)?.iter().filter(|entry| entry.is_live()) {
+                files.remove(&entry.file.path);
+            }
+        }
+        Ok(files.into_iter().chain(manifests.into_keys()).chain(lists.into_iter().cloned()).collect())
+    }
+}

@@ -1,0 +1,151 @@
+//! Decides which files to rewrite, from their manifest entries alone.
+
+use crate::{Content, DataFile, LiveFile, LiveFiles, Partition, tiers};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+/// A row costs at least as much to move, and for the writer to index again, as so many bytes.
+const ROW_BYTES: u64 = 16;
+/// So much is cheap to rewrite however unequal its files are. The partitions with several files share it.
+const CHEAP_BYTES: u64 = 2 << 20;
+const MIN_CHEAP_BYTES: u64 = 64 << 10;
+/// Small data files are merged when they and their delete files are so many.
+const FILES_TO_MERGE: usize = 4;
+/// A data file is rewritten when this share of its rows is deleted.
+const DELETED_PERCENT: u64 = 30;
+/// Delete files are merged when a data file has so many of a similar size, or within `CHEAP_POSITIONS` together.
+const DELETE_FILES_TO_MERGE: usize = 3;
+const CHEAP_POSITIONS: u64 = 32_768;
+/// The most files that one step opens, apart from the delete files of its first data file.
+const MAX_INPUT_FILES: usize = 1000;
+
+/// The work of one step.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// The live rows of each group become one file in the group's partition.
+    pub data: Vec<Vec<LiveFile>>,
+    /// For each data file, the delete files listed here become one.
+    pub deletes: Vec<LiveFile>,
+    /// Position delete files that apply to nothing once `data` is rewritten.
+    pub obsolete: Vec<Arc<DataFile>>,
+}
+
+/// Delete files for several data files do not say how many rows they delete from each, and are not counted.
+fn deleted_rows(file: &LiveFile) -> u64 {
+    let exclusive = file.deletes.iter().filter(|delete| delete.only_target().is_some());
+    exclusive.map(|delete| delete.record_count).fold(0, u64::saturating_add).min(file.file.record_count)
+}
+
+/// The share of `bytes` that belongs to live rows.
+fn live_share(file: &LiveFile, bytes: u64) -> u64 {
+    let rows = file.file.record_count;
+    (u128::from(bytes) * u128::from(rows - deleted_rows(file)) / u128::from(rows.max(1))) as u64
+}
+
+fn cost(file: &LiveFile) -> u64 {
+    live_share(file, file.file.size_bytes.max(file.file.record_count.saturating_mul(ROW_BYTES)))
+}
+
+fn is_mostly_deleted(file: &LiveFile) -> bool {
+    u128::from(deleted_rows(file)) * 100 >= u128::from(file.file.record_count) * u128::from(DELETED_PERCENT)
+}
+
+/// A rewritten file gets a new sequence number, so equality deletes would stop applying to its rows.
+fn is_rewritable(file: &LiveFile) -> bool {
+    file.file.is_readable() && !file.has_equality_deletes() && file.deletes.iter().all(|delete| delete.is_readable())
+}
+
+fn file_count(files: &[&LiveFile]) -> usize {
+    files.iter().map(|file| 1 + file.deletes.len()).sum()
+}
+
+/// What the step may still read.
+struct Budget {
+    bytes: u64,
+    files: usize,
+}
+
+impl Budget {
+    fn spend(&mut self, bytes: u64, files: usize) -> bool {
+        let affordable = bytes <= self.bytes && (files <= self.files || self.files == MAX_INPUT_FILES);
+        if affordable {
+            (self.bytes, self.files) = (self.bytes - bytes, self.files.saturating_sub(files));
+        }
+        affordable
+    }
+}
+
+impl Plan {
+    pub(super) fn new(live: &LiveFiles, max_bytes: u64, target_file_bytes: u64) -> Self {
+        let mut partitions: HashMap<(i32, &Partition), Vec<&LiveFile>> = HashMap::new();
+        for file in live.data.iter().filter(|file| is_rewritable(file)) {
+            partitions.entry((file.file.spec_id, &file.file.partition)).or_default().push(file);
+        }
+        let mut partitions: Vec<_> = partitions.into_values().collect();
+        partitions.sort_by_cached_key(|files| (Reverse(file_count(files)), files[0].sequence_number));
+        let fragmented = partitions.iter().filter(|files| files.len() > 1).count() as u64;
+        let cheap_bytes = (CHEAP_BYTES / fragmented.max(1)).max(MIN_CHEAP_BYTES);
+        let (mut plan, mut budget) = (Self::default(), Budget { bytes: max_bytes, files: MAX_INPUT_FILES });
+        for files in partitions {
+            plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), &mut budget);
+        }
+
+        let rewritten: HashSet<&str> = plan.data.iter().flatten().map(|file| file.file.path.as_str()).collect();
+        let mut needed = HashSet::new();
+        for file in live.data.iter().filter(|file| !rewritten.contains(file.file.path.as_str())) {
+            needed.extend(file.deletes.iter().map(|delete| delete.path.as_str()));
+            plan.deletes.extend(deletes_to_merge(file, &mut budget));
+        }
+        let is_obsolete = |file: &&Arc<DataFile>| file.content == Content::PositionDeletes && !needed.contains(file.path.as_str());
+        plan.obsolete = live.deletes.iter().filter(is_obsolete).cloned().collect();
+        plan
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.data.is_empty() && self.deletes.is_empty() && self.obsolete.is_empty()
+    }
+
+    fn add_partition(&mut self, mut files: Vec<&LiveFile>, cheap_bytes: u64, file_bytes: u64, budget: &mut Budget) {
+        files.sort_by_key(|file| cost(file));
+        let small = files.iter().map(|file| cost(file)).take_while(|cost| *cost < file_bytes / 2);
+        let mut count = tiers::mergeable(small, 0, cheap_bytes, file_bytes.min(budget.bytes));
+        // Delete files count only where the rewrite is cheap. Elsewhere they are merged with each other.
+        let is_cheap = files[..count].iter().map(|file| cost(file)).sum::<u64>() <= cheap_bytes;
+        let pieces = if is_cheap { file_count(&files[..count]) } else { count };
+        // Three files of just under half the full size can never be joined by a fourth.
+        let is_full = count > 1 && files[..count].iter().map(|file| cost(file)).sum::<u64>() >= file_bytes / 2;
+        if pieces < FILES_TO_MERGE && !is_full {
+            count = 0;
+        }
+        let mut affordable = |file: &&LiveFile| budget.spend(cost(file), 1 + file.deletes.len());
+        let mut merged: Vec<&LiveFile> = files[..count].iter().copied().take_while(&mut affordable).collect();
+        let mut bytes: u64 = merged.iter().map(|file| cost(file)).sum();
+        let rest = &files[merged.len()..];
+        for file in rest.iter().copied().filter(|file| is_mostly_deleted(file)).filter(&mut affordable) {
+            if bytes + cost(file) <= file_bytes {
+                bytes += cost(file);
+                merged.push(file);
+            } else {
+                self.data.push(vec![file.clone()]);
+            }
+        }
+        if file_count(&merged) > 1 {
+            // Rows keep their order of arrival, which keeps the bounds of row groups narrow.
+            merged.sort_by_key(|file| file.sequence_number);
+            self.data.push(merged.into_iter().cloned().collect());
+        }
+    }
+}
+
+fn deletes_to_merge(file: &LiveFile, budget: &mut Budget) -> Option<LiveFile> {
+    let mut deletes: Vec<_> = file.deletes.iter().filter(|it| it.only_target().is_some() && it.is_readable()).cloned().collect();
+    deletes.sort_by_key(|delete| delete.record_count);
+    let sizes = deletes.iter().take(budget.files).map(|delete| delete.record_count);
+    deletes.truncate(tiers::mergeable(sizes, 0, CHEAP_POSITIONS, budget.bytes / ROW_BYTES));
+    let bytes = deletes.iter().map(|delete| delete.record_count * ROW_BYTES).sum();
+    (deletes.len() >= DELETE_FILES_TO_MERGE && budget.spend(bytes, deletes.len()))
+        .then(|| LiveFile { file: Arc::clone(&file.file), sequence_number: file.sequence_number, deletes })
+}

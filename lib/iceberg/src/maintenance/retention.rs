@@ -1,0 +1,48 @@
+//! Decides which snapshots expire, by the specification's retention policy.
+
+use crate::{MAIN_BRANCH, RefKind, Snapshot, SnapshotRef, TableMetadata, properties::Retention};
+use std::collections::HashSet;
+
+/// A query in progress still needs its snapshot's files, so the limit on the count spares the last minute.
+const GRACE_MS: i64 = 60_000;
+/// The most snapshots that one step expires.
+const MAX_EXPIRED: usize = 200;
+
+/// The snapshots to expire now, oldest first. The limit on the count applies to `branch` only.
+pub(super) fn due<'a>(metadata: &'a TableMetadata, policy: &Retention, branch: &str, now_ms: i64) -> Vec<&'a Snapshot> {
+    let age = |snapshot: &Snapshot| now_ms.saturating_sub(snapshot.timestamp_ms);
+    let (mut retained, mut on_branches) = (HashSet::new(), HashSet::new());
+    let implied = (!metadata.refs.contains_key(MAIN_BRANCH)).then(|| (MAIN_BRANCH, SnapshotRef::default()));
+    for (name, reference) in metadata.refs.iter().map(|(name, it)| (name.as_str(), it.clone())).chain(implied) {
+        retained.extend(metadata.head_id(name));
+        if reference.kind == RefKind::Tag {
+            continue;
+        }
+        let min_count = reference.min_snapshots_to_keep.unwrap_or(policy.min_snapshots);
+        let max_age_ms = reference.max_snapshot_age_ms.unwrap_or(policy.max_age_ms);
+        let max_count = policy.max_snapshots.filter(|_| name == branch && reference.max_snapshot_age_ms.is_none());
+        let mut keeps = true;
+        for (newer, snapshot) in (0_u64..).zip(metadata.ancestors(name)) {
+            let is_surplus = max_count.is_some_and(|max_count| newer >= max_count) && age(snapshot) > GRACE_MS;
+            keeps &= newer < min_count || (age(snapshot) <= max_age_ms && !is_surplus);
+            on_branches.insert(snapshot.snapshot_id);
+            if keeps {
+                retained.insert(snapshot.snapshot_id);
+            }
+        }
+    }
+    retained.extend(metadata.current_snapshot_id);
+    // A snapshot on no branch may be staged for a later publication.
+    let is_due = |snapshot: &&Snapshot| {
+        let id = snapshot.snapshot_id;
+        !retained.contains(&id) && (on_branches.contains(&id) || age(snapshot) > policy.max_age_ms)
+    };
+    let mut due: Vec<&Snapshot> = metadata.snapshots.iter().filter(is_due).collect();
+    // Expiry is a commit of its own, so it waits until a tenth of the history is due.
+    if due.len() < (metadata.snapshots.len() / 10).min(MAX_EXPIRED) {
+        return Vec::new();
+    }
+    due.sort_by_key(|snapshot| (snapshot.sequence_number, snapshot.timestamp_ms));
+    due.truncate(MAX_EXPIRED);
+    due
+}

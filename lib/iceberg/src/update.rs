@@ -1,0 +1,252 @@
+//! Commits as the REST protocol has them: requirements and updates, and their effect on the metadata.
+
+use crate::{
+    Error, MAIN_BRANCH, MetadataLogEntry, Partitioner, Result, Schema, Snapshot, SnapshotLogEntry, SnapshotRef,
+    TableMetadata, properties::Properties,
+};
+use serde::Serialize;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+
+/// In `set-current-schema`, the schema that the same commit added.
+const LAST_ADDED: i32 = -1;
+
+/// What must hold for a commit to be applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "type", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+pub enum TableRequirement {
+    /// The table was not replaced.
+    AssertTableUuid {
+        /// The expected id.
+        uuid: String,
+    },
+    /// A branch or tag has not moved.
+    AssertRefSnapshotId {
+        /// Its name.
+        #[serde(rename = "ref")]
+        name: String,
+        /// `None` if it must not exist.
+        snapshot_id: Option<i64>,
+    },
+    /// The schema has not changed.
+    AssertCurrentSchemaId {
+        /// The expected id.
+        current_schema_id: i32,
+    },
+    /// No field id was assigned.
+    AssertLastAssignedFieldId {
+        /// The expected highest id.
+        last_assigned_field_id: i32,
+    },
+}
+
+/// One change of a table's metadata.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(tag = "action", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+pub enum TableUpdate {
+    /// Adds a schema. The catalog assigns its id.
+    AddSchema {
+        /// The schema.
+        schema: Schema,
+        /// The highest field id afterwards.
+        last_column_id: i32,
+    },
+    /// Selects the current schema.
+    SetCurrentSchema {
+        /// Its id, or -1 for the one just added.
+        schema_id: i32,
+    },
+    /// Adds a snapshot.
+    AddSnapshot {
+        /// The snapshot.
+        snapshot: Snapshot,
+    },
+    /// Creates or moves a branch or tag.
+    SetSnapshotRef {
+        /// Its name.
+        ref_name: String,
+        /// Its snapshot and retention.
+        #[serde(flatten)]
+        reference: SnapshotRef,
+    },
+    /// Expires snapshots.
+    RemoveSnapshots {
+        /// Their ids.
+        snapshot_ids: Vec<i64>,
+    },
+    /// Sets table properties.
+    SetProperties {
+        /// Keys and values.
+        updates: BTreeMap<String, String>,
+    },
+    /// Removes table properties.
+    RemoveProperties {
+        /// Their keys.
+        removals: Vec<String>,
+    },
+}
+
+/// An atomic change, to be sent to the catalog.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Commit {
+    /// What must still hold.
+    pub requirements: Vec<TableRequirement>,
+    /// What changes.
+    pub updates: Vec<TableUpdate>,
+}
+
+impl Commit {
+    /// No updates yet. Requires that the table is the same, and that `refs` have not moved.
+    pub(crate) fn on<'a>(metadata: &TableMetadata, refs: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut requirements = vec![TableRequirement::AssertTableUuid { uuid: metadata.table_uuid.clone() }];
+        requirements.extend(refs.into_iter().map(|name| TableRequirement::AssertRefSnapshotId {
+            name: name.to_owned(),
+            snapshot_id: metadata.head_id(name),
+        }));
+        Self { requirements, updates: Vec::new() }
+    }
+
+    /// Replaces the current schema. New fields must have ids above the table's `last_column_id`.
+    pub fn set_schema(metadata: &TableMetadata, mut schema: Schema) -> Result<Self> {
+        schema.validate()?;
+        Partitioner::new(&schema, metadata.default_spec()?)?;
+        schema.schema_id = metadata.next_schema_id();
+        let mut commit = Self::on(metadata, []);
+        commit.requirements.extend([
+            TableRequirement::AssertCurrentSchemaId { current_schema_id: metadata.current_schema_id },
+            TableRequirement::AssertLastAssignedFieldId { last_assigned_field_id: metadata.last_column_id },
+        ]);
+        let last_column_id = metadata.last_column_id.max(schema.highest_field_id());
+        commit.updates =
+            vec![TableUpdate::AddSchema { schema, last_column_id }, TableUpdate::SetCurrentSchema { schema_id: LAST_ADDED }];
+        Ok(commit)
+    }
+
+    /// Changes table properties, provided that `branch` has not moved.
+    pub fn set_properties(metadata: &TableMetadata, branch: &str, set: BTreeMap<String, String>, remove: Vec<String>) -> Self {
+        Self::on(metadata, [branch]).with_properties(set, remove)
+    }
+
+    pub(crate) fn with_properties(mut self, updates: BTreeMap<String, String>, removals: Vec<String>) -> Self {
+        if !removals.is_empty() {
+            self.updates.push(TableUpdate::RemoveProperties { removals });
+        }
+        if !updates.is_empty() {
+            self.updates.push(TableUpdate::SetProperties { updates });
+        }
+        self
+    }
+}
+
+impl TableRequirement {
+    /// Returns [`Error::Conflict`] unless it holds.
+    pub fn check(&self, metadata: &TableMetadata) -> Result<()> {
+        let change = match self {
+            Self::AssertTableUuid { uuid } if !uuid.eq_ignore_ascii_case(&metadata.table_uuid) => {
+                "the table was replaced".to_owned()
+            }
+            Self::AssertRefSnapshotId { name, snapshot_id } if metadata.head_id(name) != *snapshot_id => {
+                format!("branch or tag {name:?} has changed")
+            }
+            Self::AssertCurrentSchemaId { current_schema_id } if metadata.current_schema_id != *current_schema_id => {
+                "the table's schema has changed".to_owned()
+            }
+            Self::AssertLastAssignedFieldId { last_assigned_field_id: id } if metadata.last_column_id != *id => {
+                "a column was added to the table".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::Conflict(format!("{change} since the commit was prepared")))
+    }
+}
+
+impl TableMetadata {
+    /// The metadata after `updates`. This version, stored at `previous_location`, enters the metadata log.
+    pub fn apply(&self, updates: &[TableUpdate], previous_location: &str, now_ms: i64) -> Result<Self> {
+        self.check_version()?;
+        let mut next = self.clone();
+        // Java rejects logs that run backwards, which they would with the clocks of two nodes.
+        next.last_updated_ms = now_ms.max(self.last_updated_ms);
+        let mut added_schema = None;
+        for update in updates {
+            match update {
+                TableUpdate::AddSchema { schema, last_column_id } => {
+                    added_schema = Some(next.add_schema(schema, *last_column_id)?);
+                }
+                TableUpdate::SetCurrentSchema { schema_id } => {
+                    next.current_schema_id = added_schema.filter(|_| *schema_id == LAST_ADDED).unwrap_or(*schema_id);
+                    next.schema()?;
+                }
+                TableUpdate::AddSnapshot { snapshot } => next.add_snapshot(snapshot)?,
+                TableUpdate::SetSnapshotRef { ref_name, reference } => next.set_ref(ref_name, reference)?,
+                TableUpdate::RemoveSnapshots { snapshot_ids } => next.remove_snapshots(snapshot_ids)?,
+                TableUpdate::SetProperties { updates } => next.properties.extend(updates.clone()),
+                TableUpdate::RemoveProperties { removals } => next.properties.retain(|key, _| !removals.contains(key)),
+            }
+        }
+        let entry = MetadataLogEntry { metadata_file: previous_location.to_owned(), timestamp_ms: self.last_updated_ms };
+        next.metadata_log.push(entry);
+        let kept = Properties(&next.properties).previous_versions()?;
+        next.metadata_log.drain(..next.metadata_log.len().saturating_sub(kept));
+        Ok(next)
+    }
+
+    fn next_schema_id(&self) -> i32 {
+        self.schemas.iter().map(|schema| schema.schema_id.saturating_add(1)).max().unwrap_or(0)
+    }
+
+    fn add_schema(&mut self, schema: &Schema, last_column_id: i32) -> Result<i32> {
+        schema.validate()?;
+        self.last_column_id = self.last_column_id.max(last_column_id).max(schema.highest_field_id());
+        let same = |it: &&Schema| it.fields == schema.fields && it.identifier_field_ids == schema.identifier_field_ids;
+        if let Some(known) = self.schemas.iter().find(same) {
+            return Ok(known.schema_id);
+        }
+        let schema_id = self.next_schema_id();
+        self.schemas.push(Schema { schema_id, ..schema.clone() });
+        Ok(schema_id)
+    }
+
+    fn add_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
+        let Snapshot { snapshot_id, sequence_number, .. } = *snapshot;
+        if sequence_number <= self.last_sequence_number || self.snapshot(snapshot_id).is_some() {
+            return Err(Error::Conflict(format!(
+                "another commit has used snapshot id {snapshot_id} or sequence number {sequence_number}"
+            )));
+        }
+        self.last_sequence_number = sequence_number;
+        self.last_updated_ms = self.last_updated_ms.max(snapshot.timestamp_ms);
+        self.snapshots.push(snapshot.clone());
+        Ok(())
+    }
+
+    fn set_ref(&mut self, name: &str, reference: &SnapshotRef) -> Result<()> {
+        let snapshot_id = reference.snapshot_id;
+        if self.snapshot(snapshot_id).is_none() {
+            return Err(Error::Invalid(format!("{name:?} cannot name snapshot {snapshot_id}, which does not exist")));
+        }
+        if name == MAIN_BRANCH && self.current_snapshot_id.replace(snapshot_id) != Some(snapshot_id) {
+            self.snapshot_log.push(SnapshotLogEntry { snapshot_id, timestamp_ms: self.last_updated_ms });
+        }
+        self.refs.insert(name.to_owned(), reference.clone());
+        Ok(())
+    }
+
+    fn remove_snapshots(&mut self, ids: &[i64]) -> Result<()> {
+        let mut named = self.refs.values().map(|reference| reference.snapshot_id).chain(self.current_snapshot_id);
+        if let Some(id) = named.find(|id| ids.contains(id)) {
+            return Err(Error::Conflict(format!("snapshot {id} cannot expire: a branch or tag names it")));
+        }
+        self.snapshots.retain(|snapshot| !ids.contains(&snapshot.snapshot_id));
+        // A log with a gap would make time travel return the wrong snapshot.
+        if let Some(last) = self.snapshot_log.iter().rposition(|entry| ids.contains(&entry.snapshot_id)) {
+            self.snapshot_log.drain(..=last);
+        }
+        for key in ["statistics", "partition-statistics"] {
+            if let Some(Json::Array(files)) = self.other.get_mut(key) {
+                files.retain(|file| file["snapshot-id"].as_i64().is_none_or(|id| !ids.contains(&id)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,266 @@
+//! Rewrites and expiry: against a model, beside other writers, and with a failing catalog.
+
+use crate::fixture::{Fixture, Random, Rows, rows_of, strings};
+use levada_formats::{ReadLimits, RecordReader, avro::AvroReader};
+use levada_iceberg::{
+    catalog::{Catalog, CatalogError, HadoopCatalog, LoadedTable, NewTable, TableIdent},
+    *,
+};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+const AGE: &str = "history.expire.max-snapshot-age-ms";
+
+fn name(location: &str) -> String {
+    location.rsplit('/').next().unwrap().to_owned()
+}
+
+pub(crate) fn manifest_count(fixture: &Fixture) -> usize {
+    let list = fixture.table.metadata().head(MAIN_BRANCH).unwrap().manifest_list.as_ref().unwrap();
+    let file = std::fs::File::open(&fixture.stored("metadata", &name(list))[0]).unwrap();
+    let mut reader = AvroReader::with_limits(Box::new(file), ReadLimits::default()).unwrap();
+    std::iter::from_fn(|| reader.next().unwrap()).count()
+}
+
+/// Storage has exactly the data and delete files, and the lists, of the table's snapshots.
+fn assert_no_loss_or_leak(fixture: &Fixture) {
+    let (table, mut named) = (fixture.load(), BTreeSet::new());
+    for snapshot in &table.metadata().snapshots {
+        let live = table.live_files_at(snapshot.snapshot_id).unwrap();
+        named.extend(live.data.iter().map(|live| &live.file).chain(&live.deletes).map(|file| name(&file.path)));
+    }
+    assert_eq!(fixture.stored("data", "").iter().map(|path| name(path.to_str().unwrap())).collect::<BTreeSet<_>>(), named);
+    let lists = fixture.stored("metadata", ".avro").len() - fixture.stored("metadata", "-m0.avro").len();
+    assert_eq!(lists, table.metadata().snapshots.len());
+}
+
+fn set_ref(fixture: &mut Fixture, name: &str, reference: SnapshotRef) {
+    let updates = vec![TableUpdate::SetSnapshotRef { ref_name: name.to_owned(), reference }];
+    fixture.send(&Commit { requirements: Vec::new(), updates });
+}
+
+#[test]
+fn random_histories_match_the_model() {
+    for seed in 0..4 {
+        let (mut fixture, mut random) = (Fixture::key_value(seed as u32, &[(AGE, "240000")]), Random(seed));
+        let mut history = HashMap::from([(fixture.commit(MAIN_BRANCH, Change::default()), Rows::new())]);
+        for step in 0..50 {
+            let branch = if random.below(4) == 0 { "audit" } else { MAIN_BRANCH };
+            let metadata = fixture.table.metadata().clone();
+            let mut model = history[&metadata.head(branch).or(metadata.head(MAIN_BRANCH)).unwrap().snapshot_id].clone();
+            let snapshot_id = metadata.snapshots[random.below(metadata.snapshots.len() as u32) as usize].snapshot_id;
+            match random.below(16) {
+                0 => set_ref(&mut fixture, "tag", SnapshotRef { snapshot_id, kind: RefKind::Tag, ..SnapshotRef::default() }),
+                1 => set_ref(&mut fixture, branch, SnapshotRef { snapshot_id, ..SnapshotRef::default() }),
+                2 => drop(history.insert(fixture.commit(branch, Change { remove_all: true, ..Change::default() }), Rows::new())),
+                _ => {
+                    let change = |_| (random.below(60), (random.below(4) > 0).then(|| random.below(1000)));
+                    let changes: BTreeMap<_, _> = (0..=step % 20).map(change).collect();
+                    model.retain(|id, _| !changes.contains_key(id));
+                    model.extend(changes.iter().filter_map(|(id, value)| Some((*id, (*value)?))));
+                    history.insert(fixture.commit(branch, fixture.prepare(branch, &changes)), model.clone());
+                    let options = Maintenance { max_rewrite_bytes: [1500, 5000, 1 << 20][step % 3], ..fixture.options(branch) };
+                    fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+                    assert_eq!(fixture.rows(branch), model, "seed {seed}, step {step}");
+                    history.insert(fixture.table.metadata().head(branch).unwrap().snapshot_id, model);
+                }
+            }
+            if step % 10 == 9 {
+                assert_no_loss_or_leak(&fixture);
+            }
+        }
+        let table = fixture.load();
+        assert!(table.metadata().snapshots.len() < 25);
+        for Snapshot { snapshot_id, .. } in &table.metadata().snapshots {
+            assert_eq!(rows_of(&table, &table.live_files_at(*snapshot_id).unwrap()), history[snapshot_id]);
+        }
+    }
+}
+
+fn stays_compact(commits: i64, rows: u32) {
+    let (mut fixture, mut random) = (Fixture::key_value(0, &[]), Random(1));
+    let mut model: Rows = (0..i64::from(rows)).map(|id| (id, 0)).collect();
+    fixture.upsert(MAIN_BRANCH, model.clone());
+    for commit in 0..commits {
+        let changes: Rows = (0..20).map(|_| (random.below(rows + 100), commit)).collect();
+        model.extend(changes.clone());
+        fixture.upsert(MAIN_BRANCH, changes);
+        fixture.maintain(MAIN_BRANCH);
+        let live = fixture.table.live_files(MAIN_BRANCH).unwrap();
+        assert!(live.data.len() + live.deletes.len() <= 3 && manifest_count(&fixture) <= 2, "commit {commit}");
+        assert!(fixture.table.metadata().snapshots.len() <= 112);
+    }
+    assert_eq!(fixture.rows(MAIN_BRANCH), model);
+    assert_no_loss_or_leak(&fixture);
+    assert!(fixture.stored("metadata", ".json").len() <= 101 && fixture.stored("metadata", "-m0.avro").len() <= 2 * 112);
+}
+
+#[test]
+fn file_counts_stay_bounded() {
+    stays_compact(90, 300);
+}
+
+#[test]
+#[ignore = "long"]
+fn file_counts_stay_bounded_through_1000_commits() {
+    stays_compact(1000, 2000);
+}
+
+#[test]
+fn a_large_file_gets_its_deletes_merged_until_it_is_mostly_deleted() {
+    let mut fixture = Fixture::key_value(0, &[]);
+    fixture.upsert(MAIN_BRANCH, (0..1000).map(|id| (id, id)));
+    let mut delete = |ids: std::ops::Range<i64>| {
+        fixture.commit(MAIN_BRANCH, fixture.prepare(MAIN_BRANCH, &ids.map(|id| (id, None)).collect()));
+        let options = Maintenance { max_rewrite_bytes: 20_000, ..fixture.options(MAIN_BRANCH) };
+        let done = fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+        (done.rewritten_data_files, done.rewritten_delete_files, fixture.rows(MAIN_BRANCH).len())
+    };
+    let steps = [0..10, 10..20, 20..30, 30..300, 300..1000].map(&mut delete);
+    assert_eq!(steps, [(0, 0, 990), (0, 0, 980), (0, 3, 970), (1, 2, 700), (1, 1, 0)]);
+    assert!(fixture.table.live_files(MAIN_BRANCH).unwrap().data.is_empty());
+}
+
+fn fragmented(properties: &[(&str, &str)]) -> Fixture {
+    let mut fixture = Fixture::key_value(0, properties);
+    for id in 0..4 {
+        fixture.upsert(MAIN_BRANCH, [(id, 0)]);
+    }
+    fixture
+}
+
+fn equality_delete(fixture: &Fixture) -> Change {
+    let file = fixture.prepare(MAIN_BRANCH, &[(99, Some(0))].into()).added.remove(0);
+    Change { added: vec![DataFile { content: Content::EqualityDeletes, equality_ids: vec![2], ..file }], ..Change::default() }
+}
+
+#[test]
+fn a_rewrite_yields_to_concurrent_deletes_but_not_to_appends() {
+    type Concurrent = fn(&Fixture) -> Change;
+    let cases: [(Concurrent, usize, usize); 5] = [
+        (|fixture| fixture.prepare(MAIN_BRANCH, &[(9, Some(0))].into()), 4, 5),
+        (|fixture| fixture.prepare(MAIN_BRANCH, &[(0, None)].into()), 0, 3),
+        (|_| Change { remove_all: true, ..Change::default() }, 0, 0),
+        (|_| Change { summary: strings(&[("offset", "2")]), ..Change::default() }, 0, 4),
+        (equality_delete, 0, 4),
+    ];
+    for (concurrent, rewritten, rows) in cases {
+        let mut fixture = fragmented(&[]);
+        let mut stale = fixture.load();
+        fixture.commit(MAIN_BRANCH, concurrent(&fixture));
+        let options = Maintenance { summary: strings(&[("offset", "1")]), ..fixture.options(MAIN_BRANCH) };
+        let done = stale.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+        assert_eq!((done.rewritten_data_files, fixture.rows(MAIN_BRANCH).len()), (rewritten, rows));
+        assert_no_loss_or_leak(&fixture);
+    }
+}
+
+#[test]
+fn files_under_equality_deletes_are_left_alone() {
+    let mut fixture = fragmented(&[]);
+    fixture.commit(MAIN_BRANCH, equality_delete(&fixture));
+    for id in 10..15 {
+        fixture.upsert(MAIN_BRANCH, [(id, 0)]);
+    }
+    assert_eq!(fixture.maintain(MAIN_BRANCH).rewritten_data_files, 5);
+    let live = fixture.load().live_files(MAIN_BRANCH).unwrap();
+    assert_eq!(live.data.iter().map(|file| file.deletes.len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
+}
+
+#[test]
+fn expiry_respects_tags_branches_and_properties() {
+    for (property, kept) in [(("gc.enabled", "true"), 3), (("gc.enabled", "false"), 4), (("history.expire.min-snapshots-to-keep", "2"), 4)] {
+        let mut fixture = fragmented(&[(AGE, "0"), property]);
+        let ids: Vec<_> = fixture.table.metadata().snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
+        set_ref(&mut fixture, "tag", SnapshotRef { snapshot_id: ids[0], kind: RefKind::Tag, ..SnapshotRef::default() });
+        set_ref(&mut fixture, "audit", SnapshotRef { snapshot_id: ids[1], ..SnapshotRef::default() });
+        let options = Maintenance { rewrite: false, ..fixture.options(MAIN_BRANCH) };
+        fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+        assert_eq!(fixture.table.metadata().snapshots.len(), kept, "{property:?}");
+        assert_eq!(["tag", "audit", MAIN_BRANCH].map(|name| fixture.rows(name).len()), [1, 2, 4]);
+        assert!(matches!(fixture.table.stage("tag", &Change::default(), 0), Err(Error::Invalid(_))));
+    }
+}
+
+#[test]
+fn expiry_keeps_files_that_are_imported_or_added_again() {
+    let (mut fixture, elsewhere) = (Fixture::key_value(0, &[(AGE, "150000")]), Fixture::key_value(0, &[]));
+    let own = fixture.prepare(MAIN_BRANCH, &[(1, Some(1))].into());
+    fixture.commit(MAIN_BRANCH, own.clone());
+    fixture.commit(MAIN_BRANCH, elsewhere.prepare(MAIN_BRANCH, &[(2, Some(2))].into()));
+    let truncate = Change { remove_all: true, ..Change::default() };
+    fixture.commit(MAIN_BRANCH, truncate.clone());
+    let cherry_pick = fixture.commit(MAIN_BRANCH, Change { summary: strings(&[("source-snapshot-id", "1")]), ..own });
+    fixture.commit(MAIN_BRANCH, truncate);
+    assert_eq!(fixture.maintain(MAIN_BRANCH).expired_snapshots, 2);
+    let table = fixture.load();
+    assert_eq!(rows_of(&table, &table.live_files_at(cherry_pick).unwrap()), Rows::from([(1, 1)]));
+    assert_eq!(elsewhere.stored("data", "").len(), 1);
+}
+
+/// Keeps each commit instead of sending it, and reports an unknown outcome.
+#[derive(Debug)]
+struct Delaying<'a>(&'a HadoopCatalog, parking_lot::Mutex<Commit>);
+
+impl Catalog for Delaying<'_> {
+    fn commit(&self, _: &TableIdent, requirements: &[TableRequirement], updates: &[TableUpdate]) -> Result<LoadedTable, CatalogError> {
+        *self.1.lock() = Commit { requirements: requirements.to_vec(), updates: updates.to_vec() };
+        Err(CatalogError::Unknown("timeout".to_owned()))
+    }
+
+    fn check(&self) -> Result<(), CatalogError> {
+        self.0.check()
+    }
+
+    fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
+        self.0.load_table(table)
+    }
+
+    fn create_namespace(&self, namespace: &[String]) -> Result<(), CatalogError> {
+        self.0.create_namespace(namespace)
+    }
+
+    fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
+        self.0.create_table(table, new)
+    }
+
+    fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
+        self.0.drop_table(table)
+    }
+
+    fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError> {
+        self.0.list_tables()
+    }
+}
+
+#[test]
+fn nothing_is_deleted_after_an_unknown_outcome() {
+    let mut fixture = fragmented(&[(AGE, "0")]);
+    for rewrite in [true, false] {
+        let (catalog, options) = (Delaying(&fixture.catalog, Commit::default().into()), fixture.options(MAIN_BRANCH));
+        let outcome = fixture.table.maintain(&catalog, &fixture.ident, &Maintenance { rewrite, ..options });
+        assert!(matches!(outcome, Err(Error::Catalog(CatalogError::Unknown(_)))));
+        let late = catalog.1.into_inner();
+        if rewrite {
+            fixture.send(&late);
+        }
+        assert_no_loss_or_leak(&fixture);
+        assert_eq!(fixture.rows(MAIN_BRANCH).len(), 4);
+    }
+}
+
+#[test]
+fn a_cancelled_step_leaves_nothing() {
+    let mut fixture = fragmented(&[]);
+    let (polls, mut allowed) = (std::cell::Cell::new(0), 0);
+    loop {
+        polls.set(0);
+        let cancelled = || polls.replace(polls.get() + 1) >= allowed;
+        let options = Maintenance { cancelled: &cancelled, ..fixture.options(MAIN_BRANCH) };
+        let outcome = fixture.table.maintain(&fixture.catalog, &fixture.ident, &options);
+        assert_no_loss_or_leak(&fixture);
+        match outcome {
+            Err(Error::Cancelled) => allowed += 1,
+            done => break assert!(done.unwrap().rewritten_data_files == 4 && allowed > 4),
+        }
+    }
+}
