@@ -10,9 +10,11 @@
 
 pub mod catalog;
 mod catalog_error;
+mod change;
 mod data;
 mod data_file;
 mod error;
+mod json;
 mod literal;
 mod maintenance;
 mod manifest;
@@ -29,6 +31,7 @@ mod tiers;
 mod transform;
 mod update;
 
+pub use change::{Change, new_snapshot_id};
 pub use data::{DataWriter, RowReader, check_row};
 pub use data_file::{Content, DataFile, Metrics};
 pub use error::{Error, Result};
@@ -38,7 +41,7 @@ pub use partition::{Partition, PartitionField, PartitionSpec, Partitioner};
 pub use properties::{check_properties, default_properties};
 pub use scan::{LiveFile, LiveFiles};
 pub use schema::{Field, Schema, Type};
-pub use snapshot::{Change, Staged, new_snapshot_id};
+pub use snapshot::Staged;
 pub use table::Table;
 pub use transform::Transform;
 pub use update::{Commit, TableRequirement, TableUpdate};

@@ -31,7 +31,8 @@ pub(crate) fn decimal_length(precision: u32) -> usize {
 }
 
 pub(crate) fn is_nan(value: &Value) -> bool {
-    matches!(value, Value::Float32(number) if number.is_nan()) || matches!(value, Value::Float64(number) if number.is_nan())
+    matches!(value, Value::Float32(number) if number.is_nan())
+        || matches!(value, Value::Float64(number) if number.is_nan())
 }
 
 /// Orders two values of `kind`. Negative zero precedes zero.
@@ -81,10 +82,14 @@ pub(crate) fn canonical(kind: &Type, value: &Value) -> Option<Value> {
             Value::Bytes(decimal_bytes(unscaled(bytes).filter(|number| fits_precision(*number, *precision))?))
         }
         (Type::String, Value::String(text)) => Value::string(text.as_str()),
-        (Type::Uuid, Value::String(text)) => Value::Bytes(Bytes::copy_from_slice(uuid::Uuid::try_parse(text).ok()?.as_bytes())),
+        (Type::Uuid, Value::String(text)) => {
+            Value::Bytes(Bytes::copy_from_slice(uuid::Uuid::try_parse(text).ok()?.as_bytes()))
+        }
         (Type::Uuid, Value::Bytes(bytes)) if bytes.len() != 16 => return None,
         (Type::Fixed(length), Value::Bytes(bytes)) if bytes.len() != *length => return None,
-        (Type::Uuid | Type::Fixed(_) | Type::Binary, Value::Bytes(bytes)) => Value::Bytes(Bytes::copy_from_slice(bytes)),
+        (Type::Uuid | Type::Fixed(_) | Type::Binary, Value::Bytes(bytes)) => {
+            Value::Bytes(Bytes::copy_from_slice(bytes))
+        }
         _ => return None,
     })
 }

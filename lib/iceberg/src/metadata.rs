@@ -1,10 +1,10 @@
 //! The table metadata file. Attributes that this crate does not interpret are preserved.
 
 use crate::{
-    Error, Field, PartitionSpec, Partitioner, Result, Schema, Transform, Type, partition::FIRST_PARTITION_FIELD_ID,
-    properties,
+    Error, Field, PartitionSpec, Partitioner, Result, Schema, Transform, Type, json::null_as_default,
+    partition::FIRST_PARTITION_FIELD_ID, properties,
 };
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,11 +14,6 @@ use std::{
 /// The branch that readers see by default.
 pub const MAIN_BRANCH: &str = "main";
 const MAX_METADATA_BYTES: u64 = 256 << 20;
-
-/// Some catalogs write null for an empty collection.
-pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
-    Option::<T>::deserialize(from).map(Option::unwrap_or_default)
-}
 
 /// The state of a table. Every format version parses, so that [`Self::check_version`] can name it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Partition specs, and the partition of a row.
 
-use crate::{Error, Result, Schema, Transform, Type, metadata::null_as_default};
+use crate::{Error, Result, Schema, Transform, Type, json::null_as_default};
 use levada_connector_api::Value;
 use serde::{Deserialize, Serialize};
 use std::hash::{Hash, Hasher};
@@ -39,7 +39,8 @@ impl PartitionSpec {
     /// The first spec of a table, from source field ids and transforms. Fields get the names that Java gives them.
     pub fn new(schema: &Schema, transforms: &[(i32, Transform)]) -> Result<Self> {
         let mut fields: Vec<PartitionField> = Vec::new();
-        let by_time = |it: &Transform| matches!(it, Transform::Year | Transform::Month | Transform::Day | Transform::Hour);
+        let by_time =
+            |it: &Transform| matches!(it, Transform::Year | Transform::Month | Transform::Day | Transform::Hour);
         for (field_id, (source_id, transform)) in (FIRST_PARTITION_FIELD_ID..).zip(transforms) {
             let column = schema.full_name(*source_id).ok_or_else(|| no_source(*source_id))?;
             let name = match transform {
@@ -50,10 +51,13 @@ impl PartitionSpec {
                 other => format!("{column}_{other}"),
             };
             let repeats = |earlier: &PartitionField| {
-                earlier.name == name || (earlier.source_id == *source_id && by_time(&earlier.transform) && by_time(transform))
+                earlier.name == name
+                    || (earlier.source_id == *source_id && by_time(&earlier.transform) && by_time(transform))
             };
             if fields.iter().any(repeats) {
-                return Err(Error::Invalid(format!("column {column:?} has two partition transforms of one kind; keep one")));
+                return Err(Error::Invalid(format!(
+                    "column {column:?} has two partition transforms of one kind; keep one"
+                )));
             }
             if *transform != Transform::Identity && schema.fields.iter().any(|field| field.name == name) {
                 return Err(Error::Invalid(format!(

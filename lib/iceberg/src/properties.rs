@@ -1,6 +1,6 @@
 //! The table properties that this crate reads, and their defaults.
 
-use crate::{Error, Result, data::MetricsMode};
+use crate::{Error, Result};
 use levada_formats::ParquetCodec;
 use parquet::basic::{BrotliLevel, Compression, GzipLevel, ZstdLevel};
 use std::{collections::BTreeMap, str::FromStr};
@@ -33,6 +33,33 @@ pub fn check_properties(properties: &BTreeMap<String, String>) -> Result<()> {
 /// Typed access to properties.
 #[derive(Clone, Copy)]
 pub(crate) struct Properties<'a>(pub &'a BTreeMap<String, String>);
+
+/// Which metrics a column gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MetricsMode {
+    None,
+    Counts,
+    /// Bounds of strings and binaries have at most so many code points or bytes.
+    Truncate(usize),
+}
+
+impl MetricsMode {
+    pub(crate) const FULL: Self = Self::Truncate(usize::MAX);
+}
+
+impl FromStr for MetricsMode {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let length = || text.strip_prefix("truncate(")?.strip_suffix(')')?.parse().ok().filter(|length| *length > 0);
+        match text {
+            "none" => Ok(Self::None),
+            "counts" => Ok(Self::Counts),
+            "full" => Ok(Self::FULL),
+            _ => length().map(Self::Truncate).ok_or(()),
+        }
+    }
+}
 
 /// When snapshots expire, unless their branch says otherwise.
 pub(crate) struct Retention {

@@ -1,6 +1,10 @@
 //! The live files of a branch, and the deletes that apply to each.
 
-use crate::{Content, DataFile, Error, Partition, Result, Table, manifest::{Entry, Manifest}, table::position_delete_fields};
+use crate::{
+    Content, DataFile, Error, Partition, Result, Table,
+    manifest::{Entry, Manifest},
+    table::position_delete_fields,
+};
 use levada_connector_api::Value;
 use roaring::RoaringTreemap;
 use std::{collections::HashMap, sync::Arc};
@@ -49,26 +53,30 @@ enum Scope<'a> {
 impl Table {
     /// The files of a branch's head.
     pub fn live_files(&self, branch: &str) -> Result<LiveFiles> {
-        self.files_of(&self.head_manifests(self.base(branch)?)?)
+        self.files_of(&self.manifests().of_head(self.base(branch)?)?)
     }
 
     /// The files of any snapshot that has not expired.
     pub fn live_files_at(&self, snapshot_id: i64) -> Result<LiveFiles> {
         let expired = || Error::Conflict(format!("snapshot {snapshot_id} is no longer in the table"));
-        self.files_of(&self.read_list(self.metadata.snapshot(snapshot_id).ok_or_else(expired)?)?)
+        self.files_of(&self.manifests().read_list(self.metadata.snapshot(snapshot_id).ok_or_else(expired)?)?)
     }
 
     fn files_of(&self, manifests: &[Manifest]) -> Result<LiveFiles> {
         let mut entries: Vec<Entry> = Vec::new();
         for manifest in manifests {
-            entries.extend(self.entries(manifest)?.iter().filter(|entry| entry.is_live()).cloned());
+            entries.extend(self.manifests().entries(manifest)?.iter().filter(|entry| entry.is_live()).cloned());
         }
-        entries.sort_by(|left, right| (left.sequence_number, &left.file.path).cmp(&(right.sequence_number, &right.file.path)));
-        let (data, deletes): (Vec<&Entry>, Vec<&Entry>) = entries.iter().partition(|entry| entry.file.content == Content::Data);
+        entries.sort_by(|left, right| {
+            (left.sequence_number, &left.file.path).cmp(&(right.sequence_number, &right.file.path))
+        });
+        let (data, deletes): (Vec<&Entry>, Vec<&Entry>) =
+            entries.iter().partition(|entry| entry.file.content == Content::Data);
         let mut by_scope: HashMap<Scope<'_>, Vec<&Entry>> = HashMap::new();
         for &delete in &deletes {
             let file = &*delete.file;
-            let is_global = file.content == Content::EqualityDeletes && self.metadata.spec(file.spec_id)?.is_unpartitioned();
+            let is_global =
+                file.content == Content::EqualityDeletes && self.metadata.spec(file.spec_id)?.is_unpartitioned();
             let scope = match file.only_target() {
                 Some(path) => Scope::File(path),
                 None if is_global => Scope::Table,
@@ -76,7 +84,8 @@ impl Table {
             };
             by_scope.entry(scope).or_default().push(delete);
         }
-        let mut live = LiveFiles { data: Vec::new(), deletes: deletes.iter().map(|entry| Arc::clone(&entry.file)).collect() };
+        let mut live =
+            LiveFiles { data: Vec::new(), deletes: deletes.iter().map(|entry| Arc::clone(&entry.file)).collect() };
         for Entry { file, sequence_number, .. } in data {
             let applies = |delete: &&&Entry| match delete.file.content {
                 Content::EqualityDeletes => *sequence_number < delete.sequence_number,

@@ -1,6 +1,6 @@
 //! Schemas, fields and types, and their JSON form.
 
-use crate::{Error, Result, metadata::null_as_default};
+use crate::{Error, Result, json::null_as_default};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::{Map, Value as Json, json};
 use std::{collections::HashSet, fmt};

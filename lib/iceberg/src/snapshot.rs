@@ -1,7 +1,7 @@
 //! Builds a snapshot: its manifests, its manifest list and the commit that adds it.
 
 use crate::{
-    Commit, Content, DataFile, Error, MAIN_BRANCH, RefKind, Result, Snapshot, SnapshotRef, Table, TableUpdate,
+    Change, Commit, Content, DataFile, Error, MAIN_BRANCH, RefKind, Result, Snapshot, SnapshotRef, Table, TableUpdate,
     manifest::{Entry, Manifest, ManifestWriter, Status, encode_list},
     summary, tiers,
 };
@@ -12,29 +12,6 @@ use std::{
 
 /// Manifests are merged freely up to so many entries.
 const SMALL_MANIFEST_ENTRIES: u64 = 64;
-
-/// A random id for [`Change::snapshot_id`].
-pub fn new_snapshot_id() -> i64 {
-    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
-    ((high ^ low) >> 1).max(1) as i64
-}
-
-/// What a writer commits.
-#[derive(Clone, Debug, Default)]
-pub struct Change {
-    /// The id of the new snapshot, by which an unknown outcome can be resolved.
-    pub snapshot_id: i64,
-    /// New data and delete files. There may be none.
-    pub added: Vec<DataFile>,
-    /// Whether all earlier files are removed.
-    pub remove_all: bool,
-    /// Entries for the snapshot's summary.
-    pub summary: BTreeMap<String, String>,
-    /// Table properties to set in the same commit.
-    pub set_properties: BTreeMap<String, String>,
-    /// Table properties to remove in the same commit.
-    pub remove_properties: Vec<String>,
-}
 
 /// A snapshot whose files are written, and that is not committed yet.
 #[derive(Debug)]
@@ -67,7 +44,13 @@ impl Table {
     }
 
     /// With any `replaced` files, which must be live, the snapshot claims to leave the table's rows unchanged.
-    pub(crate) fn stage_replacing(&self, branch: &str, change: &Change, replaced: &HashSet<String>, now_ms: i64) -> Result<Staged> {
+    pub(crate) fn stage_replacing(
+        &self,
+        branch: &str,
+        change: &Change,
+        replaced: &HashSet<String>,
+        now_ms: i64,
+    ) -> Result<Staged> {
         let metadata = &*self.metadata;
         let reference = metadata.refs.get(branch).cloned().unwrap_or_default();
         if reference.kind == RefKind::Tag {
@@ -83,15 +66,17 @@ impl Table {
             schema_id: Some(metadata.current_schema_id),
             ..Snapshot::default()
         };
-        let manifests = self.head_manifests(parent)?;
+        let manifests = self.manifests().of_head(parent)?;
         self.check_targets(change, &manifests)?;
         let is_removed = |file: &DataFile| change.remove_all || replaced.contains(&file.path);
         let (mut groups, mut removed) = (BTreeMap::<(bool, i32), Group>::new(), Vec::new());
         for manifest in manifests {
             let before = removed.len();
             if change.remove_all || !replaced.is_empty() {
-                let entries = self.entries(&manifest)?;
-                removed.extend(entries.iter().filter(|it| it.is_live() && is_removed(&it.file)).map(|it| Arc::clone(&it.file)));
+                let entries = self.manifests().entries(&manifest)?;
+                removed.extend(
+                    entries.iter().filter(|it| it.is_live() && is_removed(&it.file)).map(|it| Arc::clone(&it.file)),
+                );
             }
             let group = groups.entry((manifest.has_deletes, manifest.spec_id)).or_default();
             if removed.len() > before { &mut group.affected } else { &mut group.unaffected }.push(manifest);
@@ -112,7 +97,8 @@ impl Table {
 
         // A new branch also depends on the main branch, whose head could otherwise expire with its files.
         let source = (branch != MAIN_BRANCH && metadata.head_id(branch).is_none()).then_some(MAIN_BRANCH);
-        let mut staged = Staged { commit: Commit::on(metadata, [branch].into_iter().chain(source)), written: Vec::new() };
+        let mut staged =
+            Staged { commit: Commit::on(metadata, [branch].into_iter().chain(source)), written: Vec::new() };
         match self.write_manifests(groups, &snapshot, &is_removed, &mut staged.written) {
             Ok(list) => snapshot.manifest_list = Some(list),
             Err(error) => {
@@ -121,8 +107,10 @@ impl Table {
             }
         }
         let reference = SnapshotRef { snapshot_id: snapshot.snapshot_id, ..reference };
-        staged.commit.updates =
-            vec![TableUpdate::AddSnapshot { snapshot }, TableUpdate::SetSnapshotRef { ref_name: branch.to_owned(), reference }];
+        staged.commit.updates = vec![
+            TableUpdate::AddSnapshot { snapshot },
+            TableUpdate::SetSnapshotRef { ref_name: branch.to_owned(), reference },
+        ];
         staged.commit = staged.commit.with_properties(change.set_properties.clone(), change.remove_properties.clone());
         Ok(staged)
     }
@@ -137,12 +125,14 @@ impl Table {
             if targets.is_empty() {
                 break;
             }
-            for entry in self.entries(manifest)?.iter().filter(|entry| entry.is_live()) {
+            for entry in self.manifests().entries(manifest)?.iter().filter(|entry| entry.is_live()) {
                 targets.remove(entry.file.path.as_str());
             }
         }
         match targets.iter().next() {
-            Some(path) => Err(Error::Conflict(format!("rows are to be deleted from {path}, which is no longer in the table"))),
+            Some(path) => {
+                Err(Error::Conflict(format!("rows are to be deleted from {path}, which is no longer in the table")))
+            }
             None => Ok(()),
         }
     }
@@ -161,21 +151,24 @@ impl Table {
                 self.choose_merges(&mut group)?;
                 let mut entries = group.added;
                 for manifest in &group.affected {
-                    entries.extend(self.entries(manifest)?.iter().filter(|entry| entry.is_live()).map(|entry| {
-                        if is_removed(&entry.file) {
-                            Entry { status: Status::Deleted, snapshot_id: snapshot.snapshot_id, ..entry.clone() }
-                        } else {
-                            Entry { status: Status::Existing, ..entry.clone() }
-                        }
-                    }));
+                    entries.extend(self.manifests().entries(manifest)?.iter().filter(|entry| entry.is_live()).map(
+                        |entry| {
+                            if is_removed(&entry.file) {
+                                Entry { status: Status::Deleted, snapshot_id: snapshot.snapshot_id, ..entry.clone() }
+                            } else {
+                                Entry { status: Status::Existing, ..entry.clone() }
+                            }
+                        },
+                    ));
                 }
                 let (mut writer, count) = (ManifestWriter::new(&self.metadata, spec_id, has_deletes)?, entries.len());
                 for (index, entry) in entries.into_iter().enumerate() {
                     writer.add(entry)?;
                     if writer.bytes() >= target_bytes || index + 1 == count {
-                        let (manifest, entries, content) = writer.finish(self.new_location("metadata", "", "-m0.avro"), snapshot)?;
+                        let (manifest, entries, content) =
+                            writer.finish(self.new_location("metadata", "", "-m0.avro"), snapshot)?;
                         self.storage.write(&manifest.path, content)?;
-                        self.manifests.remember_entries(&manifest.path, entries.into());
+                        self.cache.remember_entries(&manifest.path, entries.into());
                         written.push(manifest.path.clone());
                         list.push(manifest);
                     }
@@ -185,7 +178,7 @@ impl Table {
         }
         let location = self.new_location("metadata", &format!("snap-{}-", snapshot.snapshot_id), ".avro");
         self.storage.write(&location, encode_list(snapshot, &list)?)?;
-        self.manifests.remember_list(&location, list.into());
+        self.cache.remember_list(&location, list.into());
         written.push(location.clone());
         Ok(location)
     }

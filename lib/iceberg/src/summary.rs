@@ -18,16 +18,31 @@ fn rows(file: &DataFile, content: Content) -> u64 {
 /// The keys for what was added, what was removed and the total.
 const COUNTS: [(&str, &str, Option<&str>, Measure); 8] = [
     ("added-data-files", "deleted-data-files", Some("total-data-files"), |it| u64::from(it.content == Content::Data)),
-    ("added-delete-files", "removed-delete-files", Some("total-delete-files"), |it| u64::from(it.content != Content::Data)),
-    ("added-position-delete-files", "removed-position-delete-files", None, |it| u64::from(it.content == Content::PositionDeletes)),
-    ("added-equality-delete-files", "removed-equality-delete-files", None, |it| u64::from(it.content == Content::EqualityDeletes)),
+    ("added-delete-files", "removed-delete-files", Some("total-delete-files"), |it| {
+        u64::from(it.content != Content::Data)
+    }),
+    ("added-position-delete-files", "removed-position-delete-files", None, |it| {
+        u64::from(it.content == Content::PositionDeletes)
+    }),
+    ("added-equality-delete-files", "removed-equality-delete-files", None, |it| {
+        u64::from(it.content == Content::EqualityDeletes)
+    }),
     ("added-records", "deleted-records", Some("total-records"), |it| rows(it, Content::Data)),
-    ("added-position-deletes", "removed-position-deletes", Some("total-position-deletes"), |it| rows(it, Content::PositionDeletes)),
-    ("added-equality-deletes", "removed-equality-deletes", Some("total-equality-deletes"), |it| rows(it, Content::EqualityDeletes)),
+    ("added-position-deletes", "removed-position-deletes", Some("total-position-deletes"), |it| {
+        rows(it, Content::PositionDeletes)
+    }),
+    ("added-equality-deletes", "removed-equality-deletes", Some("total-equality-deletes"), |it| {
+        rows(it, Content::EqualityDeletes)
+    }),
     ("added-files-size", "removed-files-size", Some("total-files-size"), |it| it.size_bytes),
 ];
 
-pub(crate) fn of(change: &Change, removed: &[Arc<DataFile>], is_rewrite: bool, parent: Option<&Snapshot>) -> BTreeMap<String, String> {
+pub(crate) fn of(
+    change: &Change,
+    removed: &[Arc<DataFile>],
+    is_rewrite: bool,
+    parent: Option<&Snapshot>,
+) -> BTreeMap<String, String> {
     let adds_data = change.added.iter().any(|file| file.content == Content::Data);
     let deletes = !removed.is_empty() || change.added.iter().any(|file| file.content != Content::Data);
     let operation = match (adds_data, deletes) {
@@ -53,10 +68,14 @@ pub(crate) fn of(change: &Change, removed: &[Arc<DataFile>], is_rewrite: bool, p
         }
         // A total that the parent lacks stays unknown.
         let before = match parent {
-            Some(parent) if !change.remove_all => total_key.and_then(|key| parent.summary.get(key)?.parse::<u64>().ok()),
+            Some(parent) if !change.remove_all => {
+                total_key.and_then(|key| parent.summary.get(key)?.parse::<u64>().ok())
+            }
             _ => Some(fewer),
         };
-        if let Some((key, total)) = total_key.zip(before.and_then(|before| before.checked_sub(fewer)?.checked_add(more))) {
+        if let Some((key, total)) =
+            total_key.zip(before.and_then(|before| before.checked_sub(fewer)?.checked_add(more)))
+        {
             set(key, &total);
         }
     }
@@ -66,5 +85,6 @@ pub(crate) fn of(change: &Change, removed: &[Arc<DataFile>], is_rewrite: bool, p
 /// Whether this crate built the snapshot. Each of its files is then new, or live in its parent.
 pub(crate) fn is_ours(snapshot: &Snapshot) -> bool {
     // A cherry-pick may copy the summary of its source.
-    snapshot.summary.get(ENGINE.0).is_some_and(|name| name == ENGINE.1) && !snapshot.summary.contains_key("source-snapshot-id")
+    snapshot.summary.get(ENGINE.0).is_some_and(|name| name == ENGINE.1)
+        && !snapshot.summary.contains_key("source-snapshot-id")
 }

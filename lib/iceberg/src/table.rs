@@ -4,7 +4,7 @@ use crate::{
     Content, DataFile, DataWriter, Error, Field, MAIN_BRANCH, Partition, Result, RowReader, Schema, Snapshot,
     TableMetadata, Type,
     data_file::{DELETE_PATH_ID, DELETE_POSITION_ID},
-    manifest::ManifestStore,
+    manifest::{ManifestCache, ManifestStore},
     properties::Properties,
     storage::Storage,
 };
@@ -16,17 +16,23 @@ use std::{collections::BTreeMap, sync::Arc};
 pub struct Table {
     pub(crate) metadata: Arc<TableMetadata>,
     pub(crate) storage: Arc<dyn Storage>,
-    pub(crate) manifests: ManifestStore,
+    pub(crate) cache: ManifestCache,
     overrides: BTreeMap<String, String>,
     /// The table's properties with the overrides.
     properties: BTreeMap<String, String>,
 }
 
 pub(crate) fn position_delete_fields() -> Vec<Field> {
-    vec![Field::new(DELETE_PATH_ID, "file_path", true, Type::String), Field::new(DELETE_POSITION_ID, "pos", true, Type::Long)]
+    vec![
+        Field::new(DELETE_PATH_ID, "file_path", true, Type::String),
+        Field::new(DELETE_POSITION_ID, "pos", true, Type::Long),
+    ]
 }
 
-fn write_properties(metadata: &TableMetadata, overrides: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
+fn write_properties(
+    metadata: &TableMetadata,
+    overrides: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>> {
     metadata.check_version()?;
     let mut properties = metadata.properties.clone();
     properties.extend(overrides.clone());
@@ -36,9 +42,13 @@ fn write_properties(metadata: &TableMetadata, overrides: &BTreeMap<String, Strin
 
 impl Table {
     /// Checks the format version and the properties for writing, of which `write_props` override the table's.
-    pub fn new(metadata: Arc<TableMetadata>, storage: Arc<dyn Storage>, write_props: BTreeMap<String, String>) -> Result<Self> {
+    pub fn new(
+        metadata: Arc<TableMetadata>,
+        storage: Arc<dyn Storage>,
+        write_props: BTreeMap<String, String>,
+    ) -> Result<Self> {
         let properties = write_properties(&metadata, &write_props)?;
-        Ok(Self { metadata, storage, manifests: ManifestStore::default(), overrides: write_props, properties })
+        Ok(Self { metadata, storage, cache: ManifestCache::default(), overrides: write_props, properties })
     }
 
     /// Moves to the version that the catalog returned.
@@ -62,7 +72,8 @@ impl Table {
     /// Begins a data file.
     pub fn data_writer(&self, schema: &Schema, spec_id: i32, partition: Partition) -> Result<DataWriter> {
         schema.validate()?;
-        let file = DataFile { path: self.new_location("data", "", ".parquet"), spec_id, partition, ..DataFile::default() };
+        let file =
+            DataFile { path: self.new_location("data", "", ".parquet"), spec_id, partition, ..DataFile::default() };
         DataWriter::new(Arc::clone(&self.storage), schema, self.properties(), file)
     }
 
@@ -103,9 +114,15 @@ impl Table {
     pub(crate) fn delete_locations<'a>(&self, locations: impl IntoIterator<Item = &'a str>) -> usize {
         let delete = |location: &&str| {
             let outcome = self.storage.delete(location);
-            outcome.inspect_err(|error| tracing::warn!(%error, "unreferenced Iceberg files could not be deleted")).is_ok()
+            outcome
+                .inspect_err(|error| tracing::warn!(%error, "unreferenced Iceberg files could not be deleted"))
+                .is_ok()
         };
         locations.into_iter().take_while(delete).count()
+    }
+
+    pub(crate) fn manifests(&self) -> ManifestStore<'_> {
+        ManifestStore { metadata: &self.metadata, storage: &*self.storage, cache: &self.cache }
     }
 
     pub(crate) fn properties(&self) -> Properties<'_> {
@@ -120,7 +137,9 @@ impl Table {
 
     /// The snapshot that a commit to `branch` builds on. A new branch starts from the main branch.
     pub(crate) fn base(&self, branch: &str) -> Result<Option<&Snapshot>> {
-        let Some(id) = self.metadata.head_id(branch).or_else(|| self.metadata.head_id(MAIN_BRANCH)) else { return Ok(None) };
+        let Some(id) = self.metadata.head_id(branch).or_else(|| self.metadata.head_id(MAIN_BRANCH)) else {
+            return Ok(None);
+        };
         let missing = || Error::Invalid(format!("the table's metadata lacks snapshot {id}, the head of {branch:?}"));
         self.metadata.snapshot(id).map(Some).ok_or_else(missing)
     }

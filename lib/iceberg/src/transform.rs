@@ -43,7 +43,8 @@ impl Transform {
             Self::Hour => matches!(kind, Type::Timestamp | Type::Timestamptz),
             Self::Bucket(count) => valid(count) && known && !matches!(kind, Type::Boolean | Type::Float | Type::Double),
             Self::Truncate(width) => {
-                valid(width) && matches!(kind, Type::Int | Type::Long | Type::Decimal { .. } | Type::String | Type::Binary)
+                valid(width)
+                    && matches!(kind, Type::Int | Type::Long | Type::Decimal { .. } | Type::String | Type::Binary)
             }
             Self::Other(_) => false,
         }
@@ -113,7 +114,9 @@ fn truncate(kind: &Type, value: &Value, width: u32) -> Option<Value> {
             Value::Bytes(literal::decimal_bytes(number))
         }
         (Type::String, Value::String(text)) => Value::string(literal::prefix(text, width as usize)),
-        (Type::Binary, Value::Bytes(bytes)) => Value::Bytes(Bytes::copy_from_slice(&bytes[..bytes.len().min(width as usize)])),
+        (Type::Binary, Value::Bytes(bytes)) => {
+            Value::Bytes(Bytes::copy_from_slice(&bytes[..bytes.len().min(width as usize)]))
+        }
         _ => return None,
     })
 }

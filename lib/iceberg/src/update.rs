@@ -117,13 +117,20 @@ impl Commit {
             TableRequirement::AssertLastAssignedFieldId { last_assigned_field_id: metadata.last_column_id },
         ]);
         let last_column_id = metadata.last_column_id.max(schema.highest_field_id());
-        commit.updates =
-            vec![TableUpdate::AddSchema { schema, last_column_id }, TableUpdate::SetCurrentSchema { schema_id: LAST_ADDED }];
+        commit.updates = vec![
+            TableUpdate::AddSchema { schema, last_column_id },
+            TableUpdate::SetCurrentSchema { schema_id: LAST_ADDED },
+        ];
         Ok(commit)
     }
 
     /// Changes table properties, provided that `branch` has not moved.
-    pub fn set_properties(metadata: &TableMetadata, branch: &str, set: BTreeMap<String, String>, remove: Vec<String>) -> Self {
+    pub fn set_properties(
+        metadata: &TableMetadata,
+        branch: &str,
+        set: BTreeMap<String, String>,
+        remove: Vec<String>,
+    ) -> Self {
         Self::on(metadata, [branch]).with_properties(set, remove)
     }
 
@@ -184,7 +191,8 @@ impl TableMetadata {
                 TableUpdate::RemoveProperties { removals } => next.properties.retain(|key, _| !removals.contains(key)),
             }
         }
-        let entry = MetadataLogEntry { metadata_file: previous_location.to_owned(), timestamp_ms: self.last_updated_ms };
+        let entry =
+            MetadataLogEntry { metadata_file: previous_location.to_owned(), timestamp_ms: self.last_updated_ms };
         next.metadata_log.push(entry);
         let kept = Properties(&next.properties).previous_versions()?;
         next.metadata_log.drain(..next.metadata_log.len().saturating_sub(kept));

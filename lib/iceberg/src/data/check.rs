@@ -49,7 +49,10 @@ fn check(field: &Field, value: &Value) -> Result<(), Box<Misfit>> {
             return items.iter().try_for_each(|item| check(element, item)).map_err(inside);
         }
         (Type::Map(keys, values), Value::Map(entries)) => {
-            return entries.iter().try_for_each(|(key, item)| check(keys, key).and_then(|()| check(values, item))).map_err(inside);
+            return entries
+                .iter()
+                .try_for_each(|(key, item)| check(keys, key).and_then(|()| check(values, item)))
+                .map_err(inside);
         }
         _ => false,
     };
@@ -61,7 +64,9 @@ fn misfit(field: &Field, value: &Value) -> Box<Misfit> {
     let problem = match (&field.kind, value) {
         (_, Value::Null) => "is required, but the value is null; make the column optional".to_owned(),
         (kind @ Type::Decimal { .. }, Value::Bytes(_)) => format!("has the type {kind}, but the value has more digits"),
-        (Type::Time, Value::Int64(_)) => "has the type time, but the value is not from 00:00 to before 24:00".to_owned(),
+        (Type::Time, Value::Int64(_)) => {
+            "has the type time, but the value is not from 00:00 to before 24:00".to_owned()
+        }
         (kind, _) => format!("has the type {kind}, but the value has another type or length"),
     };
     Box::new(Misfit { path: field.name.clone(), problem })

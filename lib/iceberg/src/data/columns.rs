@@ -1,7 +1,7 @@
 //! Splits rows into the columns of a row group, with the Parquet types and field ids of appendix A of the specification.
 
-use super::metrics::{MetricsMode, Statistics};
-use crate::{Field, Type, literal};
+use super::metrics::Statistics;
+use crate::{Field, Type, literal, properties::MetricsMode};
 use bytes::Bytes;
 use levada_connector_api::Value;
 use levada_formats::ByteValues;
@@ -139,14 +139,18 @@ impl Node {
             repetition: if index == 0 { at.repetition } else { self.repetition },
         };
         match (value, self.children.as_slice()) {
-            (Value::Struct(inner), nodes) => nodes.iter().zip(&inner.values).map(|(node, value)| node.push(value, at, columns)).sum(),
+            (Value::Struct(inner), nodes) => {
+                nodes.iter().zip(&inner.values).map(|(node, value)| node.push(value, at, columns)).sum()
+            }
             (Value::Array(items), [element]) if !items.is_empty() => {
                 items.iter().enumerate().map(|(index, value)| element.push(value, item(index), columns)).sum()
             }
             (Value::Map(entries), [keys, values]) if !entries.is_empty() => entries
                 .iter()
                 .enumerate()
-                .map(|(index, (key, value))| keys.push(key, item(index), columns) + values.push(value, item(index), columns))
+                .map(|(index, (key, value))| {
+                    keys.push(key, item(index), columns) + values.push(value, item(index), columns)
+                })
                 .sum(),
             (Value::Null | Value::Array(_) | Value::Map(_), _) => {
                 columns[self.columns.clone()].iter_mut().map(|column| column.push_levels(at)).sum()
@@ -245,7 +249,8 @@ impl Column {
             self.statistics.include(&self.kind, range);
         }
         self.statistics.values += self.definitions.len() as i64;
-        self.statistics.nulls += self.definitions.iter().filter(|level| **level < self.levels.definition).count() as i64;
+        self.statistics.nulls +=
+            self.definitions.iter().filter(|level| **level < self.levels.definition).count() as i64;
     }
 
     /// Encodes the buffered values and frees them.
@@ -262,7 +267,9 @@ impl Column {
             Values::Int64(values) => writer.typed::<Int64Type>().write_batch(&values, definitions, repetitions),
             Values::Float(values) => writer.typed::<FloatType>().write_batch(&values, definitions, repetitions),
             Values::Double(values) => writer.typed::<DoubleType>().write_batch(&values, definitions, repetitions),
-            Values::Bytes(mut values) => writer.typed::<ByteArrayType>().write_batch(&values.take(), definitions, repetitions),
+            Values::Bytes(mut values) => {
+                writer.typed::<ByteArrayType>().write_batch(&values.take(), definitions, repetitions)
+            }
             Values::Fixed(mut values, _) => {
                 writer.typed::<FixedLenByteArrayType>().write_batch(&values.take(), definitions, repetitions)
             }

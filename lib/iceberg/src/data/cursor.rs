@@ -96,7 +96,9 @@ impl Conversion {
             | (Type::Long, Physical::INT64)
             | (Type::Float, Physical::FLOAT)
             | (Type::Double, Physical::DOUBLE)
-            | (Type::Uuid | Type::Fixed(_) | Type::Binary, Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY) => Self::Same,
+            | (Type::Uuid | Type::Fixed(_) | Type::Binary, Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY) => {
+                Self::Same
+            }
             _ => return None,
         })
     }

@@ -1,36 +1,8 @@
 //! Counts and bounds of a column. A bound that is too tight would make readers lose rows.
 
-use crate::{Metrics, Type, literal};
+use crate::{Metrics, Type, literal, properties::MetricsMode};
 use bytes::Bytes;
 use levada_connector_api::Value;
-use std::str::FromStr;
-
-/// Which metrics a column gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MetricsMode {
-    None,
-    Counts,
-    /// Bounds of strings and binaries have at most so many code points or bytes.
-    Truncate(usize),
-}
-
-impl MetricsMode {
-    pub(crate) const FULL: Self = Self::Truncate(usize::MAX);
-}
-
-impl FromStr for MetricsMode {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        let length = || text.strip_prefix("truncate(")?.strip_suffix(')')?.parse().ok().filter(|length| *length > 0);
-        match text {
-            "none" => Ok(Self::None),
-            "counts" => Ok(Self::Counts),
-            "full" => Ok(Self::FULL),
-            _ => length().map(Self::Truncate).ok_or(()),
-        }
-    }
-}
 
 /// What was seen in a column so far.
 #[derive(Default)]
@@ -63,7 +35,9 @@ impl Statistics {
             metrics.nan_value_counts.push((id, self.nans));
         }
         // Java compares UUIDs as signed numbers and other readers as bytes, so no bounds are right for all of them.
-        if let (MetricsMode::Truncate(length), Some([least, greatest]), false) = (mode, &self.range, *kind == Type::Uuid) {
+        if let (MetricsMode::Truncate(length), Some([least, greatest]), false) =
+            (mode, &self.range, *kind == Type::Uuid)
+        {
             metrics.lower_bounds.push((id, lower_bound(kind, least, length)));
             metrics.upper_bounds.extend(upper_bound(kind, greatest, length).map(|bound| (id, bound)));
         }

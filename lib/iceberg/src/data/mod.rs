@@ -9,6 +9,5 @@ mod reader;
 mod writer;
 
 pub use check::check_row;
-pub(crate) use metrics::MetricsMode;
 pub use reader::RowReader;
 pub use writer::DataWriter;

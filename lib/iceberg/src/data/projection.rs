@@ -97,7 +97,12 @@ struct Planner<'a> {
 }
 
 impl Projection {
-    pub(super) fn new(metadata: &TableMetadata, file: &DataFile, schema: &SchemaDescriptor, fields: &[Field]) -> Result<Self> {
+    pub(super) fn new(
+        metadata: &TableMetadata,
+        file: &DataFile,
+        schema: &SchemaDescriptor,
+        fields: &[Field],
+    ) -> Result<Self> {
         let root = Place { node: schema.root_schema(), first_column: 0, definition: 0, repetition: 0 };
         let mapping: Vec<MappedField> = match Properties(&metadata.properties).name_mapping() {
             _ if root.children().iter().any(|child| child.id().is_some()) => Vec::new(),
@@ -123,7 +128,8 @@ impl Planner<'_> {
     fn fields(&mut self, fields: &[Field], group: Place<'_>, mapping: &[MappedField]) -> Result<Vec<Plan>> {
         let mapped_id = |name: &str| mapping.iter().find(|it| it.names.iter().any(|known| known == name))?.id;
         let with_id = |child: Place<'_>| child.id().or_else(|| mapped_id(child.node.name()));
-        let by_id: HashMap<_, _> = group.children().into_iter().filter_map(|child| Some((with_id(child)?, child))).collect();
+        let by_id: HashMap<_, _> =
+            group.children().into_iter().filter_map(|child| Some((with_id(child)?, child))).collect();
         let plan = |field: &Field| match by_id.get(&field.id) {
             Some(place) if place.repetition > group.repetition => Err(self.mismatch(field)),
             Some(place) => self.field(field, *place, mapping),
@@ -137,7 +143,10 @@ impl Planner<'_> {
             return literal::canonical(&field.kind, value).ok_or_else(|| self.mismatch(field));
         }
         if field.other.get("initial-default").is_some_and(|default| !default.is_null()) {
-            return Err(Error::Unsupported(format!("column {:?} has a default value, which format version 2 lacks", field.name)));
+            return Err(Error::Unsupported(format!(
+                "column {:?} has a default value, which format version 2 lacks",
+                field.name
+            )));
         }
         Ok(Value::Null)
     }
@@ -162,7 +171,8 @@ impl Planner<'_> {
                 return Ok(Plan::Primitive(first));
             }
             (Type::Struct(fields), _) if place.node.is_group() && column_count(place.node) > 0 => {
-                let (schema, plans) = (Arc::new(ConnectSchema::new(SchemaType::Struct)), self.fields(fields, place, mapping)?);
+                let (schema, plans) =
+                    (Arc::new(ConnectSchema::new(SchemaType::Struct)), self.fields(fields, place, mapping)?);
                 if self.columns.len() > first {
                     (Shape::Struct(schema, plans), place.repetition)
                 } else {
@@ -199,7 +209,9 @@ impl Plan {
         match self {
             Self::Constant(value) => Some(value.clone()),
             Self::Primitive(index) => all[*index].take(),
-            Self::Nested { cursors, definition, repetition, shape } => shape.read(all, cursors, *definition, *repetition),
+            Self::Nested { cursors, definition, repetition, shape } => {
+                shape.read(all, cursors, *definition, *repetition)
+            }
         }
     }
 }

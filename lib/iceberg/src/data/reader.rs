@@ -38,11 +38,17 @@ pub struct RowReader {
 
 /// Runs a step of the Parquet library.
 fn decode<T>(path: &str, step: impl FnOnce() -> parquet::errors::Result<T>) -> Result<T> {
-    without_panic(|| step().map_err(|cause| FormatError::file(cause.to_string()))).map_err(|cause| Error::corrupt(path, cause))
+    without_panic(|| step().map_err(|cause| FormatError::file(cause.to_string())))
+        .map_err(|cause| Error::corrupt(path, cause))
 }
 
 impl RowReader {
-    pub(crate) fn open(storage: Arc<dyn Storage>, metadata: &TableMetadata, file: &DataFile, fields: &[Field]) -> Result<Self> {
+    pub(crate) fn open(
+        storage: Arc<dyn Storage>,
+        metadata: &TableMetadata,
+        file: &DataFile,
+        fields: &[Field],
+    ) -> Result<Self> {
         let (path, size) = (&file.path, file.size_bytes);
         if !file.is_readable() {
             return Err(Error::Unsupported(format!(
@@ -61,9 +67,13 @@ impl RowReader {
             }
         }
         let footer = parquet_footer(&tail.bytes, limits).map_err(|cause| Error::corrupt(path, cause))?;
-        let rows = footer.row_groups().iter().try_fold(0_u64, |sum, group| sum.checked_add(group.num_rows().try_into().ok()?));
+        let rows =
+            footer.row_groups().iter().try_fold(0_u64, |sum, group| sum.checked_add(group.num_rows().try_into().ok()?));
         if rows != Some(file.record_count) {
-            return Err(Error::corrupt(path, format_args!("it does not have the {} rows of its manifest entry", file.record_count)));
+            return Err(Error::corrupt(
+                path,
+                format_args!("it does not have the {} rows of its manifest entry", file.record_count),
+            ));
         }
         Ok(Self {
             projection: Projection::new(metadata, file, footer.file_metadata().schema_descr(), fields)?,
@@ -123,7 +133,9 @@ impl RowReader {
             self.open_group(self.next_group - 1)?;
         }
         let (skipped, rows) = (self.position - self.batch_end, self.batch_rows.min(self.group_end - self.position));
-        decode(&self.path, || self.cursors.iter_mut().try_for_each(|cursor| cursor.load(skipped as usize, rows as usize)))?;
+        decode(&self.path, || {
+            self.cursors.iter_mut().try_for_each(|cursor| cursor.load(skipped as usize, rows as usize))
+        })?;
         self.batch_end = self.position + rows;
         Ok(())
     }

@@ -1,13 +1,13 @@
 //! Writes one Parquet file, a row group at a time.
 
 use super::{
-    MetricsMode, check_row,
+    check_row,
     columns::{self, Column, Levels, Node},
 };
 use crate::{
     Content, DataFile, Error, Field, Result, Schema,
     data_file::PARQUET,
-    properties::Properties,
+    properties::{MetricsMode, Properties},
     storage::{Storage, StorageError, Upload},
 };
 use levada_connector_api::Value;
@@ -44,7 +44,12 @@ fn encoding_failed(cause: ParquetError) -> Error {
 
 impl DataWriter {
     /// `file` has the content, path and partition.
-    pub(crate) fn new(storage: Arc<dyn Storage>, schema: &Schema, properties: Properties<'_>, file: DataFile) -> Result<Self> {
+    pub(crate) fn new(
+        storage: Arc<dyn Storage>,
+        schema: &Schema,
+        properties: Properties<'_>,
+        file: DataFile,
+    ) -> Result<Self> {
         let (root, nodes, mut columns) = columns::layout(&schema.fields).map_err(encoding_failed)?;
         let mut settings = WriterProperties::builder()
             .set_compression(properties.compression()?)
@@ -62,14 +67,17 @@ impl DataWriter {
             for column in &mut columns {
                 column.mode = MetricsMode::FULL;
             }
-            settings = settings.set_statistics_truncate_length(None).set_column_dictionary_enabled(ColumnPath::from("pos"), false);
+            settings = settings
+                .set_statistics_truncate_length(None)
+                .set_column_dictionary_enabled(ColumnPath::from("pos"), false);
         }
         Ok(Self {
             storage,
             fields: schema.fields.clone(),
             nodes,
             columns,
-            encoder: SerializedFileWriter::new(Vec::new(), root, Arc::new(settings.build())).map_err(encoding_failed)?,
+            encoder: SerializedFileWriter::new(Vec::new(), root, Arc::new(settings.build()))
+                .map_err(encoding_failed)?,
             upload: None,
             file: DataFile { format: PARQUET.to_owned(), ..file },
             row_group_bytes: properties.row_group_bytes()?,

@@ -29,7 +29,8 @@ impl Step<'_> {
         self.check_cancelled()?;
         let mut commit = Commit::on(&before, before.refs.keys().map(String::as_str));
         // Older Java catalogs accept only one id in an update.
-        commit.updates = due.iter().map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }).collect();
+        commit.updates =
+            due.iter().map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }).collect();
         match self.commit(&commit) {
             Err(CatalogError::Conflict(_)) => return self.reload(),
             outcome => outcome??,
@@ -61,13 +62,16 @@ impl Step<'_> {
         let mut manifests: HashMap<String, Manifest> = HashMap::new();
         for snapshot in expired.iter().filter(|snapshot| snapshot.manifest_list.is_some()) {
             self.check_cancelled()?;
-            manifests.extend(unless_missing(table.read_list(snapshot))?.iter().map(|it| (it.path.clone(), it.clone())));
+            manifests.extend(
+                unless_missing(table.manifests().read_list(snapshot))?.iter().map(|it| (it.path.clone(), it.clone())),
+            );
         }
 
         // Most snapshots need not be read. One of ours has only its parent's files and new ones, and new ones cannot be in
         // a snapshot with a lower sequence number. So its retained parent answers for it.
         let newest = expired.iter().map(|snapshot| snapshot.sequence_number).max().unwrap_or(i64::MAX);
-        let sequence_numbers: HashMap<i64, i64> = table.metadata.snapshots.iter().map(|it| (it.snapshot_id, it.sequence_number)).collect();
+        let sequence_numbers: HashMap<i64, i64> =
+            table.metadata.snapshots.iter().map(|it| (it.snapshot_id, it.sequence_number)).collect();
         let mut retained: HashMap<String, Manifest> = HashMap::new();
         for snapshot in &table.metadata.snapshots {
             if let Some(list) = &snapshot.manifest_list {
@@ -77,7 +81,7 @@ impl Step<'_> {
             let has_parent = parent.is_some_and(|parent| *parent < snapshot.sequence_number);
             if !(has_parent && summary::is_ours(snapshot) && snapshot.sequence_number > newest) {
                 self.check_cancelled()?;
-                retained.extend(table.read_list(snapshot)?.iter().map(|it| (it.path.clone(), it.clone())));
+                retained.extend(table.manifests().read_list(snapshot)?.iter().map(|it| (it.path.clone(), it.clone())));
             }
         }
         manifests.retain(|path, _| !retained.contains_key(path));
@@ -85,7 +89,7 @@ impl Step<'_> {
         let mut files = HashSet::new();
         for manifest in manifests.values().filter(|manifest| manifest.live_files() > 0) {
             self.check_cancelled()?;
-            let entries = unless_missing(table.read_entries(manifest))?;
+            let entries = unless_missing(table.manifests().read_entries(manifest))?;
             files.extend(entries.iter().filter(|entry| entry.is_live()).map(|entry| entry.file.path.clone()));
         }
         for manifest in retained.values() {
@@ -93,7 +97,7 @@ impl Step<'_> {
                 break;
             }
             self.check_cancelled()?;
-            for entry in table.read_entries(manifest)?.iter().filter(|entry| entry.is_live()) {
+            for entry in table.manifests().read_entries(manifest)?.iter().filter(|entry| entry.is_live()) {
                 files.remove(&entry.file.path);
             }
         }

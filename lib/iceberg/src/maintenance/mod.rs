@@ -4,6 +4,7 @@
 //! names it has expired, or has definitely rejected the commit that would have added it.
 
 mod expire;
+mod maintain;
 mod plan;
 mod retention;
 mod rewrite;

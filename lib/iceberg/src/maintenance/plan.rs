@@ -99,7 +99,8 @@ impl Plan {
             needed.extend(file.deletes.iter().map(|delete| delete.path.as_str()));
             plan.deletes.extend(deletes_to_merge(file, &mut budget));
         }
-        let is_obsolete = |file: &&Arc<DataFile>| file.content == Content::PositionDeletes && !needed.contains(file.path.as_str());
+        let is_obsolete =
+            |file: &&Arc<DataFile>| file.content == Content::PositionDeletes && !needed.contains(file.path.as_str());
         plan.obsolete = live.deletes.iter().filter(is_obsolete).cloned().collect();
         plan
     }
@@ -141,11 +142,15 @@ impl Plan {
 }
 
 fn deletes_to_merge(file: &LiveFile, budget: &mut Budget) -> Option<LiveFile> {
-    let mut deletes: Vec<_> = file.deletes.iter().filter(|it| it.only_target().is_some() && it.is_readable()).cloned().collect();
+    let mut deletes: Vec<_> =
+        file.deletes.iter().filter(|it| it.only_target().is_some() && it.is_readable()).cloned().collect();
     deletes.sort_by_key(|delete| delete.record_count);
     let sizes = deletes.iter().take(budget.files).map(|delete| delete.record_count);
     deletes.truncate(tiers::mergeable(sizes, 0, CHEAP_POSITIONS, budget.bytes / ROW_BYTES));
     let bytes = deletes.iter().map(|delete| delete.record_count * ROW_BYTES).sum();
-    (deletes.len() >= DELETE_FILES_TO_MERGE && budget.spend(bytes, deletes.len()))
-        .then(|| LiveFile { file: Arc::clone(&file.file), sequence_number: file.sequence_number, deletes })
+    (deletes.len() >= DELETE_FILES_TO_MERGE && budget.spend(bytes, deletes.len())).then(|| LiveFile {
+        file: Arc::clone(&file.file),
+        sequence_number: file.sequence_number,
+        deletes,
+    })
 }

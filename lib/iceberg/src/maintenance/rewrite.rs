@@ -14,7 +14,8 @@ impl Step<'_> {
         if plan.is_empty() {
             return Ok(());
         }
-        let mut change = Change { snapshot_id: new_snapshot_id(), summary: options.summary.clone(), ..Change::default() };
+        let mut change =
+            Change { snapshot_id: new_snapshot_id(), summary: options.summary.clone(), ..Change::default() };
         let mut may_be_committed = false;
         let outcome = self
             .write_files(&plan, &mut change.added)
@@ -119,7 +120,8 @@ impl Step<'_> {
             return Ok(false);
         }
         let live = table.live_files(options.branch)?;
-        let mut rewritten: HashMap<&str, &LiveFile> = plan.data.iter().flatten().map(|it| (it.file.path.as_str(), it)).collect();
+        let mut rewritten: HashMap<&str, &LiveFile> =
+            plan.data.iter().flatten().map(|it| (it.file.path.as_str(), it)).collect();
         let obsolete: HashSet<&str> = plan.obsolete.iter().map(|file| file.path.as_str()).collect();
         let unchanged = live.data.iter().all(|now| match rewritten.remove(now.file.path.as_str()) {
             Some(then) => now.deletes.iter().map(|it| &it.path).eq(then.deletes.iter().map(|it| &it.path)),

@@ -42,24 +42,8 @@ pub(super) struct Step<'a> {
     pub table: &'a mut Table,
     pub options: &'a Maintenance<'a>,
     pub done: Maintained,
-    catalog: &'a dyn Catalog,
-    ident: &'a TableIdent,
-}
-
-impl Table {
-    /// Commits at most one rewrite and one expiry, if they are due, and moves to the resulting version.
-    ///
-    /// Losing a race against another commit is no error. After an error, reload the table.
-    pub fn maintain(&mut self, catalog: &dyn Catalog, ident: &TableIdent, options: &Maintenance<'_>) -> Result<Maintained> {
-        let mut step = Step { table: self, options, done: Maintained::default(), catalog, ident };
-        let rewritten = if options.rewrite { step.rewrite() } else { Ok(()) };
-        // A file that cannot be rewritten must not let the metadata grow without bound.
-        let can_continue = !matches!(rewritten, Err(Error::Cancelled | Error::Catalog(_) | Error::Storage(_)));
-        if options.expire && can_continue {
-            step.expire()?;
-        }
-        rewritten.map(|()| step.done)
-    }
+    pub catalog: &'a dyn Catalog,
+    pub ident: &'a TableIdent,
 }
 
 impl Step<'_> {

@@ -28,7 +28,10 @@ pub(super) fn list(element_id: i32, items: impl Into<Json>) -> Json {
 
 /// A map from field ids, which Avro's own maps cannot have as keys.
 pub(super) fn id_map(key_id: i32, value_id: i32, values: &str) -> Json {
-    let entry = record(&format!("k{key_id}_v{value_id}"), vec![required(key_id, "key", "int"), required(value_id, "value", values)]);
+    let entry = record(
+        &format!("k{key_id}_v{value_id}"),
+        vec![required(key_id, "key", "int"), required(value_id, "value", values)],
+    );
     json!({"type": "array", "items": entry, "logicalType": "map"})
 }
 
@@ -137,7 +140,9 @@ impl Layout {
         match (schema, &schema["fields"], &schema["items"]) {
             (Json::Array(branches), ..) => branches.iter().find(|it| it.is_object()).map(Self::of).unwrap_or_default(),
             (_, Json::Array(fields), _) => {
-                let entry = |(index, field): (usize, &Json)| Some((field["field-id"].as_i64()? as i32, (index, Self::of(&field["type"]))));
+                let entry = |(index, field): (usize, &Json)| {
+                    Some((field["field-id"].as_i64()? as i32, (index, Self::of(&field["type"]))))
+                };
                 Self(fields.iter().enumerate().filter_map(entry).collect())
             }
             (_, _, items @ Json::Object(_)) => Self::of(items),
@@ -157,7 +162,8 @@ pub(super) struct Record<'a> {
 /// Decodes each record of a container file.
 pub(super) fn read_file<T>(location: &str, content: Bytes, decode: impl Fn(Record<'_>) -> Result<T>) -> Result<Vec<T>> {
     let corrupt = |cause| Error::corrupt(location, cause);
-    let mut reader = AvroReader::with_limits(Box::new(io::Cursor::new(content)), ReadLimits::default()).map_err(corrupt)?;
+    let mut reader =
+        AvroReader::with_limits(Box::new(io::Cursor::new(content)), ReadLimits::default()).map_err(corrupt)?;
     let schema: Json = serde_json::from_str(reader.schema_text()).map_err(|cause| Error::corrupt(location, cause))?;
     let (layout, mut records) = (Layout::of(&schema), Vec::new());
     while let Some((_, value)) = reader.next().map_err(corrupt)? {

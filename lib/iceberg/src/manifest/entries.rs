@@ -54,7 +54,10 @@ fn schema(partition: &[Field]) -> Result<Json> {
     let mut names = HashSet::new();
     let partition_field = |field: &Field| {
         let kind = avro::primitive(field.id, &field.kind).ok_or_else(|| {
-            Error::Unsupported(format!("the partition field {:?} has the unknown transform or type {}", field.name, field.kind))
+            Error::Unsupported(format!(
+                "the partition field {:?} has the unknown transform or type {}",
+                field.name, field.kind
+            ))
         })?;
         let mut name = avro::valid_name(&field.name);
         while !names.insert(name.clone()) {
@@ -107,7 +110,16 @@ impl<'a> ManifestWriter<'a> {
     pub(crate) fn new(metadata: &'a TableMetadata, spec_id: i32, has_deletes: bool) -> Result<Self> {
         let partition = metadata.partition_fields(spec_id)?;
         let (schema, partitions) = (schema(&partition)?, vec![Vec::new(); partition.len()]);
-        Ok(Self { metadata, spec_id, has_deletes, partition, schema, out: Encoder::default(), entries: Vec::new(), partitions })
+        Ok(Self {
+            metadata,
+            spec_id,
+            has_deletes,
+            partition,
+            schema,
+            out: Encoder::default(),
+            entries: Vec::new(),
+            partitions,
+        })
     }
 
     /// The uncompressed size of the entries so far.
@@ -117,7 +129,8 @@ impl<'a> ManifestWriter<'a> {
 
     pub(crate) fn add(&mut self, entry: Entry) -> Result<()> {
         let (out, file) = (&mut self.out, &*entry.file);
-        let misfit = || Error::Invalid(format!("the partition of {} does not fit partition spec {}", file.path, file.spec_id));
+        let misfit =
+            || Error::Invalid(format!("the partition of {} does not fit partition spec {}", file.path, file.spec_id));
         if file.partition.0.len() != self.partition.len() {
             return Err(misfit());
         }
@@ -138,7 +151,9 @@ impl<'a> ManifestWriter<'a> {
         out.long(file.record_count as i64);
         out.long(file.size_bytes as i64);
         let metrics = &file.metrics;
-        for counts in [&metrics.column_sizes, &metrics.value_counts, &metrics.null_value_counts, &metrics.nan_value_counts] {
+        for counts in
+            [&metrics.column_sizes, &metrics.value_counts, &metrics.null_value_counts, &metrics.nan_value_counts]
+        {
             out.optional_list(counts, |out, (id, count)| {
                 out.long(i64::from(*id));
                 out.long(*count);
@@ -176,7 +191,8 @@ impl<'a> ManifestWriter<'a> {
         let header: Vec<_> = header.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let content = std::mem::take(&mut self.out).into_file(&self.schema, &header, entries.len())?;
         let oldest = entries.iter().filter(|entry| entry.is_live()).map(|entry| entry.sequence_number).min();
-        let summaries = self.partition.iter().zip(&mut self.partitions).map(|(field, seen)| summary(field, &std::mem::take(seen)));
+        let summaries =
+            self.partition.iter().zip(&mut self.partitions).map(|(field, seen)| summary(field, &std::mem::take(seen)));
         let manifest = Manifest {
             path,
             length: content.len() as u64,
@@ -207,7 +223,9 @@ fn summary(field: &Field, values: &[Value]) -> PartitionSummary {
 /// The entries of `manifest`, with partition values of the types in `partition`.
 pub(super) fn decode_entries(manifest: &Manifest, partition: &[Field], content: Bytes) -> Result<Vec<Entry>> {
     avro::read_file(&manifest.path, content, |record| {
-        let status = [Status::Existing, Status::Added, Status::Deleted].into_iter().find(|it| record.long(0) == Some(*it as i64));
+        let status = [Status::Existing, Status::Added, Status::Deleted]
+            .into_iter()
+            .find(|it| record.long(0) == Some(*it as i64));
         let status = record.need("status", status)?;
         // Manifests of format version 1 have the sequence number 0, and their entries none.
         let inherited = (status == Status::Added || manifest.sequence_number == 0).then_some(manifest.sequence_number);

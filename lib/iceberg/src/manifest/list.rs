@@ -39,7 +39,7 @@ pub(crate) struct PartitionSummary {
 }
 
 impl Manifest {
-    /// The number of live files. `Table::head_manifests` has filled in missing counts.
+    /// The number of live files. `ManifestStore::of_head` has filled in missing counts.
     pub(crate) fn live_files(&self) -> u64 {
         self.counts.map_or(u64::MAX, |counts| counts.files[0].saturating_add(counts.files[1]))
     }
@@ -110,7 +110,9 @@ pub(crate) fn encode_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Result
 
 pub(super) fn decode_list(location: &str, content: Bytes) -> Result<Vec<Manifest>> {
     avro::read_file(location, content, |record| {
-        let three = |[added, existing, deleted]: [i32; 3]| Some([record.count(added)?, record.count(existing)?, record.count(deleted)?]);
+        let three = |[added, existing, deleted]: [i32; 3]| {
+            Some([record.count(added)?, record.count(existing)?, record.count(deleted)?])
+        };
         let summary = |summary: Record<'_>| PartitionSummary {
             contains_null: summary.boolean(509).unwrap_or(true),
             contains_nan: summary.boolean(518),
@@ -126,7 +128,10 @@ pub(super) fn decode_list(location: &str, content: Bytes) -> Result<Vec<Manifest
             min_sequence_number: record.long(516).unwrap_or(0),
             added_snapshot_id: record.need("added_snapshot_id", record.long(503))?,
             counts: three([504, 505, 506]).zip(three([512, 513, 514])).map(|(files, rows)| Counts { files, rows }),
-            partitions: record.value(507).filter(|it| !it.is_null()).map(|_| record.records(507).map(summary).collect()),
+            partitions: record
+                .value(507)
+                .filter(|it| !it.is_null())
+                .map(|_| record.records(507).map(summary).collect()),
             key_metadata: record.bytes(519),
         })
     })

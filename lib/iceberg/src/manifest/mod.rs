@@ -7,4 +7,4 @@ mod store;
 
 pub(crate) use entries::{Entry, ManifestWriter, Status};
 pub(crate) use list::{Manifest, encode_list};
-pub(crate) use store::ManifestStore;
+pub(crate) use store::{ManifestCache, ManifestStore};

@@ -5,7 +5,7 @@ use super::{
     entries::{count, decode_entries},
     list::decode_list,
 };
-use crate::{Error, Result, Snapshot, Table};
+use crate::{Error, Result, Snapshot, TableMetadata, storage::Storage};
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, HashSet},
@@ -14,12 +14,12 @@ use std::{
 
 /// The cache.
 #[derive(Default)]
-pub(crate) struct ManifestStore {
+pub(crate) struct ManifestCache {
     lists: Mutex<HashMap<String, Arc<[Manifest]>>>,
     entries: Mutex<HashMap<String, Arc<[Entry]>>>,
 }
 
-impl ManifestStore {
+impl ManifestCache {
     pub(crate) fn remember_list(&self, path: &str, manifests: Arc<[Manifest]>) {
         self.lists.lock().insert(path.to_owned(), manifests);
     }
@@ -38,14 +38,21 @@ fn list_location(snapshot: &Snapshot) -> Result<&str> {
     })
 }
 
-impl Table {
+/// The manifests of one version of a table.
+pub(crate) struct ManifestStore<'a> {
+    pub metadata: &'a TableMetadata,
+    pub storage: &'a dyn Storage,
+    pub cache: &'a ManifestCache,
+}
+
+impl ManifestStore<'_> {
     /// The manifests of a branch's head that have live files. The cache forgets all others.
-    pub(crate) fn head_manifests(&self, head: Option<&Snapshot>) -> Result<Vec<Manifest>> {
+    pub(crate) fn of_head(&self, head: Option<&Snapshot>) -> Result<Vec<Manifest>> {
         let Some(head) = head else { return Ok(Vec::new()) };
         let (location, list) = (list_location(head)?, self.read_list(head)?);
-        *self.manifests.lists.lock() = HashMap::from([(location.to_owned(), Arc::clone(&list))]);
+        *self.cache.lists.lock() = HashMap::from([(location.to_owned(), Arc::clone(&list))]);
         let paths: HashSet<&str> = list.iter().map(|manifest| manifest.path.as_str()).collect();
-        self.manifests.entries.lock().retain(|path, _| paths.contains(path.as_str()));
+        self.cache.entries.lock().retain(|path, _| paths.contains(path.as_str()));
         let mut manifests = list.to_vec();
         for manifest in manifests.iter_mut().filter(|manifest| manifest.counts.is_none()) {
             manifest.counts = Some(count(&self.entries(manifest)?));
@@ -57,14 +64,14 @@ impl Table {
     /// The entries of a manifest, which stay in the cache.
     pub(crate) fn entries(&self, manifest: &Manifest) -> Result<Arc<[Entry]>> {
         let entries = self.read_entries(manifest)?;
-        self.manifests.remember_entries(&manifest.path, Arc::clone(&entries));
+        self.cache.remember_entries(&manifest.path, Arc::clone(&entries));
         Ok(entries)
     }
 
     /// The manifests of any snapshot, without adding to the cache.
     pub(crate) fn read_list(&self, snapshot: &Snapshot) -> Result<Arc<[Manifest]>> {
         let location = list_location(snapshot)?;
-        if let Some(list) = self.manifests.lists.lock().get(location) {
+        if let Some(list) = self.cache.lists.lock().get(location) {
             return Ok(Arc::clone(list));
         }
         Ok(decode_list(location, self.storage.read(location)?)?.into())
@@ -72,7 +79,7 @@ impl Table {
 
     /// The entries of any manifest, without adding to the cache.
     pub(crate) fn read_entries(&self, manifest: &Manifest) -> Result<Arc<[Entry]>> {
-        if let Some(entries) = self.manifests.entries.lock().get(&manifest.path) {
+        if let Some(entries) = self.cache.entries.lock().get(&manifest.path) {
             return Ok(Arc::clone(entries));
         }
         let partition = self.metadata.partition_fields(manifest.spec_id)?;

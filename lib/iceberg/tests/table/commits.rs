@@ -21,7 +21,14 @@ fn summaries_count_files_and_rows() {
     let line = |snapshot: &Snapshot| keys.map(|key| snapshot.summary[key].as_str()).join(" ");
     assert_eq!(
         fixture.table.metadata().snapshots.iter().map(line).collect::<Vec<_>>(),
-        ["append 0 0 0 0", "append 1 2 0 0", "overwrite 2 3 1 1", "delete 2 3 2 2", "replace 1 1 0 0", "delete 0 0 0 0"]
+        [
+            "append 0 0 0 0",
+            "append 1 2 0 0",
+            "overwrite 2 3 1 1",
+            "delete 2 3 2 2",
+            "replace 1 1 0 0",
+            "delete 0 0 0 0"
+        ]
     );
 }
 
@@ -60,7 +67,10 @@ fn a_stale_commit_is_rejected_and_leaves_no_manifests() {
     stale.discard(staged);
     assert_eq!(fixture.stored("metadata", ".avro").len(), before);
     fixture.commit(MAIN_BRANCH, change);
-    assert_eq!([fixture.rows(MAIN_BRANCH), fixture.rows("audit")], [Rows::from([(1, 5)]), Rows::from([(1, 1), (2, 2)])]);
+    assert_eq!(
+        [fixture.rows(MAIN_BRANCH), fixture.rows("audit")],
+        [Rows::from([(1, 5)]), Rows::from([(1, 1), (2, 2)])]
+    );
 }
 
 #[test]

@@ -27,13 +27,28 @@ fn decimal(number: i128) -> Value {
 fn primitives() -> Vec<Field> {
     let decimals = [9, 18, 20, 38].map(|precision| Type::Decimal { precision, scale: 2 });
     let numbers = [Type::Boolean, Type::Int, Type::Long, Type::Float, Type::Double];
-    let others = [Type::Date, Type::Time, Type::Timestamp, Type::Timestamptz, Type::String, Type::Uuid, Type::Fixed(3), Type::Binary];
-    (1..).zip(numbers.into_iter().chain(decimals).chain(others)).map(|(id, kind)| optional(id, &format!("c{id}"), kind)).collect()
+    let others = [
+        Type::Date,
+        Type::Time,
+        Type::Timestamp,
+        Type::Timestamptz,
+        Type::String,
+        Type::Uuid,
+        Type::Fixed(3),
+        Type::Binary,
+    ];
+    (1..)
+        .zip(numbers.into_iter().chain(decimals).chain(others))
+        .map(|(id, kind)| optional(id, &format!("c{id}"), kind))
+        .collect()
 }
 
 pub(crate) fn every_type() -> Schema {
-    let point = |id| Type::Struct(vec![Field::new(id, "x", true, Type::Int), optional(id + 1, "tags", list(id + 2, Type::String))]);
-    let map = Type::Map(Box::new(Field::new(41, "key", true, Type::String)), Box::new(optional(42, "value", point(43))));
+    let point = |id| {
+        Type::Struct(vec![Field::new(id, "x", true, Type::Int), optional(id + 1, "tags", list(id + 2, Type::String))])
+    };
+    let map =
+        Type::Map(Box::new(Field::new(41, "key", true, Type::String)), Box::new(optional(42, "value", point(43))));
     let nested = [
         optional(20, "point", point(21)),
         Field::new(30, "matrix", true, list(31, list(32, Type::Long))),
@@ -62,7 +77,9 @@ fn random_value(field: &Field, random: &mut Random) -> Value {
         Type::Binary => bytes(count * 7),
         Type::Struct(fields) => structure(random_row(fields, random)),
         Type::List(element) => Value::Array((0..count).map(|_| random_value(element, random)).collect()),
-        Type::Map(_, value) => Value::Map((0..count).map(|key| (Value::string(key.to_string()), random_value(value, random))).collect()),
+        Type::Map(_, value) => {
+            Value::Map((0..count).map(|key| (Value::string(key.to_string()), random_value(value, random))).collect())
+        }
         _ => Value::string((0..count * 7).map(|_| ['a', 'é', '😀'][random.below(3) as usize]).collect::<String>()),
     }
 }
@@ -112,7 +129,11 @@ fn metrics_cover_all_row_groups_and_leave_out_nan() {
         optional(1, "real", Type::Double),
         optional(2, "text", Type::String),
         optional(3, "wide", Type::Decimal { precision: 38, scale: 0 }),
-        optional(4, "inner", Type::Struct(vec![Field::new(5, "small", true, Type::Decimal { precision: 5, scale: 0 })])),
+        optional(
+            4,
+            "inner",
+            Type::Struct(vec![Field::new(5, "small", true, Type::Decimal { precision: 5, scale: 0 })]),
+        ),
         optional(6, "nan", Type::Float),
         optional(7, "items", list(8, Type::Int)),
         optional(9, "secret", Type::Int),
@@ -156,7 +177,8 @@ fn columns_are_matched_by_id_and_promoted() {
         optional(1, "c", Type::Long),
     ];
     let item = structure(vec![Value::Null]);
-    let row = vec![Value::Array(vec![item.clone(), Value::Null, item]), Value::Float64(1.5), Value::Null, Value::Int64(-7)];
+    let row =
+        vec![Value::Array(vec![item.clone(), Value::Null, item]), Value::Float64(1.5), Value::Null, Value::Int64(-7)];
     assert_eq!(read_all(&fixture.table, &file, &new).unwrap(), [row.clone(), row]);
     assert_eq!(read_all(&fixture.table, &file, &[]).unwrap().len(), 2);
     let error = read_all(&fixture.table, &file, &[optional(1, "a", Type::String)]).unwrap_err();

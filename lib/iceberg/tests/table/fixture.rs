@@ -92,7 +92,8 @@ impl Fixture {
         let mut added = self.write(&rows.collect::<Vec<_>>());
         for file in self.table.live_files(branch).unwrap().data {
             let rows = live_rows(&self.table, &file).into_iter();
-            let replaced: RoaringTreemap = rows.filter(|(_, id, _)| changes.contains_key(id)).map(|row| row.0).collect();
+            let replaced: RoaringTreemap =
+                rows.filter(|(_, id, _)| changes.contains_key(id)).map(|row| row.0).collect();
             if !replaced.is_empty() {
                 added.push(self.table.write_position_deletes(&file.file, &replaced).unwrap());
             }

@@ -28,7 +28,10 @@ fn assert_no_loss_or_leak(fixture: &Fixture) {
         let live = table.live_files_at(snapshot.snapshot_id).unwrap();
         named.extend(live.data.iter().map(|live| &live.file).chain(&live.deletes).map(|file| name(&file.path)));
     }
-    assert_eq!(fixture.stored("data", "").iter().map(|path| name(path.to_str().unwrap())).collect::<BTreeSet<_>>(), named);
+    assert_eq!(
+        fixture.stored("data", "").iter().map(|path| name(path.to_str().unwrap())).collect::<BTreeSet<_>>(),
+        named
+    );
     let lists = fixture.stored("metadata", ".avro").len() - fixture.stored("metadata", "-m0.avro").len();
     assert_eq!(lists, table.metadata().snapshots.len());
 }
@@ -49,16 +52,24 @@ fn random_histories_match_the_model() {
             let mut model = history[&metadata.head(branch).or(metadata.head(MAIN_BRANCH)).unwrap().snapshot_id].clone();
             let snapshot_id = metadata.snapshots[random.below(metadata.snapshots.len() as u32) as usize].snapshot_id;
             match random.below(16) {
-                0 => set_ref(&mut fixture, "tag", SnapshotRef { snapshot_id, kind: RefKind::Tag, ..SnapshotRef::default() }),
+                0 => set_ref(
+                    &mut fixture,
+                    "tag",
+                    SnapshotRef { snapshot_id, kind: RefKind::Tag, ..SnapshotRef::default() },
+                ),
                 1 => set_ref(&mut fixture, branch, SnapshotRef { snapshot_id, ..SnapshotRef::default() }),
-                2 => drop(history.insert(fixture.commit(branch, Change { remove_all: true, ..Change::default() }), Rows::new())),
+                2 => drop(
+                    history
+                        .insert(fixture.commit(branch, Change { remove_all: true, ..Change::default() }), Rows::new()),
+                ),
                 _ => {
                     let change = |_| (random.below(60), (random.below(4) > 0).then(|| random.below(1000)));
                     let changes: BTreeMap<_, _> = (0..=step % 20).map(change).collect();
                     model.retain(|id, _| !changes.contains_key(id));
                     model.extend(changes.iter().filter_map(|(id, value)| Some((*id, (*value)?))));
                     history.insert(fixture.commit(branch, fixture.prepare(branch, &changes)), model.clone());
-                    let options = Maintenance { max_rewrite_bytes: [1500, 5000, 1 << 20][step % 3], ..fixture.options(branch) };
+                    let options =
+                        Maintenance { max_rewrite_bytes: [1500, 5000, 1 << 20][step % 3], ..fixture.options(branch) };
                     fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
                     assert_eq!(fixture.rows(branch), model, "seed {seed}, step {step}");
                     history.insert(fixture.table.metadata().head(branch).unwrap().snapshot_id, model);
@@ -91,7 +102,9 @@ fn stays_compact(commits: i64, rows: u32) {
     }
     assert_eq!(fixture.rows(MAIN_BRANCH), model);
     assert_no_loss_or_leak(&fixture);
-    assert!(fixture.stored("metadata", ".json").len() <= 101 && fixture.stored("metadata", "-m0.avro").len() <= 2 * 112);
+    assert!(
+        fixture.stored("metadata", ".json").len() <= 101 && fixture.stored("metadata", "-m0.avro").len() <= 2 * 112
+    );
 }
 
 #[test]
@@ -130,7 +143,10 @@ fn fragmented(properties: &[(&str, &str)]) -> Fixture {
 
 fn equality_delete(fixture: &Fixture) -> Change {
     let file = fixture.prepare(MAIN_BRANCH, &[(99, Some(0))].into()).added.remove(0);
-    Change { added: vec![DataFile { content: Content::EqualityDeletes, equality_ids: vec![2], ..file }], ..Change::default() }
+    Change {
+        added: vec![DataFile { content: Content::EqualityDeletes, equality_ids: vec![2], ..file }],
+        ..Change::default()
+    }
 }
 
 #[test]
@@ -168,7 +184,9 @@ fn files_under_equality_deletes_are_left_alone() {
 
 #[test]
 fn expiry_respects_tags_branches_and_properties() {
-    for (property, kept) in [(("gc.enabled", "true"), 3), (("gc.enabled", "false"), 4), (("history.expire.min-snapshots-to-keep", "2"), 4)] {
+    for (property, kept) in
+        [(("gc.enabled", "true"), 3), (("gc.enabled", "false"), 4), (("history.expire.min-snapshots-to-keep", "2"), 4)]
+    {
         let mut fixture = fragmented(&[(AGE, "0"), property]);
         let ids: Vec<_> = fixture.table.metadata().snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
         set_ref(&mut fixture, "tag", SnapshotRef { snapshot_id: ids[0], kind: RefKind::Tag, ..SnapshotRef::default() });
@@ -202,7 +220,12 @@ fn expiry_keeps_files_that_are_imported_or_added_again() {
 struct Delaying<'a>(&'a HadoopCatalog, parking_lot::Mutex<Commit>);
 
 impl Catalog for Delaying<'_> {
-    fn commit(&self, _: &TableIdent, requirements: &[TableRequirement], updates: &[TableUpdate]) -> Result<LoadedTable, CatalogError> {
+    fn commit(
+        &self,
+        _: &TableIdent,
+        requirements: &[TableRequirement],
+        updates: &[TableUpdate],
+    ) -> Result<LoadedTable, CatalogError> {
         *self.1.lock() = Commit { requirements: requirements.to_vec(), updates: updates.to_vec() };
         Err(CatalogError::Unknown("timeout".to_owned()))
     }

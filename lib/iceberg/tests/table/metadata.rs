@@ -56,7 +56,10 @@ fn a_schema_change_conflicts_with_another() {
     fixture.send(&commit);
     let metadata = fixture.table.metadata();
     assert_eq!((metadata.schema().unwrap(), metadata.last_column_id), (&Schema { schema_id: 1, ..schema }, 3));
-    assert_eq!(commit.requirements.iter().filter(|it| matches!(it.check(metadata), Err(Error::Conflict(_)))).count(), 2);
+    assert_eq!(
+        commit.requirements.iter().filter(|it| matches!(it.check(metadata), Err(Error::Conflict(_)))).count(),
+        2
+    );
 }
 
 #[test]

@@ -1,0 +1,28 @@
+//! The order of the work in one step.
+
+use super::step::{Maintained, Maintenance, Step};
+use crate::{
+    Error, Result, Table,
+    catalog::{Catalog, TableIdent},
+};
+
+impl Table {
+    /// Commits at most one rewrite and one expiry, if they are due, and moves to the resulting version.
+    ///
+    /// Losing a race against another commit is no error. After an error, reload the table.
+    pub fn maintain(
+        &mut self,
+        catalog: &dyn Catalog,
+        ident: &TableIdent,
+        options: &Maintenance<'_>,
+    ) -> Result<Maintained> {
+        let mut step = Step { table: self, options, done: Maintained::default(), catalog, ident };
+        let rewritten = if options.rewrite { step.rewrite() } else { Ok(()) };
+        // A file that cannot be rewritten must not let the metadata grow without bound.
+        let can_continue = !matches!(rewritten, Err(Error::Cancelled | Error::Catalog(_) | Error::Storage(_)));
+        if options.expire && can_continue {
+            step.expire()?;
+        }
+        rewritten.map(|()| step.done)
+    }
+}
