@@ -39,6 +39,7 @@ pub struct Metrics {
 
 /// A data or delete file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_field_names, reason = "the specification's names")]
 pub struct DataFile {
     /// What it contains.
     pub content: Content,

@@ -71,6 +71,7 @@ pub struct TableMetadata {
 /// The files of a table at one time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[allow(clippy::struct_field_names, reason = "the specification's names")]
 pub struct Snapshot {
     /// Its id.
     pub snapshot_id: i64,

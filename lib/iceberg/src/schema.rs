@@ -79,6 +79,7 @@ pub struct Field {
 /// The columns of a table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename = "struct", rename_all = "kebab-case")]
+#[allow(clippy::struct_field_names, reason = "the specification's names")]
 pub struct Schema {
     /// Its number among the table's schemas.
     #[serde(default)]

@@ -14,6 +14,7 @@ const LAST_ADDED: i32 = -1;
 /// What must hold for a commit to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "type", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+#[allow(clippy::enum_variant_names, reason = "the specification's names")]
 pub enum TableRequirement {
     /// The table was not replaced.
     AssertTableUuid {

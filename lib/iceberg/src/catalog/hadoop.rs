@@ -243,3 +243,82 @@ impl Catalog for HadoopCatalog {
         Ok(tables)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Field, PartitionSpec, Schema, Type};
+    use std::{collections::BTreeMap, thread};
+
+    fn create(catalog: &HadoopCatalog, name: &str) -> Result<TableIdent, CatalogError> {
+        let schema = Schema::new(vec![Field::new(1, "id", true, Type::Long)], Vec::new());
+        let properties = BTreeMap::from([("write.metadata.previous-versions-max".to_owned(), "1".to_owned())]);
+        let table = TableIdent::parse(name)?;
+        catalog.create_table(&table, &NewTable { schema, spec: PartitionSpec::default(), properties }).map(|_| table)
+    }
+
+    fn set(key: &str) -> [TableUpdate; 1] {
+        [TableUpdate::SetProperties { updates: BTreeMap::from([(key.to_owned(), String::new())]) }]
+    }
+
+    #[test]
+    fn concurrent_writers_lose_no_commit() {
+        let home = tempfile::tempdir().unwrap();
+        let catalog = HadoopCatalog::in_directory(home.path());
+        let table = TableIdent::parse("a.t").unwrap();
+        let write = |writer: usize| {
+            let _ = create(&catalog, "a.t");
+            for round in 0..15 {
+                while let Err(error) = catalog.commit(&table, &[], &set(&format!("key {writer} {round}"))) {
+                    assert!(error.is_transient(), "{error}");
+                }
+            }
+        };
+        thread::scope(|scope| {
+            for writer in 0..4 {
+                scope.spawn(move || write(writer));
+            }
+        });
+        let hint = fs::read_to_string(home.path().join("a/t/metadata/version-hint.text")).unwrap();
+        let loaded = catalog.load_table(&table).unwrap();
+        assert_eq!(loaded.metadata.properties.keys().filter(|key| key.starts_with("key ")).count(), 60);
+        assert!(loaded.metadata_location.unwrap().ends_with(&format!("/v{hint}.metadata.json")));
+        assert!(fs::read_dir(home.path().join("a/t/metadata")).unwrap().count() < 20);
+    }
+
+    #[test]
+    fn failed_requirements_and_existing_tables_are_conflicts() {
+        let home = tempfile::tempdir().unwrap();
+        let catalog = HadoopCatalog::in_directory(home.path());
+        let table = create(&catalog, "a.t").unwrap();
+        assert!(matches!(create(&catalog, "a.t"), Err(CatalogError::Conflict(_))));
+        let other = [TableRequirement::AssertTableUuid { uuid: "other".to_owned() }];
+        assert!(matches!(catalog.commit(&table, &other, &set("key")), Err(CatalogError::Conflict(_))));
+        assert!(!catalog.load_table(&table).unwrap().metadata.properties.contains_key("key"));
+    }
+
+    #[test]
+    fn a_load_completes_an_interrupted_commit() {
+        let home = tempfile::tempdir().unwrap();
+        let catalog = HadoopCatalog::in_directory(home.path());
+        let (table, hint) = (create(&catalog, "a.t").unwrap(), home.path().join("a/t/metadata/version-hint.text"));
+        catalog.commit(&table, &[], &set("key")).unwrap();
+        fs::write(&hint, "1").unwrap();
+        assert!(catalog.load_table(&table).unwrap().metadata.properties.contains_key("key"));
+        assert_eq!(fs::read_to_string(&hint).unwrap(), "2");
+    }
+
+    #[test]
+    fn tables_are_listed_and_dropped_and_a_moved_one_is_rejected() {
+        let home = tempfile::tempdir().unwrap();
+        let catalog = HadoopCatalog::in_directory(home.path());
+        let tables = ["a.t", "a.b c.%41", "a.t.inner"].map(|name| create(&catalog, name).unwrap());
+        assert_eq!(catalog.list_tables().unwrap(), tables);
+        catalog.drop_table(&tables[0]).unwrap();
+        assert_eq!(catalog.list_tables().unwrap(), tables[1..]);
+        assert!(matches!(catalog.load_table(&tables[0]), Err(CatalogError::NotFound(_))));
+        fs::rename(home.path().join("a/t/inner"), home.path().join("a/moved")).unwrap();
+        let error = catalog.load_table(&TableIdent::parse("a.moved").unwrap()).unwrap_err();
+        assert!(error.to_string().contains("moved or copied"), "{error}");
+    }
+}

@@ -56,11 +56,11 @@ fn check(field: &Field, value: &Value) -> Result<(), Box<Misfit>> {
         }
         _ => false,
     };
-    if fits { Ok(()) } else { Err(misfit(field, value)) }
+    if fits { Ok(()) } else { Err(Box::new(misfit(field, value))) }
 }
 
 #[cold]
-fn misfit(field: &Field, value: &Value) -> Box<Misfit> {
+fn misfit(field: &Field, value: &Value) -> Misfit {
     let problem = match (&field.kind, value) {
         (_, Value::Null) => "is required, but the value is null; make the column optional".to_owned(),
         (kind @ Type::Decimal { .. }, Value::Bytes(_)) => format!("has the type {kind}, but the value has more digits"),
@@ -69,5 +69,5 @@ fn misfit(field: &Field, value: &Value) -> Box<Misfit> {
         }
         (kind, _) => format!("has the type {kind}, but the value has another type or length"),
     };
-    Box::new(Misfit { path: field.name.clone(), problem })
+    Misfit { path: field.name.clone(), problem }
 }

@@ -14,12 +14,12 @@ mod s3_settings;
 mod vended;
 
 pub use error::StorageError;
-pub(crate) use interface::{Directories, Listing};
+pub(crate) use interface::Directories;
 pub use interface::{Storage, Upload};
 pub use levada_s3::Observer;
 pub use local::{LocalAccess, LocalStorage};
 pub(crate) use location::Location;
-pub(crate) use properties::{KEY_PREFIX, Properties, PropertyReader};
+pub(crate) use properties::{Properties, PropertyReader};
 pub(crate) use router::Router;
 pub(crate) use s3::{MISSING_CREDENTIALS, S3Clients};
 pub(crate) use s3_settings::{S3Settings, assume_role, credential_source, region, session_keys};

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// What the connector's keys have before the names of the properties.
-pub(crate) const KEY_PREFIX: &str = "iceberg.catalog.";
+const KEY_PREFIX: &str = "iceberg.catalog.";
 
 /// Properties by name. `Debug` hides the values, since some are secrets (invariant 12).
 #[derive(Clone, Default)]

@@ -64,8 +64,12 @@ fn version_1_manifests_in_another_order_are_read_and_merged() {
     let [long, string] = [json!("long"), json!("string")];
     let store = |name: &str, schema: serde_json::Value, codec, longs: &[i64], texts: &[&str]| {
         let mut encoded = Vec::new();
-        longs.iter().for_each(|number| encode::long(*number, &mut encoded));
-        texts.iter().for_each(|text| encode::bytes(text.as_bytes(), &mut encoded));
+        for number in longs {
+            encode::long(*number, &mut encoded);
+        }
+        for text in texts {
+            encode::bytes(text.as_bytes(), &mut encoded);
+        }
         let path = fixture.directory.path().join(name);
         std::fs::write(&path, container_file(&schema.to_string(), &[], codec, 1, &encoded).unwrap()).unwrap();
         path.display().to_string()
