@@ -21,22 +21,17 @@ def plugin_path(directory, *names):
 
 def jvms(daemon):
     """The process ids of the node's Java hosts."""
-    found = []
-    for thread in pathlib.Path(f"/proc/{daemon.pid}/task").iterdir():
-        for child in _read(thread / "children").split():
-            if "levada-java-host.jar" in _read(pathlib.Path(f"/proc/{child}/cmdline")):
-                found.append(int(child))
-    return found
+    return [pid for pid in daemon.children() if "levada-java-host.jar" in _command(pid)]
 
 
 def is_running(pid):
     """False for a zombie too: nobody may reap the child of a killed node."""
-    return bool(_read(pathlib.Path(f"/proc/{pid}/cmdline")))
+    return bool(_command(pid))
 
 
-def _read(path):
+def _command(pid):
     try:
-        return path.read_text()
+        return pathlib.Path(f"/proc/{pid}/cmdline").read_text()
     except (FileNotFoundError, ProcessLookupError):
         return ""
 

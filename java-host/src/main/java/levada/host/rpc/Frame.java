@@ -12,7 +12,7 @@ record Frame(int type, int id, byte[] head, ByteBuffer data) {
     static final int NOTIFICATION = 2;
     static final int RESULT = 3;
     static final int ERROR = 4;
-    static final int MAX_HEAD_BYTES = 16 << 20;
+    static final int MAX_HEAD_BYTES = 64 << 20;
 
     private static final int HEADER_BYTES = 16;
     /** The JDK copies each read and write through native memory of the same size. */
