@@ -104,8 +104,8 @@ pub trait SinkTaskContext: Send + Sync {
         false
     }
 
-    /// Stops delivering records of assigned partitions until [`SinkTaskContext::resume`], or until they are closed. Any thread
-    /// may call it. It takes effect before the next `put`, except that a batch which is retried stays the same.
+    /// Stops delivering records of assigned partitions until [`SinkTaskContext::resume`], or until another task gets them. Any
+    /// thread may call it. It takes effect before the next `put`, except that a batch which is retried stays the same.
     fn pause(&self, _partitions: &[TopicPartition]) -> Result<()> {
         Err(ConnectorError::fatal("this runtime cannot pause partitions"))
     }

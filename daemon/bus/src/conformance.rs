@@ -7,7 +7,7 @@ use super::{
     ProducerRecord, WriteRecord,
 };
 use bytes::Bytes;
-use levada_connector_api::{RawHeader, TopicPartition};
+use levada_connector_api::{RawHeader, RecordMetadata, TopicPartition};
 use levada_env::{Instant, time};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,6 +43,8 @@ pub async fn failures(bus: &dyn Bus, prefix: &str) -> Vec<(&'static str, String)
     note("what can't be appended is refused by name", refusals(bus, prefix).await);
     note("a topic with a low limit takes many small records", low_limit(bus, prefix).await);
     note("a pause loses and repeats nothing", pauses(bus, prefix).await);
+    note("a paused partition holds back no other", partition_pauses(bus, prefix).await);
+    note("each record's metadata is reported in append order", record_metadata(bus, prefix).await);
     note("a static member leaves when it is closed or revoked", static_member_leaves(bus, prefix).await);
     note("only committed transactions are read, and a new producer fences", transactions(bus, prefix).await);
     failures
@@ -498,6 +500,57 @@ async fn pauses(bus: &dyn Bus, prefix: &str) -> Check {
     consumer.set_paused(false);
     seen.until(&mut *consumer, "all records", |seen| seen.count() >= 100).await?;
     consumer.close().await.map_err(wrong("close"))
+}
+
+async fn partition_pauses(bus: &dyn Bus, prefix: &str) -> Check {
+    let topic = format!("{prefix}-partition-pauses");
+    create(bus, &topic, 2).await?;
+    produce(bus, &topic, 100).await?;
+    let partition = |partition| TopicPartition { topic: topic.as_str().into(), partition };
+    let ends = bus.end_offsets(&[partition(1)]).await.map_err(wrong("end_offsets"))?;
+    let mut consumer = consumer(bus, group(prefix, "partition-pauses", &topic)).await?;
+    let mut seen = Seen::default();
+    seen.until(&mut *consumer, "an assignment", |seen| seen.owned.len() == 2).await?;
+    consumer.set_partition_paused(&partition(0), true);
+    seen.until(&mut *consumer, "the other partition", |seen| seen.next.get(&1) == ends.first()).await?;
+    seen.poll(&mut *consumer).await?;
+    ensure(!seen.keys.contains_key(&0), || "records of a paused partition came".to_owned())?;
+    consumer.set_partition_paused(&partition(0), false);
+    seen.until(&mut *consumer, "all records", |seen| seen.count() >= 100).await?;
+    consumer.close().await.map_err(wrong("close"))
+}
+
+async fn record_metadata(bus: &dyn Bus, prefix: &str) -> Check {
+    let name = format!("{prefix}-metadata");
+    create(bus, &name, 3).await?;
+    let topic: Arc<str> = name.as_str().into();
+    let producer = bus.producer(ProducerOptions { batch_bytes: 1024, ..ProducerOptions::default() }, OwnerToken::new());
+    let mut producer = producer.await.map_err(wrong("producer"))?;
+    producer.load_topic(&topic, false).await.map_err(wrong("load_topic"))?;
+    producer.track_metadata();
+    let (mut expected, mut reported) = (Vec::new(), Vec::new());
+    for number in 0..600 {
+        let (partition, timestamp) = (number % 3, 1000 + i64::from(number));
+        let record = ProducerRecord {
+            topic: &topic,
+            partition: Some(partition),
+            key: None,
+            value: Some(b"some value"),
+            timestamp: Some(timestamp),
+            headers: &[],
+        };
+        producer.append(record).map_err(wrong("append"))?;
+        expected.push(Some(RecordMetadata::new(topic.clone(), partition, i64::from(number / 3), timestamp)));
+    }
+    producer.flush().map_err(wrong("flush"))?;
+    let end = Instant::now() + PATIENCE;
+    loop {
+        reported.extend(producer.acks().metadata);
+        if reported.len() >= expected.len() || Instant::now() >= end {
+            return ensure(reported == expected, || format!("the metadata is {reported:?}"));
+        }
+        let _ = time::timeout_at(end, producer.progress()).await;
+    }
 }
 
 async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {

@@ -11,6 +11,7 @@ mod ack_tracker;
 pub mod conformance;
 mod error;
 pub mod external;
+mod metadata_tracker;
 mod model;
 pub mod native;
 mod owner;
@@ -20,6 +21,7 @@ pub mod rdkafka;
 pub(crate) use ack_tracker::AckTracker;
 pub use error::BusError;
 pub use levada_client::BoxFuture;
+pub(crate) use metadata_tracker::MetadataTracker;
 pub use model::{
     AckReport, ConsumedRecord, ConsumerEvent, ConsumerOptions, GroupDescription, GroupPosition, GroupPositions,
     LostRecords, NewTopic, OffsetReset, PartitionRecords, ProduceFailure, ProducerOptions, ProducerRecord,
@@ -148,6 +150,10 @@ pub trait BusProducer: Send {
     /// What has been acknowledged or refused by now.
     fn acks(&mut self) -> AckReport;
 
+    /// Fills [`AckReport::metadata`] for the records appended from now on, and forgets earlier ones. Call it while no batch is
+    /// open. It costs time and memory for each record.
+    fn track_metadata(&mut self);
+
     /// Waits until something new is acknowledged or refused; at once when nothing is in flight.
     fn progress(&mut self) -> BoxFuture<'_, ()>;
 
@@ -194,6 +200,10 @@ pub trait BusConsumer: Send {
 
     /// With `true` fetches nothing until `false`; the membership stays.
     fn set_paused(&mut self, paused: bool);
+
+    /// Pauses or resumes one partition, independently of [`BusConsumer::set_paused`]. A rebalance resumes it. Has no effect on a
+    /// partition that is not owned.
+    fn set_partition_paused(&mut self, partition: &TopicPartition, paused: bool);
 
     /// Records between the positions and the known ends of the owned partitions.
     fn lag(&self) -> u64;

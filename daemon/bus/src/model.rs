@@ -2,7 +2,7 @@
 
 use super::BusError;
 use bytes::Bytes;
-use levada_connector_api::{Committed, RawHeader, TimestampType, TopicPartition};
+use levada_connector_api::{Committed, RawHeader, RecordMetadata, TimestampType, TopicPartition};
 use levada_java::regex::JavaRegex;
 use std::{sync::Arc, time::Duration};
 
@@ -68,6 +68,9 @@ pub struct AckReport {
     pub written: u64,
     /// Batches refused since the last report.
     pub failures: Vec<ProduceFailure>,
+    /// Where the next records in append order were written; `None` for one that was accepted as lost. Empty without
+    /// [`super::BusProducer::track_metadata`].
+    pub metadata: Vec<Option<RecordMetadata>>,
 }
 
 /// A batch that the log refused for good.

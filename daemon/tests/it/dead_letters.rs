@@ -60,7 +60,7 @@ impl SinkTask for Picky {
 const KEEPS_OFFSETS: (&str, &str) = ("keeps.offsets", "true");
 
 #[derive(Default)]
-struct Statuses(Mutex<Vec<TaskStatus>>);
+pub(crate) struct Statuses(Mutex<Vec<TaskStatus>>);
 
 impl TaskStatusListener for Statuses {
     fn task_status(&self, _: &TaskId, status: TaskStatus) {
@@ -75,7 +75,7 @@ fn header(key: &'static str, value: &'static str) -> RawHeader {
 pub(crate) struct World {
     pub(crate) broker: Broker,
     pub(crate) bus: Arc<NativeBus>,
-    statuses: Arc<Statuses>,
+    pub(crate) statuses: Arc<Statuses>,
     taken: Arc<Mutex<Vec<String>>>,
     _dir: tempfile::TempDir,
 }

@@ -20,3 +20,5 @@ mod postgres_server;
 #[cfg(feature = "rdkafka")]
 mod rdkafka_bus;
 mod signals;
+mod sink_flow_control;
+mod source_callbacks;

@@ -77,7 +77,7 @@ impl OffsetStore for Nothing {
         _: &'a str,
         _: &'a [(Arc<SourcePartition>, SourceOffset)],
     ) -> BoxFuture<'a, levada_bus::Result<(Arc<str>, Vec<levada_bus::WriteRecord>)>> {
-        Box::pin(async { Ok(("offsets".into(), Vec::new())) })
+        Box::pin(async { Ok(("offsets".into(), vec![WriteRecord { partition: None, key: "s".into(), value: None }])) })
     }
 
     fn write<'a>(
@@ -100,9 +100,17 @@ fn spawn(bus: &Arc<NativeBus>, topic: Option<SignalTopic>) -> (TaskHandle, Taken
 }
 
 pub(crate) fn spawn_task(bus: &Arc<NativeBus>, task: Box<dyn SourceTask>) -> TaskHandle {
-    let config = Config::new();
+    spawn_with(bus, task, Config::new(), |_, _| {})
+}
+
+pub(crate) fn spawn_with(
+    bus: &Arc<NativeBus>,
+    task: Box<dyn SourceTask>,
+    config: Config,
+    adjust: impl FnOnce(&mut SourceTaskSpec, &mut TaskRuntime),
+) -> TaskHandle {
     let string = "org.apache.kafka.connect.storage.StringConverter";
-    let spec = SourceTaskSpec {
+    let mut spec = SourceTaskSpec {
         id: TaskId { connector: "s".into(), task: 0 },
         options: SourceTaskOptions::from_config(&config, TaskTimes::default(), true, "source-s-0".to_owned()).unwrap(),
         config,
@@ -112,13 +120,14 @@ pub(crate) fn spawn_task(bus: &Arc<NativeBus>, task: Box<dyn SourceTask>) -> Tas
         transforms: Vec::new(),
         offsets: Arc::new(Nothing),
     };
-    let runtime = TaskRuntime {
+    let mut runtime = TaskRuntime {
         bus: bus.clone(),
         tokio: tokio::runtime::Handle::current(),
         clock: Env::real().clock,
         abandoned: Arc::new(AbandonedThreads::new(1)),
         listener: Arc::new(Nothing),
     };
+    adjust(&mut spec, &mut runtime);
     spec.spawn(runtime, task, TargetState::Started).unwrap()
 }
 

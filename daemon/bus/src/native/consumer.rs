@@ -166,6 +166,14 @@ impl BusConsumer for NativeConsumer {
         self.consumer.set_paused(paused);
     }
 
+    fn set_partition_paused(&mut self, TopicPartition { topic, partition }: &TopicPartition, paused: bool) {
+        if paused {
+            self.consumer.pause(topic, *partition);
+        } else {
+            self.consumer.resume(topic, *partition);
+        }
+    }
+
     fn lag(&self) -> u64 {
         self.consumer.lag()
     }

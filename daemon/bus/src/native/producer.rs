@@ -2,8 +2,8 @@
 
 use super::{CALL_DEADLINE, error_map::bus_error};
 use crate::{
-    AckReport, AckTracker, BoxFuture, BusError, BusProducer, OwnerToken, ProduceFailure, ProducerOptions,
-    ProducerRecord, Result,
+    AckReport, AckTracker, BoxFuture, BusError, BusProducer, MetadataTracker, OwnerToken, ProduceFailure,
+    ProducerOptions, ProducerRecord, Result,
 };
 use levada_client::{ClientError, Producer, Transport};
 use levada_connector_api::TopicPartition;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 pub(super) struct NativeProducer {
     producer: Producer,
     tracker: AckTracker,
+    metadata: Option<MetadataTracker>,
     /// What the next report tells; its prefix is filled in then.
     report: AckReport,
 }
@@ -42,13 +43,20 @@ impl NativeProducer {
         };
         let producer = Producer::connect(transport, Arc::new(owner), runtime, clock, options).await;
         let producer = producer.map_err(|error| bus_error("start of the producer", error))?;
-        Ok(Self { producer, tracker: AckTracker::default(), report: AckReport::default() })
+        Ok(Self { producer, tracker: AckTracker::default(), metadata: None, report: AckReport::default() })
     }
 
     fn collect(&mut self) {
         for delivery in self.producer.take_deliveries() {
             match delivery.result {
-                Ok(_) => {
+                Ok(offset) => {
+                    if let Some(metadata) = &mut self.metadata {
+                        metadata.located(delivery.first, offset, delivery.records);
+                        metadata.written(
+                            delivery.first,
+                            TopicPartition { topic: delivery.topic, partition: delivery.partition },
+                        );
+                    }
                     self.tracker.done(delivery.first);
                     self.report.done.push(delivery.first);
                     self.report.written += delivery.records as u64;
@@ -82,16 +90,19 @@ impl BusProducer for NativeProducer {
 
     fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
         let headers = record.headers.iter().map(|header| (header.key.as_bytes().as_ref(), header.value.as_deref()));
-        let next = self.tracker.next();
+        let (next, timestamp) = (self.tracker.next(), record.timestamp);
         let record = levada_client::ProducerRecord {
             topic: record.topic,
             partition: record.partition,
             key: record.key,
             value: record.value,
-            timestamp: record.timestamp,
+            timestamp,
         };
         let first = self.producer.append(record, headers).map_err(failed)?;
         self.tracker.appended(first == next);
+        if let Some(metadata) = &mut self.metadata {
+            metadata.appended(first, timestamp);
+        }
         Ok(first)
     }
 
@@ -117,7 +128,12 @@ impl BusProducer for NativeProducer {
 
     fn acks(&mut self) -> AckReport {
         self.collect();
-        AckReport { acknowledged: self.tracker.acknowledged(), ..std::mem::take(&mut self.report) }
+        let metadata = self.metadata.as_mut().map(MetadataTracker::take).unwrap_or_default();
+        AckReport { acknowledged: self.tracker.acknowledged(), metadata, ..std::mem::take(&mut self.report) }
+    }
+
+    fn track_metadata(&mut self) {
+        self.metadata = Some(MetadataTracker::default());
     }
 
     fn progress(&mut self) -> BoxFuture<'_, ()> {
@@ -127,6 +143,9 @@ impl BusProducer for NativeProducer {
     fn accept_failure(&mut self, first: u64) {
         self.tracker.done(first);
         self.report.done.push(first);
+        if let Some(metadata) = &mut self.metadata {
+            metadata.skipped(first);
+        }
     }
 
     fn commit_transaction(&mut self) -> BoxFuture<'_, Result<()>> {

@@ -3,7 +3,9 @@
 //! librdkafka takes and acknowledges single records. They gather in batches here first: so the owner decides when they go
 //! (invariant 8), and the bookkeeping of invariant 7 is by batch.
 
-use crate::{AckReport, AckTracker, BusError, ProduceFailure, ProducerOptions, ProducerRecord, Result};
+use crate::{
+    AckReport, AckTracker, BusError, MetadataTracker, ProduceFailure, ProducerOptions, ProducerRecord, Result,
+};
 use levada_client::producer::partitioner;
 use levada_connector_api::{RawHeader, TopicPartition};
 use levada_env::Instant;
@@ -115,6 +117,7 @@ pub(super) struct Batches {
     closed: Vec<(usize, usize)>,
     flights: HashMap<u64, Flight>,
     tracker: AckTracker,
+    metadata: Option<MetadataTracker>,
     /// What the next report tells; its prefix is filled in then.
     report: AckReport,
     memory: usize,
@@ -188,7 +191,21 @@ impl Batches {
         open.size += size;
         self.memory += size + RECORD_MEMORY;
         self.tracker.appended(open.first == first);
+        if let Some(metadata) = &mut self.metadata {
+            metadata.appended(open.first, record.timestamp);
+        }
         Ok(open.first)
+    }
+
+    pub(super) fn track_metadata(&mut self) {
+        self.metadata = Some(MetadataTracker::default());
+    }
+
+    /// Notes the offsets of the next `records` of a batch, before [`Self::answered`] counts them.
+    pub(super) fn located(&mut self, first: u64, offset: i64, records: usize) {
+        if let Some(metadata) = &mut self.metadata {
+            metadata.located(first, offset, records);
+        }
     }
 
     pub(super) fn close(&mut self, which: Close) {
@@ -263,14 +280,27 @@ impl Batches {
         self.memory -= flight.size + flight.records * RECORD_MEMORY;
         self.report.written += (flight.records - flight.failed.as_ref().map_or(0, |(failed, _)| *failed)) as u64;
         match flight.failed {
-            None => self.done(first),
+            None => {
+                self.done(first);
+                if let Some(metadata) = &mut self.metadata {
+                    metadata.written(first, partition);
+                }
+            }
             Some((records, error)) => self.report.failures.push(ProduceFailure { first, records, partition, error }),
         }
         true
     }
 
+    /// Counts a rejected batch as done.
+    pub(super) fn accept_failure(&mut self, first: u64) {
+        self.done(first);
+        if let Some(metadata) = &mut self.metadata {
+            metadata.skipped(first);
+        }
+    }
+
     /// Lets the acknowledged prefix pass a batch.
-    pub(super) fn done(&mut self, first: u64) {
+    fn done(&mut self, first: u64) {
         self.tracker.done(first);
         self.report.done.push(first);
     }
@@ -286,7 +316,8 @@ impl Batches {
     }
 
     pub(super) fn report(&mut self) -> AckReport {
-        AckReport { acknowledged: self.tracker.acknowledged(), ..std::mem::take(&mut self.report) }
+        let metadata = self.metadata.as_mut().map(MetadataTracker::take).unwrap_or_default();
+        AckReport { acknowledged: self.tracker.acknowledged(), metadata, ..std::mem::take(&mut self.report) }
     }
 
     pub(super) fn has_flights(&self) -> bool {
@@ -327,7 +358,7 @@ mod tests {
         assert!(batches.answered(0, 1, Some(BusError::Closed)));
         let report = batches.report();
         assert_eq!((report.acknowledged, report.written, report.failures[0].records), (0, 1, 1));
-        batches.done(0);
+        batches.accept_failure(0);
         assert_eq!((batches.report().acknowledged, batches.memory()), (4, 0));
     }
 

@@ -187,8 +187,8 @@ impl RawEvent<'_> {
 pub(super) enum Event<'a> {
     /// A fetched record.
     Record(Fetched<'a>),
-    /// Records that were acknowledged or failed: the number that they were sent with, how many, and the error.
-    Delivered(Vec<(u64, usize, Code)>),
+    /// Records that were acknowledged or failed.
+    Delivered(Vec<Delivered>),
     /// The group gives these partitions. The member waits for [`Consumer::assign`].
     Assign(Vec<TopicPartition>),
     /// The group takes all partitions. The member waits for [`Consumer::unassign`].
@@ -197,6 +197,16 @@ pub(super) enum Event<'a> {
     End(TopicPartition, i64),
     /// An error, which is logged already, and its partition.
     Fault(Fault, Option<TopicPartition>),
+}
+
+/// Consecutive records with the same outcome.
+pub(super) struct Delivered {
+    /// The number that they were sent with.
+    pub(super) batch: u64,
+    /// The offset of the first one; negative if there is none.
+    pub(super) offset: i64,
+    pub(super) records: usize,
+    pub(super) code: Code,
 }
 
 /// A record inside librdkafka's fetch buffer.
@@ -437,15 +447,17 @@ impl ConsumerClient {
 }
 
 /// The records of a delivery report, with neighbours of one number and outcome counted together.
-fn deliveries(event: &RawEvent<'_>) -> Vec<(u64, usize, Code)> {
-    let mut runs: Vec<(u64, usize, Code)> = Vec::new();
+fn deliveries(event: &RawEvent<'_>) -> Vec<Delivered> {
+    let mut runs: Vec<Delivered> = Vec::new();
     // SAFETY: the event owns its messages.
     while let Some(message) = unsafe { rd::rd_kafka_event_message_next(event.0.as_ptr()).as_ref() } {
-        let rd::rd_kafka_message_t { _private: opaque, err, .. } = *message;
-        let (number, code) = (opaque as u64, Code::from(err));
+        let rd::rd_kafka_message_t { _private: opaque, err, offset, .. } = *message;
+        let (batch, code) = (opaque as u64, Code::from(err));
+        let follows =
+            |run: &Delivered| if run.offset < 0 { offset < 0 } else { offset == run.offset + run.records as i64 };
         match runs.last_mut() {
-            Some(run) if (run.0, run.2) == (number, code) => run.1 += 1,
-            _ => runs.push((number, 1, code)),
+            Some(run) if (run.batch, run.code) == (batch, code) && follows(run) => run.records += 1,
+            _ => runs.push(Delivered { batch, offset, records: 1, code }),
         }
     }
     runs

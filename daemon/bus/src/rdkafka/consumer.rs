@@ -306,7 +306,8 @@ impl RdkafkaConsumer {
         let start = |at: &Position| {
             Some((at.partition.topic.to_string(), at.partition.partition, Offset::Offset(at.next?.max(0))))
         };
-        let fetched: TopicPartitionList = self.positions.iter().filter(|_| !self.paused).filter_map(start).collect();
+        let fetched: TopicPartitionList =
+            self.positions.iter().filter(|at| !self.paused && !at.is_paused).filter_map(start).collect();
         self.client.assign(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
         self.is_stale = false;
         Ok(())
@@ -416,6 +417,12 @@ impl BusConsumer for RdkafkaConsumer {
 
     fn set_paused(&mut self, paused: bool) {
         self.is_stale |= std::mem::replace(&mut self.paused, paused) != paused;
+    }
+
+    fn set_partition_paused(&mut self, partition: &TopicPartition, paused: bool) {
+        if let Some(position) = positions::find(&mut self.positions, partition.topic.as_bytes(), partition.partition) {
+            self.is_stale |= std::mem::replace(&mut position.is_paused, paused) != paused;
+        }
     }
 
     fn lag(&self) -> u64 {

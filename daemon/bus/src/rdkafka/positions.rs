@@ -20,13 +20,15 @@ pub(super) struct Position {
     pub(super) left: Option<i64>,
     /// Whether the task has said where to read.
     pub(super) is_sought: bool,
+    /// Whether the task has paused it.
+    pub(super) is_paused: bool,
     /// The end as last known, exclusive.
     pub(super) end: i64,
 }
 
 impl Position {
     pub(super) fn new(partition: TopicPartition, topic_id: Option<Uuid>, next: Option<i64>) -> Self {
-        Self { partition, topic_id, next, left: None, is_sought: false, end: 0 }
+        Self { partition, topic_id, next, left: None, is_sought: false, is_paused: false, end: 0 }
     }
 
     pub(super) fn lag(&self) -> u64 {

@@ -6,7 +6,7 @@
 use super::{
     auth::Auth,
     batches::{Batches, Close},
-    client::{Event, ProducerClient},
+    client::{Delivered, Event, ProducerClient},
     error_map::Fault,
     properties::{self, Properties},
     transaction::Transaction,
@@ -140,8 +140,9 @@ impl RdkafkaProducer {
         let (client, mut has_news) = (client.clone(), false);
         while let Some(event) = client.next() {
             let Event::Delivered(runs) = event else { continue };
-            for (first, records, code) in runs {
-                has_news |= self.answered(&client, first, records, (code != Code::NoError).then(|| code.into()));
+            for Delivered { batch, offset, records, code } in runs {
+                self.batches.located(batch, offset, records);
+                has_news |= self.answered(&client, batch, records, (code != Code::NoError).then(|| code.into()));
             }
         }
         has_news
@@ -296,6 +297,10 @@ impl BusProducer for RdkafkaProducer {
         self.batches.report()
     }
 
+    fn track_metadata(&mut self) {
+        self.batches.track_metadata();
+    }
+
     fn progress(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             while !self.collect() && self.batches.has_flights() && !self.owner.is_revoked() {
@@ -305,7 +310,7 @@ impl BusProducer for RdkafkaProducer {
     }
 
     fn accept_failure(&mut self, first: u64) {
-        self.batches.done(first);
+        self.batches.accept_failure(first);
     }
 
     fn commit_transaction(&mut self) -> BoxFuture<'_, Result<()>> {

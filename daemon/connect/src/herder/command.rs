@@ -3,6 +3,7 @@
 use super::{
     error::HerderError,
     model::{ConnectorStatus, RestartRequest},
+    raised::Raised,
     slot::Instance,
     workload::Workload,
 };
@@ -72,6 +73,8 @@ pub(super) enum Outcome {
     },
     /// The connector asks for its work to be divided anew.
     DivisionAsked,
+    /// An instance of the connector has raised an error.
+    ErrorRaised,
     /// It was divided anew; `None` is an instance that was lost on the way.
     Divided {
         instance: Option<Instance>,
@@ -95,6 +98,7 @@ pub(super) enum Outcome {
 pub(super) struct Started {
     pub running: Box<dyn RunningConnector>,
     pub tasks: Result<Vec<Config>, Failure>,
+    pub raised: Raised,
 }
 
 /// A task that has been started, or not.

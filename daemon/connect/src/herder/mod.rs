@@ -17,6 +17,7 @@ mod offsets;
 mod operation;
 mod positions;
 mod progress;
+mod raised;
 mod rebalance;
 mod reports;
 mod restarts;

@@ -4,6 +4,7 @@ use super::{
     command::{Done, Outcome, Started, StartedTask},
     holds::Holds,
     progress::tasks_max,
+    raised::Raised,
     slot::Instance,
 };
 use crate::{
@@ -52,14 +53,15 @@ impl Operation {
     }
 
     async fn start(&self, plugin: Arc<Plugin>, config: &Config, asked: Sender<Done>) -> Result<Started, Failure> {
-        let name = self.name.clone();
-        let context = ConnectorContext::new(&*self.name).with_reconfiguration(move || {
+        let (name, raised) = (self.name.clone(), Raised::default());
+        let context = ConnectorContext::new(&*name).with_error_handler(raised.handler(name.clone(), asked.clone()));
+        let context = context.with_reconfiguration(move || {
             // Without room it is lost, and the connector asks again.
             let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::DivisionAsked });
         });
         let running = self.worker.start_connector(context, plugin, config.clone()).await?;
         let tasks = running.task_configs(self.tasks_allowed(config)).await;
-        Ok(Started { running, tasks })
+        Ok(Started { running, tasks, raised })
     }
 
     /// Asks a running connector to divide its work anew.

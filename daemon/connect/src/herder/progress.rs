@@ -24,8 +24,12 @@ impl Actor {
         }
         if let Outcome::DivisionAsked = outcome {
             if let Some(slot) = self.slots.get_mut(&name) {
-                slot.divide = true;
+                slot.divide = slot.instance.is_none() || !slot.raised.is_set();
             }
+            return self.reconcile(&name);
+        }
+        if let Outcome::ErrorRaised = outcome {
+            self.fail_if_raised(&name);
             return self.reconcile(&name);
         }
         if let Outcome::ReadAsked(reply) = outcome {
@@ -43,6 +47,7 @@ impl Actor {
             | Outcome::Released
             | Outcome::RestartDue(_)
             | Outcome::DivisionAsked
+            | Outcome::ErrorRaised
             | Outcome::ReadAsked(_) => {}
             Outcome::Fenced { generation, result } => self.fenced(&name, generation, result).await,
             Outcome::Divided { instance, tasks } => self.divided(&name, instance, tasks).await,
@@ -50,6 +55,8 @@ impl Actor {
             Outcome::TasksStopped(numbers) => self.tasks_stopped(&name, &numbers),
             Outcome::TasksStarted(tasks) => self.tasks_started(&name, tasks),
         }
+        // An error that was raised during a start or a division found no instance in the slot.
+        self.fail_if_raised(&name);
         self.reconcile(&name);
     }
 
@@ -57,7 +64,8 @@ impl Actor {
         let Some(slot) = self.slots.get_mut(name) else { return };
         (slot.restart, slot.divide) = (false, false);
         let outcome = match started {
-            Ok(Started { running, tasks }) => {
+            Ok(Started { running, tasks, raised }) => {
+                slot.raised = raised;
                 let tasks = tasks.and_then(|tasks| finish_task_configs(name, &config, &*running, &self.view, tasks));
                 let version = running.version();
                 slot.instance = Some(Instance { running, config: config.clone() });
@@ -127,7 +135,7 @@ impl Actor {
         }
     }
 
-    fn connector_failed(&mut self, name: &str, config: &Config, failure: Failure) {
+    pub(super) fn connector_failed(&mut self, name: &str, config: &Config, failure: Failure) {
         tracing::error!(connector = name, trace = failure.trace, "connector failed");
         if let Some(slot) = self.slots.get_mut(name) {
             slot.failed = Some(config.clone());

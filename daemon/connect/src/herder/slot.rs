@@ -1,6 +1,6 @@
 //! What this worker runs of one connector, and the pure decision what to do next.
 
-use super::workload::Share;
+use super::{raised::Raised, workload::Share};
 use crate::{
     store::{ConnectorEntry, TargetState},
     validate::is_worker_key,
@@ -40,6 +40,8 @@ pub(super) struct Slot {
     /// What this worker shall run of the connector.
     pub share: Share,
     pub instance: Option<Instance>,
+    /// The error that the last started instance has raised.
+    pub raised: Raised,
     /// The configuration of the last start that failed; it is not tried again before something changes.
     pub failed: Option<Config>,
     /// Whether the instance shall be made anew: on request, or because the connector was stopped or deleted since its

@@ -392,6 +392,34 @@ async fn passing_failures_restart_by_themselves_and_others_do_not() {
 }
 
 #[tokio::test]
+async fn a_raised_error_fails_only_its_own_instance_and_meets_the_restart_policy() {
+    use levada_connector_api::ConnectorError;
+    let bus = MemoryBus::new();
+    let retry = RestartPolicy::Retry { initial: Duration::from_millis(1), max: Duration::from_millis(5) };
+    let (handle, worker) = herder_with(&bus, WorkerOptions { restart: retry, ..options() }).await;
+    let trace = |name: &str| handle.view().status(name).and_then(|status| status.connector.trace).unwrap_or_default();
+    handle.create("c", &config("c", &[]), None).await.unwrap();
+    runs(&handle, "c", 1).await;
+    worker.contexts()[0].raise_error(ConnectorError::retries_used_up("host died", ConnectorError::retriable("signal")));
+    eventually(|| worker.contexts().len() == 2).await;
+    runs(&handle, "c", 1).await;
+
+    worker.contexts()[0].raise_error(ConnectorError::fatal("from the former instance"));
+    worker.contexts()[1].raise_error(ConnectorError::fatal("monitor failed").with_stack_trace("a.B: x\n\tat a.B.run"));
+    eventually(|| state(&handle, "c") == Some(State::Failed)).await;
+    assert!(
+        trace("c").ends_with("monitor failed\n\tat raise_error\nCaused by: a.B: x\n\tat a.B.run"),
+        "{}",
+        trace("c")
+    );
+    assert_eq!(task_states(&handle, "c"), [State::Running]);
+
+    handle.create("early", &config("early", &[("raise", "during start")]), None).await.unwrap();
+    eventually(|| trace("early").contains("during start")).await;
+    assert_eq!(worker.contexts().len(), 3, "fatal errors are not retried");
+}
+
+#[tokio::test]
 async fn offsets_change_only_while_the_connector_is_stopped() {
     let (bus, handle, _) = start().await;
     handle.create("c", &config("c", &[]), None).await.unwrap();

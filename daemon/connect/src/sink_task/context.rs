@@ -1,6 +1,11 @@
 //! What a sink task sees of the runtime.
 
-use super::{dead_letters::Failed, outputs::Outputs, record::SharedDeadLetters};
+use super::{
+    dead_letters::Failed,
+    outputs::Outputs,
+    record::SharedDeadLetters,
+    requests::{Changes, Requests},
+};
 use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure};
 use bytes::Bytes;
 use levada_bus::ConsumedRecord;
@@ -26,8 +31,7 @@ pub(super) struct Context {
     /// Milliseconds; `u64::MAX` when the task has set none.
     retry_backoff_ms: AtomicU64,
     reports: Reports,
-    /// Where the task wants to read on.
-    seeks: Mutex<Vec<(TopicPartition, i64)>>,
+    pub(super) requests: Mutex<Requests>,
     /// Ids of the topics that the task reads, by name.
     topic_ids: Mutex<HashMap<Arc<str>, String>>,
     outputs: Mutex<Outputs>,
@@ -55,7 +59,7 @@ impl Context {
             commit_requested,
             retry_backoff_ms,
             reports,
-            seeks: Mutex::default(),
+            requests: Mutex::default(),
             topic_ids: Mutex::default(),
             outputs: Mutex::default(),
         }
@@ -87,9 +91,22 @@ impl Context {
         })
     }
 
-    /// Takes the places where the task wants to read on.
-    pub(super) fn take_seeks(&self) -> Vec<(TopicPartition, i64)> {
-        std::mem::take(&mut self.seeks.lock())
+    /// Takes the seeks and pauses that the runner has not applied yet.
+    pub(super) fn take_changes(&self) -> Option<Changes> {
+        self.requests.lock().take_changes()
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        self.requests.lock().has_changes()
+    }
+
+    /// Makes a request, and ends the runner's poll if it changes anything.
+    fn request(&self, request: impl FnOnce(&mut Requests) -> Result<()>) -> Result<()> {
+        let result = request(&mut self.requests.lock());
+        if self.has_changes() {
+            self.shared.wake_bus();
+        }
+        result
     }
 
     /// Learns the ids of topics whose partitions came.
@@ -171,8 +188,26 @@ impl SinkTaskContext for Context {
     }
 
     fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<()> {
-        self.seeks.lock().push((partition.clone(), offset));
-        Ok(())
+        self.request(|requests| requests.seek(partition, offset))
+    }
+
+    fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
+        self.request(|requests| requests.pause(partitions))
+    }
+
+    fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
+        self.request(|requests| {
+            requests.resume(partitions);
+            Ok(())
+        })
+    }
+
+    fn has_error_reporter(&self) -> bool {
+        self.reports.errors.log || self.reports.dead_letters.lock().is_some()
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        self.shared.raise(&error);
     }
 
     fn set_progress(&self, progress: Progress) {

@@ -11,6 +11,7 @@ mod offsets;
 mod options;
 mod outputs;
 mod record;
+mod requests;
 mod runner;
 
 pub(crate) use options::DeadLetterOptions;

@@ -49,6 +49,17 @@ impl Offsets {
         }
     }
 
+    /// Consumption continues at `offset`. False if the partition is not owned.
+    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
+        let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) else { return false };
+        entry.consumed = entry.consumed.and(Some(offset));
+        true
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
     /// A partition begins at `first`; true when nothing was consumed or committed of it before.
     pub(super) fn begin(&mut self, partition: &TopicPartition, first: i64) -> bool {
         let entry = self.entries.iter_mut().find(|entry| entry.partition == *partition);

@@ -1,5 +1,7 @@
 //! The loop of a sink task's thread.
 
+mod flow_control;
+
 use super::{
     SinkTaskSpec,
     commit::{Round, commit},
@@ -12,6 +14,7 @@ use crate::task::{
     BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, Shared, StartError, TargetState,
     TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
 };
+use flow_control::IdlePuts;
 use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
 use levada_connector_api::{Committed, ConnectorError, ErrorKind, SinkRecord, SinkTask, TopicPartition};
 use levada_env::{Instant, memory};
@@ -77,6 +80,7 @@ fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>
         shared: Arc::clone(shared),
         spec,
         is_movable: task.is_movable(),
+        idle_puts: task.idle_put_interval().map(IdlePuts::new),
         task: Overlapped::new(Arc::clone(shared), task),
         consumer,
         polled: None,
@@ -85,6 +89,7 @@ fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>
         offsets: Offsets::default(),
         timer,
         waiting: VecDeque::new(),
+        held: Vec::new(),
         retry_at: None,
         spare: Vec::new(),
         last_conversion: Duration::ZERO,
@@ -149,6 +154,10 @@ struct Runner {
     waiting: VecDeque<Batch>,
     /// When the first of them is put again.
     retry_at: Option<Instant>,
+    /// Records that were fetched before the task paused their partition; one partition in each batch.
+    held: Vec<Batch>,
+    /// `None` unless the task wants empty puts.
+    idle_puts: Option<IdlePuts>,
     /// Memory for the next batch.
     spare: Vec<SinkRecord>,
     last_conversion: Duration,
@@ -175,7 +184,10 @@ impl Runner {
 
     /// Polls without a thread until there is something for the connector to do.
     async fn suspended(mut self: Box<Self>) -> Body {
-        while !self.shared.stopping() && self.paused == (self.shared.target() == TargetState::Paused) {
+        while !self.shared.stopping()
+            && self.paused == (self.shared.target() == TargetState::Paused)
+            && !self.context.has_changes()
+        {
             match self.consumer.poll(IDLE_POLL).await {
                 Ok(ConsumerEvent::Idle) => self.note_lag(),
                 polled => {
@@ -201,6 +213,7 @@ impl Runner {
         // A rebalance that ended a suspension must reach the connector before the task stops.
         while !self.shared.stopping() || self.polled.is_some() {
             self.follow_target()?;
+            self.apply_requests()?;
             let event = self.poll()?;
             let settled = matches!(event, ConsumerEvent::Idle) && self.waiting.is_empty() && !self.task.is_pending();
             if !matches!(event, ConsumerEvent::Records(_)) {
@@ -218,9 +231,14 @@ impl Runner {
             if self.put_waiting()? && !self.task.is_pending() {
                 self.commit_if_due(settled)?;
             }
+            self.put_if_idle()?;
             self.note_lag();
             self.rest(settled);
-            if self.is_movable && self.idle_polls >= POLLS_BEFORE_SUSPENSION && self.consumer.is_nonblocking() {
+            if self.is_movable
+                && self.idle_puts.is_none()
+                && self.idle_polls >= POLLS_BEFORE_SUSPENSION
+                && self.consumer.is_nonblocking()
+            {
                 self.task.call("suspend", |task| task.suspend());
                 return Ok(Reason::Idle);
             }
@@ -230,10 +248,16 @@ impl Runner {
 
     fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
         let requested = self.context.take_commit_request();
-        if self.offsets.is_dirty() && (requested || self.timer.is_due(Instant::now(), settled)) {
+        let may_be_early = settled && self.offsets.is_dirty();
+        if self.needs_pre_commit() && (requested || self.timer.is_due(Instant::now(), may_be_early)) {
             self.commit()?;
         }
         Ok(())
+    }
+
+    /// A task that acts on time gets `pre_commit` also when nothing new was put.
+    fn needs_pre_commit(&self) -> bool {
+        self.offsets.is_dirty() || (self.idle_puts.is_some() && !self.offsets.is_empty())
     }
 
     /// Lets go of what only busy times need.
@@ -285,6 +309,13 @@ impl Runner {
         {
             wait = wait.min(retry_at.saturating_duration_since(Instant::now()));
         }
+        if let Some(idle) = self.idle_puts.as_ref().filter(|_| !self.paused && self.waiting.is_empty()) {
+            wait = wait.min(idle.remaining());
+        }
+        // Records of a partition that was resumed are waiting.
+        if !self.paused && self.retry_at.is_none() && !self.waiting.is_empty() {
+            wait = Duration::ZERO;
+        }
         match self.polled.take().unwrap_or_else(|| self.shared.block_on(self.consumer.poll(wait))) {
             Ok(event) => {
                 self.shared.call_succeeded("poll");
@@ -302,31 +333,28 @@ impl Runner {
 
     fn assigned(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<(), TaskFailure> {
         self.offsets.add(added);
+        self.context.requests.lock().assigned(owned);
         self.note_partitions();
         let topics = added.iter().map(|added| &added.partition.topic);
         self.context.learn_topic_ids(topics.filter_map(|topic| Some((topic.clone(), self.consumer.topic_id(topic)?))));
         self.task.call("open", |task| task.open(added, owned)).map_err(|error| TaskFailure::call("open", &error))?;
-        for (partition, offset) in self.context.take_seeks() {
-            tracing::info!(
-                connector = %self.shared.id.connector, task = self.shared.id.task, topic = %partition.topic,
-                partition = partition.partition, offset, "seeking to the offset that the task requested"
-            );
-            let sought = self.consumer.seek(&partition, offset);
-            sought.map_err(|error| TaskFailure::bus("could not seek to the offset that the task requested", &error))?;
-        }
-        Ok(())
+        self.apply_requests()
     }
 
     fn revoked(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<(), TaskFailure> {
         // A batch that was never taken is fetched again by whoever owns its partitions next.
+        self.apply_requests()?;
         self.waiting.clear();
+        self.held.clear();
         self.retry_at = None;
-        if !lost && self.offsets.is_dirty() {
+        if !lost && self.needs_pre_commit() {
             self.commit()?;
         }
         self.offsets.remove(partitions);
         self.note_partitions();
-        self.task.call("close", |task| task.close(partitions, lost)).map_err(|error| TaskFailure::call("close", &error))
+        let closed = self.task.call("close", |task| task.close(partitions, lost));
+        self.context.requests.lock().revoked(partitions);
+        closed.map_err(|error| TaskFailure::call("close", &error))
     }
 
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
@@ -354,6 +382,7 @@ impl Runner {
     /// Puts the waiting batches whose time has come; true if it tried one. The last one may still be in progress on return.
     fn put_waiting(&mut self) -> Result<bool, TaskFailure> {
         let mut has_tried = false;
+        self.apply_requests()?;
         while !self.paused
             && self.retry_at.is_none_or(|retry_at| !has_tried && retry_at <= Instant::now())
             && let Some(batch) = self.waiting.pop_front()
@@ -362,12 +391,15 @@ impl Runner {
             let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
             if !self.commit_start(&batch)? {
                 self.retry_after(batch, Duration::from_millis(300));
+            } else if self.context.has_changes() {
+                self.waiting.push_front(batch);
             } else if self.is_movable && is_expensive && batch.attempts == 0 && self.waiting.is_empty() {
                 self.task.start("put", move |task| batch.put(task));
             } else {
                 let put = self.task.call("put", |task| batch.put(task));
                 self.put_done(put)?;
             }
+            self.apply_requests()?;
         }
         Ok(has_tried)
     }
@@ -388,7 +420,7 @@ impl Runner {
             return Ok(true);
         }
         // A task that wants nothing committed keeps its own offsets.
-        let done = self.commit()? != Round::Later;
+        let done = self.commit_consumed()? != Round::Later;
         if !done {
             self.offsets.unbegin();
         }
@@ -415,6 +447,7 @@ impl Runner {
                     self.offsets.put(partition, *next);
                 }
                 if let Some(first) = batch.records.first() {
+                    self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
                     metrics.sink_batch_put(first.timestamp, self.shared.runtime.clock.wall_ms());
                 }
                 batch.records.clear();
@@ -451,6 +484,13 @@ impl Runner {
     }
 
     fn commit(&mut self) -> Result<Round, TaskFailure> {
+        self.apply_requests()?;
+        self.commit_consumed()
+    }
+
+    fn commit_consumed(&mut self) -> Result<Round, TaskFailure> {
+        // A background write may have failed, so what was put may not be durable.
+        self.shared.check_raised()?;
         let (letters, timeout) = (&self.dead_letters, self.spec.options.times.call_timeout);
         let settle = || match &mut *letters.lock() {
             Some(letters) => letters.settle(&self.shared, timeout),
@@ -476,7 +516,11 @@ impl Runner {
     fn save(&mut self) {
         // The conversion of the next batch may have failed during a put. If that put fails too, it is not committed.
         let _ = self.await_put();
-        if self.committing || !self.offsets.is_dirty() || self.shared.owner.is_revoked() {
+        if self.committing
+            || !self.offsets.is_dirty()
+            || self.shared.check_raised().is_err()
+            || self.shared.owner.is_revoked()
+        {
             return;
         }
         if let Err(failure) = self.commit() {
@@ -505,7 +549,9 @@ impl Runner {
 
     /// An orderly end: commit, close.
     fn finish(&mut self) -> Result<(), TaskFailure> {
-        if self.offsets.is_dirty() {
+        self.shared.check_raised()?;
+        self.apply_requests()?;
+        if self.needs_pre_commit() {
             self.commit()?;
         }
         let partitions = self.offsets.partitions();

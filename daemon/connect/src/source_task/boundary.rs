@@ -21,7 +21,7 @@ pub enum TransactionBoundary {
     Poll,
     /// A transaction ends when this time has passed since the last one.
     Interval(Duration),
-    /// A transaction ends at each checkpoint that the connector sets.
+    /// A transaction ends at each checkpoint that the connector sets, or where a task that defines its transactions says.
     Connector,
 }
 
@@ -59,6 +59,8 @@ pub(super) enum Place {
 #[derive(Debug)]
 pub(super) struct Transaction {
     boundary: TransactionBoundary,
+    /// Whether only the task's explicit ends count. A checkpoint then neither ends nor covers the transaction.
+    pub(super) is_task_defined: bool,
     /// When the transaction before this one was committed.
     pub(super) since: Instant,
     /// Whether the offsets that wait for the commit cover every record of the transaction.
@@ -76,7 +78,15 @@ impl Transaction {
     pub(super) fn new(boundary: TransactionBoundary, timeout: Option<Duration>, now: Instant) -> Self {
         // The rest of the timeout is for a slow poll and the commit.
         let patience = timeout.map(|timeout| timeout / 4);
-        Self { boundary, since: now, is_covered: true, opened: None, patience, is_ahead_of_offsets: false }
+        Self {
+            boundary,
+            is_task_defined: false,
+            since: now,
+            is_covered: true,
+            opened: None,
+            patience,
+            is_ahead_of_offsets: false,
+        }
     }
 
     /// A record has joined the transaction.
@@ -107,6 +117,7 @@ impl Transaction {
     pub(super) fn is_due(&self, place: Place, now: Instant) -> bool {
         let age = now.saturating_duration_since(self.since);
         self.is_covered
+            && !self.is_task_defined
             && match (self.boundary, place) {
                 (TransactionBoundary::Connector, _) | (TransactionBoundary::Poll, Place::Idle) => true,
                 (_, Place::InsidePoll) => false,

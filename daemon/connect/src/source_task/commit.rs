@@ -10,15 +10,15 @@ use levada_connector_api::SourceTask;
 use levada_env::time;
 
 /// Commits what is acknowledged (invariant 7). A failure is counted and logged, and the offsets are
-/// kept for the next time, as Connect does; only a lost ownership ends the task.
+/// kept for the next time, as Connect does; only a lost ownership ends the task. False after a failure.
 pub(super) fn commit(
     shared: &Shared,
     spec: &SourceTaskSpec,
     submitted: &mut SubmittedRecords,
     task: &mut dyn SourceTask,
-) -> Result<(), TaskFailure> {
+) -> Result<bool, TaskFailure> {
     if !submitted.has_committable() {
-        return Ok(());
+        return Ok(true);
     }
     let offsets = submitted.take();
     let timeout = spec.options.times.offset_flush_timeout;
@@ -28,7 +28,7 @@ pub(super) fn commit(
     let error = match written {
         Ok(Ok(())) => {
             committed(shared, &offsets, task);
-            return Ok(());
+            return Ok(true);
         }
         Ok(Err(error @ BusError::Revoked)) => return Err(TaskFailure::bus("could not commit offsets", &error)),
         Ok(Err(error)) => error,
@@ -38,7 +38,7 @@ pub(super) fn commit(
     shared.call_failed("offset commit", &error.to_string());
     tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed and is retried");
     submitted.give_back(offsets);
-    Ok(())
+    Ok(false)
 }
 
 /// Counts a commit that succeeded, and passes its offsets to the task.

@@ -24,6 +24,10 @@ pub(super) struct Context {
     pub(super) tells: AtomicBool,
     /// Whether the task writes in transactions.
     pub(super) exactly_once: bool,
+    /// Whether the task has asked for the metadata of its records.
+    pub(super) wants_metadata: AtomicBool,
+    /// Whether the task says where transactions end; `None` unless `transaction.boundary=connector`.
+    pub(super) defines_transactions: Option<AtomicBool>,
     pub(super) record_limit: Option<RecordLimit>,
     pub(super) unresolved: Config,
 }
@@ -74,6 +78,19 @@ impl SourceTaskContext for Context {
         // An acknowledged record of a transaction may still be aborted, so the task must wait for the commit.
         self.tells.store(!self.exactly_once, Ordering::Release);
         !self.exactly_once
+    }
+
+    fn request_record_metadata(&self) -> bool {
+        self.wants_metadata.store(true, Ordering::Release);
+        true
+    }
+
+    fn define_transactions(&self) -> bool {
+        self.defines_transactions.as_ref().inspect(|defines| defines.store(true, Ordering::Release)).is_some()
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        self.shared.raise(&error);
     }
 
     fn set_progress(&self, progress: Progress) {

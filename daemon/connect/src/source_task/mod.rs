@@ -9,6 +9,7 @@ mod boundary;
 mod commit;
 mod context;
 mod options;
+mod outcomes;
 mod producer;
 mod record;
 mod record_limit;

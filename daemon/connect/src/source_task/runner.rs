@@ -1,12 +1,14 @@
 //! The loop of a source task's thread.
 
 mod exactly_once;
+mod notifications;
 
 use super::{
     SourceTaskSpec,
-    boundary::{Place, Transaction},
+    boundary::{Place, Transaction, TransactionBoundary},
     commit::commit,
     context::Context,
+    outcomes::Outcomes,
     producer,
     record::{RecordSender, Sent},
 };
@@ -18,7 +20,7 @@ use crate::{
     },
 };
 use levada_bus::{AckReport, BusProducer, ProduceFailure};
-use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceBatch, SourceTask};
+use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceBatch, SourceTask, TransactionEnd};
 use levada_env::{Instant, memory, time};
 use std::{
     sync::{
@@ -41,8 +43,10 @@ const POLLS_BEFORE_SUSPENSION: u32 = 2;
 /// A smaller batch says that the source has little more at hand, so that polling ahead gains nothing.
 const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
 
+/// A batch, and the ends of transactions that the task has defined in it.
+type Batch = (SourceBatch, Vec<TransactionEnd>);
 /// The result of a poll, and its duration.
-type Polled = (Result<SourceBatch, ConnectorError>, Duration);
+type Polled = (Result<Batch, ConnectorError>, Duration);
 
 /// Starts the thread.
 pub(super) fn spawn(
@@ -59,7 +63,7 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     if !shared.wait_to_begin() {
         return Ok(Next::Ended);
     }
-    let Some(producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
+    let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
     let offsets = spec.offsets.clone();
     let exactly_once = spec.options.producer.transactional_id.is_some();
     shared.set_guarantee(if exactly_once { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
@@ -69,6 +73,9 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
         wakes: AtomicBool::new(false),
         tells: AtomicBool::new(false),
         exactly_once,
+        wants_metadata: AtomicBool::new(false),
+        defines_transactions: (exactly_once && spec.options.boundary == TransactionBoundary::Connector)
+            .then(AtomicBool::default),
         record_limit: super::record_limit::RecordLimit::of(&spec),
         unresolved: std::mem::take(&mut spec.options.unresolved),
     });
@@ -79,10 +86,20 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
     shared.inbox.started();
     let now = Instant::now();
     let timeout = spec.options.may_leave_transactions.then_some(spec.options.producer.transaction_timeout);
+    let mut transaction = exactly_once.then(|| Transaction::new(spec.options.boundary, timeout, now));
+    if let Some((transaction, defines)) = transaction.as_mut().zip(context.defines_transactions.as_ref()) {
+        transaction.is_task_defined = defines.load(Ordering::Acquire);
+    }
+    let outcomes = context.wants_metadata.load(Ordering::Acquire).then(Outcomes::default);
+    if outcomes.is_some() {
+        producer.track_metadata();
+    }
     let runner = Box::new(Runner {
         shared: Arc::clone(shared),
         timer: CommitTimer::new(spec.options.times, now),
-        transaction: exactly_once.then(|| Transaction::new(spec.options.boundary, timeout, now)),
+        transaction,
+        outcomes,
+        last_flush: now,
         spec,
         is_movable: task.is_movable(),
         task: Overlapped::new(Arc::clone(shared), task),
@@ -122,6 +139,10 @@ struct Runner {
     timer: CommitTimer,
     /// `None` for an at-least-once task.
     transaction: Option<Transaction>,
+    /// `None` unless the task has asked for the metadata of its records.
+    outcomes: Option<Outcomes>,
+    /// When the task was last notified of an offset flush.
+    last_flush: Instant,
     /// Records handed to the producer.
     appended: u64,
     /// How many of them are acknowledged or given up.
@@ -172,7 +193,11 @@ impl Runner {
                     Some(Ok(())) => {}
                 }
             }
-            let Some(batch) = self.poll()? else {
+            if self.has_backlog() && !self.shared.owner.is_revoked() {
+                self.wait_for_backlog()?;
+                continue;
+            }
+            let Some((batch, ends)) = self.poll()? else {
                 self.commit_after_poll(Place::Idle)?;
                 continue;
             };
@@ -185,21 +210,24 @@ impl Runner {
                 }
             }
             self.poll_ahead(records);
-            self.send(batch)?;
+            self.send(batch, ends)?;
             self.submit(records)?;
             self.take_acks()?;
             self.tell_acknowledged();
+            self.report_records();
             if self.transaction.is_some() {
                 self.commit_after_poll(if records == 0 { Place::Idle } else { Place::EndOfPoll })?;
-            } else if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
-                self.commit()?;
+            } else {
+                self.commit_if_due()?;
             }
+            self.report_empty_flush();
             self.rest();
             if self.is_movable
                 && self.idle_polls >= POLLS_BEFORE_SUSPENSION
                 && let Some(duration) = self.task.call("suspend", |task| task.suspend())
             {
-                return Ok(Some(duration));
+                let flush_interval = self.outcomes.as_ref().map(|_| self.spec.options.times.offset_flush_interval);
+                return Ok(Some(duration.min(flush_interval.unwrap_or(Duration::MAX))));
             }
         }
         Ok(None)
@@ -209,7 +237,8 @@ impl Runner {
     fn poll_ahead(&mut self, records: usize) {
         let is_busy = records >= MIN_RECORDS_TO_POLL_AHEAD && self.last_poll >= MIN_OVERLAP;
         if self.is_movable && is_busy && self.shared.target() != TargetState::Paused {
-            self.task.start("poll", |task| timed_poll(task, Duration::ZERO));
+            let has_ends = self.is_task_defined();
+            self.task.start("poll", move |task| timed_poll(task, Duration::ZERO, has_ends));
         }
     }
 
@@ -249,7 +278,7 @@ impl Runner {
     }
 
     /// The next batch; `None` when a retriable failure was waited out.
-    fn poll(&mut self) -> Result<Option<SourceBatch>, TaskFailure> {
+    fn poll(&mut self) -> Result<Option<Batch>, TaskFailure> {
         // The first polls of a rest are short, so that memory is given back soon.
         let is_due = std::mem::take(&mut self.is_due_after_suspension);
         let wait = match self.idle_polls {
@@ -261,12 +290,12 @@ impl Runner {
             _ if self.context.wakes.load(Ordering::Acquire) => LONG_IDLE_POLL,
             _ => IDLE_POLL,
         };
-        let ahead = self.task.finish();
-        let (polled, took) = ahead.unwrap_or_else(|| self.task.call("poll", |task| timed_poll(task, wait)));
+        let (ahead, has_ends) = (self.task.finish(), self.is_task_defined());
+        let (polled, took) = ahead.unwrap_or_else(|| self.task.call("poll", |task| timed_poll(task, wait, has_ends)));
         self.last_poll = took;
         let metrics = &self.shared.metrics;
         match polled {
-            Ok(batch) => {
+            Ok((batch, ends)) => {
                 if batch.records.is_empty() {
                     if self.shared.call_idle("poll") {
                         self.poll_failures = 0;
@@ -280,7 +309,7 @@ impl Runner {
                     metrics.source_batch_polled(self.appended, Instant::now());
                     self.shared.progressed();
                 }
-                Ok(Some(batch))
+                Ok(Some((batch, ends)))
             }
             Err(error) if error.kind == ErrorKind::Retriable => {
                 self.retry_poll(&error);
@@ -314,7 +343,8 @@ impl Runner {
 
     /// Hands a batch to the producer, and its checkpoints to [`SubmittedRecords`] between the records that they stand
     /// between. Records that were skipped count as acknowledged.
-    fn send(&mut self, batch: SourceBatch) -> Result<(), TaskFailure> {
+    fn send(&mut self, batch: SourceBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
+        let mut ends = ends.into_iter().peekable();
         let now = self.shared.runtime.clock.wall_ms();
         let (mut checkpoints, records) = (batch.checkpoints.into_iter().peekable(), batch.records.len() as u64);
         for (index, record) in batch.records.into_iter().enumerate() {
@@ -327,16 +357,20 @@ impl Runner {
                     None => self.commit_at(Place::EndOfPoll)?,
                 }
             }
+            while let Some(end) = ends.next_if(|end| end.after <= index) {
+                self.end_as_defined(end)?;
+            }
             match self.sender.send(&self.shared, &mut self.spec, &mut *self.producer, record, now)? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
+                    self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(true));
                     match &mut self.transaction {
                         // Offsets need not wait for single records: the commit waits for all of them.
                         Some(transaction) => transaction.appended(),
                         None => self.submitted.appended(batch),
                     }
                 }
-                Sent::Skipped => {}
+                Sent::Skipped => self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(false)),
                 // The rest of the batch is not handed over, so its checkpoints must not count.
                 Sent::Stopping => return Ok(()),
             }
@@ -344,6 +378,7 @@ impl Runner {
         for checkpoint in checkpoints {
             self.checkpoint(checkpoint);
         }
+        ends.try_for_each(|end| self.end_as_defined(end))?;
         self.shared.metrics.handled(records);
         self.sender.count_topics(&self.shared);
         Ok(())
@@ -351,12 +386,17 @@ impl Runner {
 
     fn checkpoint(&mut self, checkpoint: Checkpoint) {
         self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
-        self.set_covered(true);
+        if !self.is_task_defined() {
+            self.set_covered(true);
+        }
     }
 
     fn take_acks(&mut self) -> Result<(), TaskFailure> {
         loop {
-            let AckReport { acknowledged, done, written, failures } = self.producer.acks();
+            let AckReport { acknowledged, done, written, failures, metadata } = self.producer.acks();
+            if let Some(outcomes) = &mut self.outcomes {
+                outcomes.acknowledged(metadata);
+            }
             self.settled += written;
             self.timer.count(written);
             TaskMetrics::add(&self.shared.metrics.source_record_write, written);
@@ -399,11 +439,22 @@ impl Runner {
         }
     }
 
+    fn commit_if_due(&mut self) -> Result<(), TaskFailure> {
+        if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
+            self.commit()?;
+        }
+        Ok(())
+    }
+
     fn commit(&mut self) -> Result<(), TaskFailure> {
+        self.report_records();
         let began = Instant::now();
         let result = commit(&self.shared, &self.spec, &mut self.submitted, &mut **self.task.lock());
         self.timer.committed(began, Instant::now());
-        result
+        if result? {
+            self.report_flush();
+        }
+        Ok(())
     }
 
     /// Waits, up to the flush timeout, until everything handed over is acknowledged.
@@ -456,7 +507,8 @@ impl Runner {
     }
 }
 
-fn timed_poll(task: &mut dyn SourceTask, wait: Duration) -> Polled {
+fn timed_poll(task: &mut dyn SourceTask, wait: Duration, has_ends: bool) -> Polled {
     let started = Instant::now();
-    (task.poll(wait), started.elapsed())
+    let polled = task.poll(wait).map(|batch| (batch, if has_ends { task.take_transaction_ends() } else { Vec::new() }));
+    (polled, started.elapsed())
 }

@@ -16,6 +16,9 @@ pub(crate) struct TaskFailure {
 
 const CONNECT_EXCEPTION: &str = "org.apache.kafka.connect.errors.ConnectException";
 
+/// A status must fit into one record of the status topic. The trace of a JVM's stack overflow is about half as long.
+const MAX_TRACE_BYTES: usize = 256 * 1024;
+
 impl TaskFailure {
     /// A failure of the runtime itself.
     pub(crate) fn connect(message: impl AsRef<str>) -> Self {
@@ -27,6 +30,11 @@ impl TaskFailure {
         let mut trace = format!("{}: {error}\n\tat {call}", exception_class(error.kind));
         push_causes(&mut trace, error);
         Self { trace, cancelled: error.kind == ErrorKind::Cancelled }
+    }
+
+    /// An error that a connector or task raised outside of any call.
+    pub(crate) fn raised(error: &ConnectorError) -> Self {
+        Self { cancelled: false, ..Self::call("raise_error", error) }
     }
 
     /// A sink's `put` failed for good.
@@ -86,6 +94,10 @@ pub(crate) fn push_causes(trace: &mut String, error: &dyn Error) {
             trace.push_str(": ");
         }
         let _ = write!(trace, "{error}");
+        if trace.len() > MAX_TRACE_BYTES {
+            trace.truncate(trace.floor_char_boundary(MAX_TRACE_BYTES));
+            return trace.push_str("\n\t... (truncated)");
+        }
         cause = error.source();
     }
 }
@@ -120,6 +132,18 @@ mod tests {
         assert!(crate::worker::is_retriable(&failure.trace));
         let final_one = ConnectorError::fatal("x").caused_by(ConnectorError::config("RetriableException"));
         assert!(!crate::worker::is_retriable(&TaskFailure::call("poll", &final_one).trace));
+    }
+
+    #[test]
+    fn a_foreign_stack_trace_is_shown_in_full_up_to_the_limit() {
+        let of = |frames: usize| {
+            let stack = format!("java.io.IOException: closed{}", "\n\tat a.B.c(B.java:1)".repeat(frames));
+            (TaskFailure::call("poll", &ConnectorError::fatal("closed").with_stack_trace(&stack)).trace, stack)
+        };
+        let (trace, stack) = of(1024);
+        assert!(trace.ends_with(&format!("\n\tat poll\nCaused by: {stack}")));
+        let (trace, _) = of(100_000);
+        assert!(trace.len() < MAX_TRACE_BYTES + 100 && trace.ends_with("(truncated)"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{
     thread::{self, Next},
 };
 use levada_bus::{LostRecords, OwnerToken};
-use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
+use levada_connector_api::{ConnectorError, Problem, Progress, TaskSignal, TopicPartition};
 use levada_env::{Instant, blocking::block_on};
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -38,6 +38,8 @@ struct Signals {
     target: TargetState,
     /// The task's own [`Shared::nudge`], until a wait has seen it.
     nudged: bool,
+    /// The error that the task raised, if that is why it stops.
+    raised: Option<TaskFailure>,
 }
 
 /// Shared between a task's thread, its supervisor and its handles.
@@ -125,6 +127,22 @@ impl Shared {
     pub(super) fn request_stop(&self) {
         self.signals.lock().stop = true;
         self.wake();
+    }
+
+    /// Stops the task, which then fails with `error`. A task that is stopping anyway does not fail.
+    pub(crate) fn raise(&self, error: &ConnectorError) {
+        let failure = TaskFailure::raised(error);
+        let mut signals = self.signals.lock();
+        if !std::mem::replace(&mut signals.stop, true) {
+            signals.raised = Some(failure);
+        }
+        drop(signals);
+        self.wake();
+    }
+
+    /// The error that the task has raised, if any.
+    pub(crate) fn check_raised(&self) -> Result<(), TaskFailure> {
+        self.signals.lock().raised.clone().map_or(Ok(()), Err)
     }
 
     fn wake(&self) {
@@ -361,7 +379,7 @@ impl Shared {
 
     /// The last thing that the thread does.
     pub(super) fn thread_returned(&self, result: Result<(), TaskFailure>) {
-        let status = match result {
+        let status = match self.check_raised().and(result) {
             Err(failure) if !failure.cancelled => {
                 tracing::error!(connector = %self.id.connector, task = self.id.task, trace = failure.trace, "task failed");
                 TaskStatus::Failed { trace: failure.trace }

@@ -67,7 +67,8 @@ fn not_hanging(text: &str) -> Result<(), String> {
 }
 
 /// Starts fakes. `task.count` in a connector's configuration says how many tasks it makes, `fail=TEXT` lets it fail,
-/// `fail.task=TEXT` its tasks, `panic` and `panic.task` let their starts panic, `hang` lets a connector's start hang and
+/// `fail.task=TEXT` its tasks, `raise=TEXT` lets it raise an error in its start,
+/// `panic` and `panic.task` let their starts panic, `hang` lets a connector's start hang and
 /// `file=hang` the check of its configuration.
 pub struct FakeWorker {
     reports: Arc<TaskReports>,
@@ -112,6 +113,11 @@ impl FakeWorker {
         }
     }
 
+    /// The contexts of all connectors that were started, in order.
+    pub fn contexts(&self) -> Vec<ConnectorContext> {
+        self.contexts.lock().clone()
+    }
+
     /// Lets a running task fail.
     pub fn fail_task(&self, connector: &str, task: usize, trace: &str) {
         let id = TaskId { connector: connector.into(), task };
@@ -132,6 +138,9 @@ impl Worker for FakeWorker {
     ) -> BoxFuture<'_, Result<Box<dyn RunningConnector>, Failure>> {
         let name = context.name.clone();
         self.log.lock().push(format!("start {name}"));
+        if let Some(message) = config.get("raise") {
+            context.raise_error(levada_connector_api::ConnectorError::fatal(message));
+        }
         self.contexts.lock().push(context);
         let count = Arc::clone(&self.count);
         let connector = FakeConnector { name, config, count, log: Arc::clone(&self.log) };

@@ -45,7 +45,14 @@ impl Policy {
         connector: &dyn SourceConnector,
         config: &Config,
     ) -> Result<Transactions, String> {
-        decide(self.exactly_once_sources, config, || connector.exactly_once_support(config))
+        let decided = decide(self.exactly_once_sources, config, || connector.exactly_once_support(config))?;
+        if is_set(config, BOUNDARY, "connector") && !connector.can_define_transaction_boundaries(config) {
+            return Err(format!(
+                "The connector cannot define its own transaction boundaries with the provided configuration. Set {BOUNDARY} to \
+                 poll or interval."
+            ));
+        }
+        Ok(decided)
     }
 }
 

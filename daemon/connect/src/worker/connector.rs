@@ -4,10 +4,15 @@ use super::{Failure, PluginCalls, RunningConnector};
 use crate::{
     config_provider::Resolved,
     plugin::{Factory, Plugin},
+    store::OffsetStore,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorContext, Result, SinkConnector, SourceConnector};
-use levada_env::crash::ThreadLabel;
+use levada_connector_api::{Config, ConnectorContext, ConnectorError, Result, SinkConnector, SourceConnector};
+use levada_env::{
+    blocking::block_on,
+    crash::ThreadLabel,
+    time::{self, Duration},
+};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -46,6 +51,20 @@ impl Instance {
             Self::Sink(connector) => connector.stop(),
         }
     }
+}
+
+/// Lets a connector read its source offsets, waiting up to `timeout` for the store.
+pub(super) fn with_offsets(context: ConnectorContext, store: Arc<OffsetStore>, timeout: Duration) -> ConnectorContext {
+    let (name, runtime) = (context.name.clone(), tokio::runtime::Handle::current());
+    context.with_offset_reader(move |partitions| {
+        const MESSAGE: &str = "could not read the committed source offsets";
+        match block_on(&runtime, async { time::timeout(timeout, store.get(&name, partitions)).await }) {
+            Ok(Ok(offsets)) => Ok(offsets),
+            Ok(Err(error)) if error.is_retriable() => Err(ConnectorError::retriable(MESSAGE).caused_by(error)),
+            Ok(Err(error)) => Err(ConnectorError::fatal(MESSAGE).caused_by(error)),
+            Err(_) => Err(ConnectorError::retriable(format!("{MESSAGE} within {} ms", timeout.as_millis()))),
+        }
+    })
 }
 
 /// A connector's configuration as it is stored and as the connector sees it.

@@ -208,6 +208,9 @@ impl Worker for ConnectWorker {
         Box::pin(async move {
             let resolved = self.admit(&plugin, config.clone()).await?;
             let stored = Stored { config, resolved };
+            // Within the deadline of the connector's own call.
+            let context =
+                super::connector::with_offsets(context, Arc::clone(&self.offsets), self.options.call_timeout / 2);
             let started = PluginConnector::start(context, plugin, stored, self.calls.clone()).await?;
             Ok(Box::new(started) as Box<dyn RunningConnector>)
         })

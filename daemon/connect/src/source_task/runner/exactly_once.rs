@@ -10,7 +10,7 @@ use crate::{
     task::{BUS_RETRY, Guarantee, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
 use levada_bus::{BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord};
-use levada_connector_api::ConnectorError;
+use levada_connector_api::{ConnectorError, TransactionEnd};
 use levada_env::{Instant, time};
 
 /// The name of a commit in the task's health.
@@ -26,6 +26,35 @@ impl Runner {
         if let Some(transaction) = &mut self.transaction {
             transaction.is_covered = is_covered;
         }
+    }
+
+    pub(super) fn is_task_defined(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.is_task_defined)
+    }
+
+    /// Ends the transaction where the task has asked for it. After an abort its offsets are committed alone, so that the discarded
+    /// records are not read again.
+    pub(super) fn end_as_defined(&mut self, end: TransactionEnd) -> Result<(), TaskFailure> {
+        let has_records = self.transaction.as_ref().is_some_and(|transaction| transaction.opened.is_some());
+        if end.is_abort && has_records {
+            // Batches in flight would fail with the abort, which could not be distinguished from a rejection.
+            self.drain()?;
+            self.persist(|producer| producer.abort_transaction()).map_err(|error| self.transaction_failed(&error))?;
+            self.producer.acks();
+            self.settled = self.appended;
+            if let Some(outcomes) = &mut self.outcomes {
+                outcomes.aborted();
+                self.producer.track_metadata();
+            }
+        }
+        self.set_covered(true);
+        if self.submitted.has_committable() || (has_records && !end.is_abort) {
+            return self.commit_transaction();
+        }
+        if let Some(transaction) = self.transaction.as_mut().filter(|_| has_records) {
+            transaction.committed(Instant::now());
+        }
+        Ok(())
     }
 
     /// Whether there is a transaction that ends at this place.
@@ -67,6 +96,9 @@ impl Runner {
         // The new producer numbers its records from 0.
         (self.producer, self.submitted) = (renewed, SubmittedRecords::default());
         transaction.since = Instant::now();
+        if self.outcomes.is_some() {
+            self.producer.track_metadata();
+        }
         Ok(true)
     }
 
@@ -92,7 +124,7 @@ impl Runner {
             });
         }
         // The producer's report would count the offsets as records.
-        self.producer.acks();
+        let metadata = self.producer.acks().metadata;
         TaskMetrics::add(&self.shared.metrics.source_record_write, self.appended - self.settled);
         self.settled = self.appended;
         if let Some(transaction) = &mut self.transaction {
@@ -100,11 +132,16 @@ impl Runner {
             let is_exact = !transaction.is_ahead_of_offsets;
             self.shared.set_guarantee(if is_exact { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
         }
+        if let Some(outcomes) = &mut self.outcomes {
+            outcomes.acknowledged(metadata);
+        }
+        self.report_records();
         if offsets.is_empty() {
             self.shared.call_succeeded(COMMIT);
         } else {
             committed(&self.shared, &offsets, &mut **self.task.lock());
         }
+        self.report_flush();
         self.take_acks()
     }
 
