@@ -4,7 +4,7 @@
 use super::{
     describe::StructDescription,
     layout::{
-        ABI_MAJOR, ABI_MINOR, Buffer, Connector, ConnectorContext, KIND_SINK, KIND_SOURCE, MAGIC, PluginEntry,
+        self, ABI_MAJOR, ABI_MINOR, Buffer, Connector, ConnectorContext, KIND_SINK, KIND_SOURCE, MAGIC, PluginEntry,
         SinkContext, SinkTask, Slice, SourceContext, SourceTask,
     },
     status::FAILURES,
@@ -16,16 +16,24 @@ pub fn structs() -> Vec<StructDescription> {
     vec![
         Slice::describe(),
         Buffer::describe(),
-        SourceContext::describe(),
-        SinkContext::describe(),
-        SourceTask::describe(),
-        SinkTask::describe(),
-        ConnectorContext::describe(),
-        Connector::describe(),
+        layout::Log::describe(),
+        layout::SignalCheck::describe(),
+        extended(SourceContext::describe(), layout::SourceContextV7::describe()),
+        extended(SinkContext::describe(), layout::SinkContextV7::describe()),
+        extended(SourceTask::describe(), layout::SourceTaskV7::describe()),
+        extended(SinkTask::describe(), layout::SinkTaskV7::describe()),
+        extended(ConnectorContext::describe(), layout::ConnectorContextV7::describe()),
+        extended(Connector::describe(), layout::ConnectorV7::describe()),
         PluginEntry::describe(),
-        super::layout::Transform::describe(),
-        super::layout::TransformsEntry::describe(),
+        layout::Transform::describe(),
+        layout::TransformsEntry::describe(),
     ]
+}
+
+/// One C struct from a Rust struct and its extension, whose first member is that struct.
+fn extended(mut base: StructDescription, extension: StructDescription) -> StructDescription {
+    base.members.extend(extension.members.into_iter().skip(1));
+    StructDescription { size: extension.size, ..base }
 }
 
 /// The header.

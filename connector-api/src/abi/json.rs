@@ -1,6 +1,8 @@
 //! What crosses as JSON: configurations, what a connector says of itself, offsets, partitions. Small and
 //! rare things; records have a layout of their own ([`super::batch`]).
 
+pub(super) mod v7;
+
 use crate::{
     Committed, Config, ConfigDef, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, Result, SignalTopic,
     SourceOffset, SourcePartition, TaskSignal, TopicPartition,

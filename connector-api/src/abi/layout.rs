@@ -4,8 +4,13 @@
 //! how much the other has; a call that may be missing is null; nobody frees what the other allocated,
 //! but calls its `release`; no panic and no C++ exception crosses.
 
+mod v7;
+
 use super::describe::{CType, abi_struct};
 use std::ffi::c_void;
+pub use v7::{
+    ConnectorContextV7, ConnectorV7, Log, SignalCheck, SinkContextV7, SinkTaskV7, SourceContextV7, SourceTaskV7,
+};
 
 /// First eight bytes of the entry: `LEVADA` and two bytes that no text has.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
@@ -13,7 +18,7 @@ pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
 /// and a connector other than the file connectors have used it.
 pub const ABI_MAJOR: u16 = 0;
 /// The ABI's minor version; it grows with each addition at the end of a struct.
-pub const ABI_MINOR: u16 = 6;
+pub const ABI_MINOR: u16 = 7;
 /// Name of the symbol that a library exports.
 pub const ENTRY_SYMBOL: &str = "levada_plugin_entry";
 /// Name of the symbol that a library with transforms exports.
@@ -127,8 +132,8 @@ abi_struct! {
         /// May be missing (minor version 2). Tells how far the task has come: JSON object {"phase", "tables", "rows",
         /// "eta_ms", "lag_ms", "lag_bytes", "items"}, each of them optional (docs/reference/plugin-abi.md).
         progress(handle: *mut c_void, progress: Slice) -> ();
-        /// May be missing (minor version 3). To be called in `open` only: reading continues at `offset` in a partition that
-        /// the call gives to the task, whatever its group has committed, once `open` returns 0. Another status than 0,
+        /// May be missing (minor version 3). Reading continues at `offset` in an assigned partition, whatever its group has
+        /// committed, before the next `put`. Before minor version 7 it may be called in `open` only. Another status than 0,
         /// with its text in `out`, rejects.
         seek(handle: *mut c_void, topic: Slice, partition: i32, offset: i64, out: *mut Buffer) -> i32;
         /// May be missing (minor version 5). Waits until the records that were reported, and those that a converter or

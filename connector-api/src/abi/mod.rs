@@ -20,6 +20,7 @@ pub mod header;
 pub mod host;
 pub mod json;
 pub mod layout;
+mod log;
 mod memory;
 pub mod plugin;
 mod sized;

@@ -1,11 +1,12 @@
 //! The runtime's side of a task, for tests.
 
 use crate::{
-    ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalTopic, SinkRecord, SinkTaskContext,
-    SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic,
+    SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
     sync::{
         Arc, Condvar, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -66,6 +67,18 @@ impl Stop {
     }
 }
 
+/// A task's check of signals.
+struct Check(SignalCheck);
+
+impl fmt::Debug for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Check")
+    }
+}
+
+/// A raised error's kind and message.
+type Raised = Mutex<Option<(ErrorKind, String)>>;
+
 /// Context of a source task.
 #[derive(Debug, Default)]
 pub struct SourceContext {
@@ -78,9 +91,33 @@ pub struct SourceContext {
     accepted: Mutex<Option<SignalTopic>>,
     max_record_bytes: Mutex<Option<usize>>,
     unresolved: Mutex<BTreeMap<String, String>>,
+    check: Mutex<Option<Check>>,
+    wants_metadata: AtomicBool,
+    has_connector_boundary: AtomicBool,
+    raised: Raised,
 }
 
 impl SourceContext {
+    /// From now on the task may define its transactions, as with `transaction.boundary=connector`.
+    pub fn allow_defined_transactions(&self) {
+        self.has_connector_boundary.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the task has asked for the metadata of its records.
+    pub fn wants_record_metadata(&self) -> bool {
+        self.wants_metadata.load(Ordering::SeqCst)
+    }
+
+    /// Runs the task's check of signals, if it has set one.
+    pub fn check_signal(&self, signal: &TaskSignal) -> Result<()> {
+        lock(&self.check).as_ref().map_or(Ok(()), |check| check.0(signal))
+    }
+
+    /// The kind and message of the first error that the task raised.
+    pub fn raised(&self) -> Option<(ErrorKind, String)> {
+        lock(&self.raised).clone()
+    }
+
     /// Sets the largest record that topics accept.
     pub fn set_max_record_bytes(&self, bytes: usize) {
         *lock(&self.max_record_bytes) = Some(bytes);
@@ -152,6 +189,24 @@ impl SourceTaskContext for SourceContext {
         true
     }
 
+    fn request_record_metadata(&self) -> bool {
+        self.wants_metadata.store(true, Ordering::SeqCst);
+        true
+    }
+
+    fn define_transactions(&self) -> bool {
+        self.has_connector_boundary.load(Ordering::SeqCst)
+    }
+
+    fn check_signals(&self, check: SignalCheck) {
+        *lock(&self.check) = Some(Check(check));
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        lock(&self.raised).get_or_insert((error.kind, error.message));
+        self.cancel();
+    }
+
     fn set_progress(&self, progress: Progress) {
         *lock(&self.progress) = Some(progress);
     }
@@ -209,9 +264,21 @@ pub struct SinkContext {
     progress: Mutex<Option<Progress>>,
     problems: Mutex<Vec<Problem>>,
     published: Mutex<Vec<(String, OutputRecord)>>,
+    paused: Mutex<BTreeSet<TopicPartition>>,
+    raised: Raised,
 }
 
 impl SinkContext {
+    /// The partitions that the task has paused, in order.
+    pub fn paused(&self) -> Vec<TopicPartition> {
+        lock(&self.paused).iter().cloned().collect()
+    }
+
+    /// The kind and message of the first error that the task raised.
+    pub fn raised(&self) -> Option<(ErrorKind, String)> {
+        lock(&self.raised).clone()
+    }
+
     /// The records that the task published, each with its topic.
     pub fn published(&self) -> Vec<(String, OutputRecord)> {
         lock(&self.published).clone()
@@ -301,6 +368,25 @@ impl SinkTaskContext for SinkContext {
     fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {
         lock(&self.published).extend(records.iter().map(|record| (topic.name.clone(), record.clone())));
         Ok(())
+    }
+
+    fn has_error_reporter(&self) -> bool {
+        self.tolerant.load(Ordering::SeqCst)
+    }
+
+    fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
+        lock(&self.paused).extend(partitions.iter().cloned());
+        Ok(())
+    }
+
+    fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
+        lock(&self.paused).retain(|paused| !partitions.contains(paused));
+        Ok(())
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        lock(&self.raised).get_or_insert((error.kind, error.message));
+        self.cancel();
     }
 
     fn topic_id(&self, _topic: &str) -> Option<String> {

@@ -39,7 +39,11 @@ impl SourceRun {
         offsets: &Offsets,
     ) -> Result<Vec<Self>> {
         connector.info().config_def.check(&config)?;
-        connector.start(ConnectorContext::new("test"), config)?;
+        let stored = offsets.clone();
+        let context = ConnectorContext::new("test").with_offset_reader(move |partitions| {
+            Ok(partitions.iter().map(|partition| stored.get(partition)).collect())
+        });
+        connector.start(context, config)?;
         let configs = connector.task_configs(max_tasks)?;
         assert!(configs.len() <= max_tasks, "no more tasks than allowed");
         configs.into_iter().map(|config| Self::start_task(connector.task(), config, offsets)).collect()

@@ -126,6 +126,7 @@ macro_rules! export_catalog {
         }
 
         levada_connector_api::export_connectors!(
+            forward_logs;
             $($crate::export::Source<Exported, $source>,)+
             $($crate::export::Sink<Exported, $sink>,)+
         );

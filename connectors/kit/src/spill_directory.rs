@@ -3,6 +3,7 @@
 //! The node names its data directory once, at its start. The system's temporary directory is the last resort: it is often
 //! small, or made of memory.
 
+use levada_connector_api::NodeSettings;
 use std::{
     fs::{self, File, OpenOptions},
     io,
@@ -21,7 +22,14 @@ pub fn use_data_directory(directory: PathBuf) {
 /// The directory for files without a name: the data directory, or the system's temporary directory in a process that has
 /// none, such as a worker on an external cluster.
 pub fn spill_directory() -> PathBuf {
-    DATA_DIRECTORY.get().filter(|directory| directory.is_dir()).cloned().unwrap_or_else(std::env::temp_dir)
+    // In a library or a plugin process, the directory comes with the node's settings.
+    let of_node = || NodeSettings::installed()?.data_directory.as_ref();
+    DATA_DIRECTORY
+        .get()
+        .or_else(of_node)
+        .filter(|directory| directory.is_dir())
+        .cloned()
+        .unwrap_or_else(std::env::temp_dir)
 }
 
 /// A file in `directory` that only this process can see, gone when it is closed. `purpose` is in the name that it has for a moment.

@@ -3,6 +3,7 @@
 use crate::{
     ConnectorError, Result,
     abi::{
+        json::{self, v7::TaskOptions},
         layout::{Buffer, Handle, Status},
         memory::OwnedBuffer,
         status,
@@ -26,6 +27,31 @@ pub(super) unsafe fn call(body: impl FnOnce(*mut Buffer) -> Status) -> Result<Ow
     // SAFETY: still empty, or filled by the library as a buffer is.
     let answer = unsafe { out.take() };
     if status == status::OK { Ok(answer) } else { Err(status::error_of(status, answer.as_ref())) }
+}
+
+/// A call of an instance without arguments, which a table may lack.
+pub(super) type Query = Option<unsafe extern "C" fn(Handle, *mut Buffer) -> Status>;
+
+impl Instance {
+    /// The JSON result of a call; `None` if the call is missing or returns no bytes.
+    ///
+    /// # Safety
+    /// `query` is of this instance's table.
+    pub(super) unsafe fn query(&self, query: Query, what: &str) -> Result<Option<serde_json::Value>> {
+        let Some(query) = query else { return Ok(None) };
+        // SAFETY: by contract.
+        let result = unsafe { call(|out| query(self.0, out)) }?;
+        (!result.as_ref().is_empty()).then(|| json::parse(result.as_ref(), what)).transpose()
+    }
+
+    /// The options of a started task.
+    ///
+    /// # Safety
+    /// As [`Self::query`].
+    pub(super) unsafe fn options(&self, query: Query) -> Result<TaskOptions> {
+        // SAFETY: by contract.
+        Ok(unsafe { self.query(query, "task options") }?.as_ref().map(TaskOptions::from_json).unwrap_or_default())
+    }
 }
 
 /// A call that the table leaves out though it must not; loading rejects such tables.

@@ -7,11 +7,13 @@ use super::{
     source_task::HostSourceTask,
 };
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, Result, SinkConnector,
-    SinkTask, SinkTaskContext, SourceBatch, SourceConnector, SourceTask, SourceTaskContext, TopicPartition,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, NodeSettings, OffsetChange,
+    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, SourceBatch,
+    SourceConnector, SourceRecord, SourceTask, SourceTaskContext, TopicPartition,
     abi::{
-        json,
-        layout::{Connector, Handle, Slice},
+        OwnedBuffer, batch,
+        json::{self, v7},
+        layout::{ConnectorV7, Handle, SinkTaskV7, Slice, SourceTaskV7},
     },
 };
 use std::{
@@ -20,17 +22,26 @@ use std::{
     time::Duration,
 };
 
+/// Gives the library the node's settings and the log.
+pub(super) fn attach(table: &ConnectorV7) -> Result<()> {
+    let Some(attach) = table.attach else { return Ok(()) };
+    let settings = json::bytes(&NodeSettings::installed().map(NodeSettings::to_json).unwrap_or_default());
+    // SAFETY: the settings outlive the call, and the log lives for ever.
+    unsafe { call(|out| attach(Slice::of(&settings), crate::abi::log::of_host(), out)) }.map(drop)
+}
+
 /// One instance. Calls to it come one at a time, as the table asks.
 pub(super) struct HostConnector {
-    table: &'static Connector,
+    table: &'static ConnectorV7,
     instance: Mutex<Instance>,
     info: ConnectorInfo,
 }
 
 impl HostConnector {
     /// A new instance.
-    pub(super) fn create(table: &'static Connector, info: ConnectorInfo) -> Result<Self> {
+    pub(super) fn create(table: &'static ConnectorV7, info: ConnectorInfo) -> Result<Self> {
         let create = table.create.ok_or_else(|| missing("create"))?;
+        attach(table)?;
         let mut handle: Handle = ptr::null_mut();
         // SAFETY: the places go to the table's call.
         unsafe { call(|out| create(&raw mut handle, out)) }?;
@@ -103,6 +114,27 @@ impl HostConnector {
         Ok(supported != 0)
     }
 
+    fn transaction_boundaries(&self, config: &Config) -> Result<bool> {
+        let Some(ask) = self.table.transaction_boundaries else { return Ok(true) };
+        let config = json::bytes(&json::of_config(config));
+        let mut supported = 0;
+        let instance = self.instance();
+        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
+        unsafe { call(|out| ask(instance.0, Slice::of(&config), &raw mut supported, out)) }?;
+        Ok(supported != 0)
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits, records: &[u8]) -> Result<Option<OwnedBuffer>> {
+        let Some(preview) = self.table.preview else { return Ok(None) };
+        let (config, limits) = (json::bytes(&json::of_config(config)), json::bytes(&v7::of_limits(limits)));
+        let (config, limits, records) = (Slice::of(&config), Slice::of(&limits), Slice::of(records));
+        let mut supported = 0;
+        let instance = self.instance();
+        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
+        let result = unsafe { call(|out| preview(instance.0, config, limits, records, &raw mut supported, out)) }?;
+        Ok((supported != 0).then_some(result))
+    }
+
     fn stop(&self) {
         let Some(stop) = self.table.stop else { return };
         let instance = self.instance();
@@ -136,8 +168,8 @@ impl SourceConnector for HostConnector {
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
-        // SAFETY: null, or a table for ever, by contract of the entry.
-        match (unsafe { self.table.source_task.as_ref() }, self.create_task()) {
+        // SAFETY: null, or a copy in the form of this version that lives for ever.
+        match (unsafe { self.table.source_task.cast::<SourceTaskV7>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSourceTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("source_task")))),
             (_, Err(error)) => Box::new(NoTask(Some(error))),
@@ -159,6 +191,18 @@ impl SourceConnector for HostConnector {
         Ok(Self::alter_offsets(self, config, changes)?.unwrap_or(false))
     }
 
+    fn can_define_transaction_boundaries(&self, config: &Config) -> bool {
+        self.transaction_boundaries(config).unwrap_or_else(|error| {
+            tracing::warn!(class = self.info.class, %error, "connector could not report whether it defines transactions");
+            false
+        })
+    }
+
+    fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        let Some(batch) = Self::preview(self, config, limits, &[])? else { return Ok(None) };
+        Ok(Some(batch::read_source(batch.into_bytes())?.records))
+    }
+
     fn stop(&mut self) {
         Self::stop(self);
     }
@@ -178,8 +222,8 @@ impl SinkConnector for HostConnector {
     }
 
     fn task(&self) -> Box<dyn SinkTask> {
-        // SAFETY: null, or a table for ever, by contract of the entry.
-        match (unsafe { self.table.sink_task.as_ref() }, self.create_task()) {
+        // SAFETY: null, or a copy in the form of this version that lives for ever.
+        match (unsafe { self.table.sink_task.cast::<SinkTaskV7>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSinkTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("sink_task")))),
             (_, Err(error)) => Box::new(NoTask(Some(error))),
@@ -188,6 +232,16 @@ impl SinkConnector for HostConnector {
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         Ok(Self::alter_offsets(self, config, changes)?.unwrap_or(true))
+    }
+
+    fn preview(
+        &self,
+        config: &Config,
+        records: &[SinkRecord],
+        limits: &PreviewLimits,
+    ) -> Result<Option<Vec<PlannedWrite>>> {
+        let Some(writes) = Self::preview(self, config, limits, &batch::write_sink(records)?)? else { return Ok(None) };
+        v7::to_planned_writes(&json::parse(writes.as_ref(), "planned writes")?, records.len()).map(Some)
     }
 
     fn stop(&mut self) {
@@ -219,7 +273,7 @@ impl SinkTask for NoTask {
         Err(self.error())
     }
 
-    fn put(&mut self, _records: &[crate::SinkRecord]) -> Result<()> {
+    fn put(&mut self, _records: &[SinkRecord]) -> Result<()> {
         Err(self.error())
     }
 

@@ -1,7 +1,10 @@
 //! The daemon's contexts as tables of callbacks. A context lives until the library releases it.
 
+mod v7;
+
 use crate::{
-    ConnectorContext, ConnectorError, Problem, Progress, Result, SinkTaskContext, SourceTaskContext, TopicPartition,
+    ConnectorContext, ConnectorError, Problem, Progress, Result, SinkTaskContext, SourceOffset, SourcePartition,
+    SourceTaskContext, TopicPartition,
     abi::{
         batch,
         guard::{caught, guard},
@@ -11,22 +14,29 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use std::{ffi::c_void, ptr, sync::Arc, time::Duration};
+use std::{
+    ffi::c_void,
+    ptr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// A context with the table that points to it.
 struct Held<T: ?Sized, Raw> {
     raw: Raw,
     connector: String,
     context: Arc<T>,
+    /// A source's waker, once the library has asked for it.
+    waker: OnceLock<Option<Arc<dyn Fn() + Send + Sync>>>,
 }
 
-type HeldSource = Held<dyn SourceTaskContext, layout::SourceContext>;
-type HeldSink = Held<dyn SinkTaskContext, layout::SinkContext>;
+type HeldSource = Held<dyn SourceTaskContext, layout::SourceContextV7>;
+type HeldSink = Held<dyn SinkTaskContext, layout::SinkContextV7>;
 
 /// The table of a source's context; whoever takes it releases it.
 pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::SourceContext {
     let raw = layout::SourceContext {
-        struct_size: size_of::<layout::SourceContext>() as u32,
+        struct_size: size_of::<layout::SourceContextV7>() as u32,
         task: u32::try_from(context.task()).unwrap_or(u32::MAX),
         handle: ptr::null_mut(),
         connector: Slice::of(&[]),
@@ -40,20 +50,24 @@ pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::Sour
         take_signals: Some(take_signals),
         problems: Some(source_problems),
     };
-    let held: *mut HeldSource =
-        Box::into_raw(Box::new(Held { raw, connector: context.connector().to_owned(), context }));
+    let held: *mut HeldSource = Box::into_raw(Box::new(Held {
+        raw: v7::source(raw),
+        connector: context.connector().to_owned(),
+        context,
+        waker: OnceLock::new(),
+    }));
     // SAFETY: made a moment ago, and not shared yet.
     unsafe {
-        (*held).raw.handle = held.cast();
-        (*held).raw.connector = Slice::of((*held).connector.as_bytes());
-        &raw const (*held).raw
+        (*held).raw.base.handle = held.cast();
+        (*held).raw.base.connector = Slice::of((*held).connector.as_bytes());
+        (&raw const (*held).raw).cast()
     }
 }
 
 /// The table of a sink's context; whoever takes it releases it.
 pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkContext {
     let raw = layout::SinkContext {
-        struct_size: size_of::<layout::SinkContext>() as u32,
+        struct_size: size_of::<layout::SinkContextV7>() as u32,
         task: u32::try_from(context.task()).unwrap_or(u32::MAX),
         handle: ptr::null_mut(),
         connector: Slice::of(&[]),
@@ -69,35 +83,40 @@ pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkCont
         problems: Some(sink_problems),
         topic_id: Some(topic_id),
     };
-    let held: *mut HeldSink = Box::into_raw(Box::new(Held { raw, connector: context.connector().to_owned(), context }));
+    let held: *mut HeldSink = Box::into_raw(Box::new(Held {
+        raw: v7::sink(raw),
+        connector: context.connector().to_owned(),
+        context,
+        waker: OnceLock::new(),
+    }));
     // SAFETY: made a moment ago, and not shared yet.
     unsafe {
-        (*held).raw.handle = held.cast();
-        (*held).raw.connector = Slice::of((*held).connector.as_bytes());
-        &raw const (*held).raw
+        (*held).raw.base.handle = held.cast();
+        (*held).raw.base.connector = Slice::of((*held).connector.as_bytes());
+        (&raw const (*held).raw).cast()
     }
 }
 
 /// A connector's context with the table that points to it.
 struct HeldConnector {
-    raw: layout::ConnectorContext,
+    raw: layout::ConnectorContextV7,
     context: ConnectorContext,
 }
 
 /// The table of a connector's context; whoever takes it releases it.
 pub(super) fn connector(context: ConnectorContext) -> *const layout::ConnectorContext {
     let raw = layout::ConnectorContext {
-        struct_size: size_of::<layout::ConnectorContext>() as u32,
+        struct_size: size_of::<layout::ConnectorContextV7>() as u32,
         reserved: 0,
         handle: ptr::null_mut(),
         request_task_reconfiguration: Some(request_task_reconfiguration),
         release: Some(connector_release),
     };
-    let held = Box::into_raw(Box::new(HeldConnector { raw, context }));
+    let held = Box::into_raw(Box::new(HeldConnector { raw: v7::connector(raw), context }));
     // SAFETY: made a moment ago, and not shared yet.
     unsafe {
-        (*held).raw.handle = held.cast();
-        &raw const (*held).raw
+        (*held).raw.base.handle = held.cast();
+        (&raw const (*held).raw).cast()
     }
 }
 
@@ -137,14 +156,14 @@ unsafe fn context<'a, T: ?Sized, Raw: 'a>(handle: *mut c_void) -> Result<&'a T> 
 /// As [`context`].
 unsafe fn source_context<'a>(handle: *mut c_void) -> Result<&'a dyn SourceTaskContext> {
     // SAFETY: by contract.
-    unsafe { context::<dyn SourceTaskContext, layout::SourceContext>(handle) }
+    unsafe { context::<dyn SourceTaskContext, layout::SourceContextV7>(handle) }
 }
 
 /// # Safety
 /// As [`context`].
 unsafe fn sink_context<'a>(handle: *mut c_void) -> Result<&'a dyn SinkTaskContext> {
     // SAFETY: by contract.
-    unsafe { context::<dyn SinkTaskContext, layout::SinkContext>(handle) }
+    unsafe { context::<dyn SinkTaskContext, layout::SinkContextV7>(handle) }
 }
 
 /// # Safety
@@ -154,16 +173,23 @@ unsafe fn warned(text: Slice, warn: impl FnOnce(&str)) {
     warn(&String::from_utf8_lossy(unsafe { text.bytes() }));
 }
 
+/// Looks up a JSON array of source partitions.
+fn offsets_of(
+    partitions: &[u8],
+    read: impl FnOnce(&[SourcePartition]) -> Result<Vec<Option<SourceOffset>>>,
+) -> Result<Vec<u8>> {
+    let partitions = json::to_objects(json::parse(partitions, "partitions")?, "partitions")?;
+    let partitions: Vec<_> = partitions.into_iter().map(Option::unwrap_or_default).collect();
+    Ok(json::bytes(&read(&partitions)?.into_iter().map(serde_json::Value::from).collect()))
+}
+
 // The safety contract of each callback is its documentation in the table.
 
 unsafe extern "C" fn offsets(handle: *mut c_void, partitions: Slice, out: *mut Buffer) -> Status {
     let body = || {
         // SAFETY: the handle is one of ours, the slice lives as long as this call.
         let (context, partitions) = unsafe { (source_context(handle)?, partitions.bytes()) };
-        let partitions = json::to_objects(json::parse(partitions, "partitions")?, "partitions")?;
-        let partitions: Vec<_> = partitions.into_iter().map(Option::unwrap_or_default).collect();
-        let offsets = context.offsets(&partitions)?;
-        Ok(json::bytes(&offsets.into_iter().map(serde_json::Value::from).collect()))
+        offsets_of(partitions, |asked| context.offsets(asked))
     };
     // SAFETY: `out` is the caller's place for the answer.
     unsafe { guard(out, body) }

@@ -1,12 +1,16 @@
 //! What a library exports, checked.
 
-use super::{call::call, connector::HostConnector};
+use super::{
+    call::call,
+    connector::{HostConnector, attach},
+};
 use crate::{
     ConnectorError, ConnectorInfo, ConnectorKind, Result, SinkConnector, SourceConnector,
     abi::{
         json,
         layout::{
-            ABI_MAJOR, ABI_MINOR, Connector, KIND_SINK, KIND_SOURCE, MAGIC, PluginEntry, SinkTask, Slice, SourceTask,
+            ABI_MAJOR, ABI_MINOR, Buffer, Connector, ConnectorV7, KIND_SINK, KIND_SOURCE, MAGIC, PluginEntry, SinkTask,
+            SinkTaskV7, Slice, SourceTask, SourceTaskV7, Status,
         },
         sized::{copied, first_bytes},
     },
@@ -88,12 +92,18 @@ pub struct Library {
 pub struct LibraryConnector {
     /// What it says of itself. Rules in it ask the library.
     pub info: ConnectorInfo,
-    table: &'static Connector,
+    table: &'static ConnectorV7,
 }
 
 impl std::fmt::Debug for Connector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Connector").field("kind", &self.kind).finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for ConnectorV7 {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.base.fmt(f)
     }
 }
 
@@ -150,16 +160,17 @@ const SINK_TASK: usize = offset_of!(SinkTask, release) + size_of::<usize>();
 ///
 /// # Safety
 /// `table` is null or a table for ever, by contract of the entry.
-unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static Connector, LibraryError> {
+unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static ConnectorV7, LibraryError> {
     if table.is_null() {
         return Err(LibraryError::Table { index, what: "its table is null".to_owned() });
     }
     // SAFETY: by contract.
-    let mut whole = unsafe { copied(table, CONNECTOR) }.map_err(too_small("connector table", CONNECTOR))?;
+    let mut whole =
+        unsafe { copied(table.cast::<ConnectorV7>(), CONNECTOR) }.map_err(too_small("connector table", CONNECTOR))?;
     // SAFETY: null, or a table for ever, by contract of the entry.
     unsafe {
-        whole.source_task = tasks(whole.source_task, SOURCE_TASK)?;
-        whole.sink_task = tasks(whole.sink_task, SINK_TASK)?;
+        whole.base.source_task = tasks(whole.source_task.cast::<SourceTaskV7>(), SOURCE_TASK)?.cast();
+        whole.base.sink_task = tasks(whole.sink_task.cast::<SinkTaskV7>(), SINK_TASK)?.cast();
     }
     // Libraries are never unloaded, and neither are their tables.
     Ok(Box::leak(Box::new(whole)))
@@ -188,7 +199,7 @@ macro_rules! first_missing {
 }
 
 impl LibraryConnector {
-    fn check(table: &'static Connector, index: u32) -> Result<Self, LibraryError> {
+    fn check(table: &'static ConnectorV7, index: u32) -> Result<Self, LibraryError> {
         let wrong = |what: String| LibraryError::Table { index, what };
         // SAFETY: null, or a table that `whole` has made for ever.
         let (source, sink) = unsafe { (table.source_task.as_ref(), table.sink_task.as_ref()) };
@@ -223,8 +234,9 @@ impl LibraryConnector {
     }
 }
 
-fn ask_info(table: &'static Connector) -> Result<ConnectorInfo> {
+fn ask_info(table: &'static ConnectorV7) -> Result<ConnectorInfo> {
     let info = table.info.ok_or_else(|| super::call::missing("info"))?;
+    attach(table)?;
     // SAFETY: the place goes to the table's call.
     let answer = unsafe { call(|out| info(out)) }?;
     let kind = if table.kind == KIND_SOURCE { ConnectorKind::Source } else { ConnectorKind::Sink };
@@ -233,17 +245,26 @@ fn ask_info(table: &'static Connector) -> Result<ConnectorInfo> {
         let first = info.config_def.keys.first().map(|key| key.name.clone());
         info.config_def.rules.push(Rule::always(move |config| {
             let config = json::bytes(&json::of_config(config));
-            validate(table, &config).unwrap_or_else(|error| {
+            findings(table.validate, &config).unwrap_or_else(|error| {
                 let message = format!("The connector could not check the configuration: {error}");
                 first.iter().map(|key| KeyError { key: key.clone(), message: message.clone() }).collect()
             })
         }));
     }
+    if table.advice.is_some() {
+        info.config_def.advice.push(Rule::always(move |config| {
+            findings(table.advice, &json::bytes(&json::of_config(config))).unwrap_or_default()
+        }));
+    }
     Ok(info)
 }
 
-fn validate(table: &Connector, config: &[u8]) -> Result<Vec<KeyError>> {
-    let Some(validate) = table.validate else { return Ok(Vec::new()) };
+/// Calls a table's `validate` or `advice`.
+fn findings(
+    validate: Option<unsafe extern "C" fn(Slice, *mut Buffer) -> Status>,
+    config: &[u8],
+) -> Result<Vec<KeyError>> {
+    let Some(validate) = validate else { return Ok(Vec::new()) };
     // SAFETY: the place goes to the table's call, and the configuration outlives it.
     let answer = unsafe { call(|out| validate(Slice::of(config), out)) }?;
     if answer.as_ref().is_empty() {

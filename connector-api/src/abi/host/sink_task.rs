@@ -7,22 +7,35 @@ use super::{
 use crate::{
     Committed, Config, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     abi::{
-        batch, json,
+        batch,
+        json::{self, v7::TaskOptions},
         layout::{self, Buffer, Slice},
     },
 };
-use std::sync::Arc;
+use bytes::Bytes;
+use std::{sync::Arc, time::Duration};
 
 /// One task.
 pub(super) struct HostSinkTask {
-    table: &'static layout::SinkTask,
+    table: &'static layout::SinkTaskV7,
     instance: Instance,
+    options: TaskOptions,
 }
 
 impl HostSinkTask {
     /// A task that the library made.
-    pub(super) fn new(table: &'static layout::SinkTask, instance: Instance) -> Self {
-        Self { table, instance }
+    pub(super) fn new(table: &'static layout::SinkTaskV7, instance: Instance) -> Self {
+        Self { table, instance, options: TaskOptions::default() }
+    }
+
+    fn put_batch(&mut self, batch: Vec<u8>) -> Result<()> {
+        let put = self.table.put.ok_or_else(|| missing("put"))?;
+        let mut batch = Buffer::of(batch);
+        // SAFETY: the instance is of this table, and the batch is a buffer that the library may take over.
+        let result = unsafe { call(|out| put(self.instance.0, &raw mut batch, out)) };
+        // SAFETY: what is left is our own buffer, or zeros.
+        drop(unsafe { batch.take() });
+        result.map(drop)
     }
 }
 
@@ -32,7 +45,10 @@ impl SinkTask for HostSinkTask {
         let config = json::bytes(&json::of_config(&config));
         let context = context::sink(context);
         // SAFETY: the instance is of this table, the configuration outlives the call, the context is the task's now.
-        unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }.map(drop)
+        unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }?;
+        // SAFETY: the call is of this table.
+        self.options = unsafe { self.instance.options(self.table.options) }?;
+        Ok(())
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
@@ -43,13 +59,11 @@ impl SinkTask for HostSinkTask {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let put = self.table.put.ok_or_else(|| missing("put"))?;
-        let mut batch = Buffer::of(batch::write_sink(records)?);
-        // SAFETY: the instance is of this table, and the batch is a buffer that the library may take over.
-        let answer = unsafe { call(|out| put(self.instance.0, &raw mut batch, out)) };
-        // SAFETY: what is left is our own buffer, or zeros.
-        drop(unsafe { batch.take() });
-        answer.map(drop)
+        self.put_batch(batch::write_sink(records)?)
+    }
+
+    fn put_encoded(&mut self, batch: Bytes) -> Result<()> {
+        self.put_batch(batch.into())
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
@@ -74,6 +88,25 @@ impl SinkTask for HostSinkTask {
         let partitions = json::bytes(&json::of_topic_partitions(partitions));
         // SAFETY: the instance is of this table, and the partitions outlive the call.
         unsafe { call(|out| close(self.instance.0, Slice::of(&partitions), i32::from(lost), out)) }.map(drop)
+    }
+
+    fn commit_interval(&self) -> Option<Duration> {
+        self.options.commit_interval
+    }
+
+    fn idle_put_interval(&self) -> Option<Duration> {
+        self.options.idle_put_interval
+    }
+
+    fn is_movable(&self) -> bool {
+        self.options.is_movable
+    }
+
+    fn suspend(&mut self) {
+        // SAFETY: the call is of this table.
+        if let Err(error) = unsafe { self.instance.query(self.table.suspend, "a result") } {
+            tracing::warn!(%error, "sink task could not release its idle resources");
+        }
     }
 
     fn stop(&mut self) {

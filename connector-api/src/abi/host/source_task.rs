@@ -5,24 +5,35 @@ use super::{
     context,
 };
 use crate::{
-    Config, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask, SourceTaskContext,
+    Config, ConnectorError, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
+    SourceTaskContext, TransactionEnd,
     abi::{
-        batch, json,
+        batch,
+        json::{self, v7},
         layout::{self, Slice},
     },
 };
+use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
 /// One task.
 pub(super) struct HostSourceTask {
-    table: &'static layout::SourceTask,
+    table: &'static layout::SourceTaskV7,
     instance: Instance,
+    is_movable: bool,
+    /// The failure of a call whose trait method cannot return one. It fails the next poll.
+    failure: Option<ConnectorError>,
 }
 
 impl HostSourceTask {
     /// A task that the library made.
-    pub(super) fn new(table: &'static layout::SourceTask, instance: Instance) -> Self {
-        Self { table, instance }
+    pub(super) fn new(table: &'static layout::SourceTaskV7, instance: Instance) -> Self {
+        Self { table, instance, is_movable: false, failure: None }
+    }
+
+    fn defer<T>(&mut self, call: &str, result: Result<T>) -> Option<T> {
+        let fatal = |error| ConnectorError::fatal(format!("`{call}` failed: {error}"));
+        result.map_err(|error| self.failure.get_or_insert_with(|| fatal(error))).ok()
     }
 }
 
@@ -32,15 +43,63 @@ impl SourceTask for HostSourceTask {
         let config = json::bytes(&json::of_config(&config));
         let context = context::source(context);
         // SAFETY: the instance is of this table, the configuration outlives the call, the context is the task's now.
-        unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }.map(drop)
+        unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }?;
+        // SAFETY: the call is of this table.
+        self.is_movable = unsafe { self.instance.options(self.table.options) }?.is_movable;
+        Ok(())
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
+        batch::read_source(self.poll_encoded(max_wait)?)
+    }
+
+    fn poll_encoded(&mut self, max_wait: Duration) -> Result<Bytes> {
+        self.failure.take().map_or(Ok(()), Err)?;
         let poll = self.table.poll.ok_or_else(|| missing("poll"))?;
         let max_wait = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
         // SAFETY: the instance is of this table.
         let answer = unsafe { call(|out| poll(self.instance.0, max_wait, out)) }?;
-        batch::read_source(answer.into_bytes())
+        Ok(answer.into_bytes())
+    }
+
+    fn take_transaction_ends(&mut self) -> Vec<TransactionEnd> {
+        // SAFETY: the call is of this table.
+        let ends = unsafe { self.instance.query(self.table.transaction_ends, "transaction ends") };
+        let ends = ends.and_then(|ends| ends.as_ref().map(v7::to_transaction_ends).transpose());
+        self.defer("transaction_ends", ends).flatten().unwrap_or_default()
+    }
+
+    fn acknowledged(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
+        let Some(acknowledged) = self.table.acknowledged else { return };
+        let offsets = offsets.iter().map(|(partition, offset)| (&**partition, Some(offset)));
+        let offsets = json::bytes(&json::of_offsets(offsets));
+        // SAFETY: the instance is of this table, and the offsets outlive the call.
+        let result = unsafe { call(|out| acknowledged(self.instance.0, Slice::of(&offsets), out)) };
+        self.defer("acknowledged", result);
+    }
+
+    fn records_committed(&mut self, records: &[Option<RecordMetadata>]) {
+        let Some(committed) = self.table.records_committed else { return };
+        let records = json::bytes(&v7::of_metadata(records));
+        // SAFETY: the instance is of this table, and the records outlive the call.
+        let result = unsafe { call(|out| committed(self.instance.0, Slice::of(&records), out)) };
+        self.defer("records_committed", result);
+    }
+
+    fn offsets_flushed(&mut self) -> Result<()> {
+        // SAFETY: the call is of this table.
+        unsafe { self.instance.query(self.table.offsets_flushed, "a result") }.map(drop)
+    }
+
+    fn is_movable(&self) -> bool {
+        self.is_movable
+    }
+
+    fn suspend(&mut self) -> Option<Duration> {
+        // SAFETY: the call is of this table.
+        let result = unsafe { self.instance.query(self.table.suspend, "a suspension") };
+        let millis = self.defer("suspend", result)??.as_u64()?;
+        self.failure.is_none().then_some(Duration::from_millis(millis))
     }
 
     fn committed(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {

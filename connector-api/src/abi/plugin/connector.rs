@@ -2,13 +2,16 @@
 
 use super::{Export, sink_task, source_task, task};
 use crate::{
-    ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, Result, SinkConnector, SourceConnector,
+    ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, NodeSettings, Result, SinkConnector,
+    SourceConnector,
     abi::{
+        batch,
         guard::guard,
-        json,
-        layout::{self, Buffer, Connector, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
+        json::{self, v7},
+        layout::{self, Buffer, Connector, ConnectorV7, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
     },
 };
+use bytes::Bytes;
 use std::{ffi::c_void, ptr};
 
 /// Marks a source.
@@ -91,7 +94,7 @@ macro_rules! common_calls {
                     };
                     let mut context = ConnectorContext::new(String::from_utf8_lossy(name));
                     if let Some(offered) = offered {
-                        context = context.with_reconfiguration(move || offered.request_task_reconfiguration());
+                        context = offered.behind(context);
                     }
                     connector.start(context, json::to_config(json::parse(config, "a configuration")?)?)?;
                     Ok(Vec::new())
@@ -150,6 +153,16 @@ macro_rules! common_calls {
                 unsafe { guard(out, || validated(&C::default().info(), config.bytes())) }
             }
 
+            pub(crate) unsafe extern "C" fn advice<C: $trait + Default>(config: Slice, out: *mut Buffer) -> Status {
+                let body = || {
+                    // SAFETY: the slice lives as long as this call.
+                    let config = json::to_config(json::parse(unsafe { config.bytes() }, "a configuration")?)?;
+                    Ok(json::bytes(&json::of_key_errors(&C::default().info().config_def.advice(&config))))
+                };
+                // SAFETY: `out` is the caller's place for the result.
+                unsafe { guard(out, body) }
+            }
+
             pub(crate) unsafe extern "C" fn alter_offsets<C: $trait>(
                 connector: Handle,
                 config: Slice,
@@ -197,11 +210,102 @@ unsafe extern "C" fn exactly_once<C: SourceConnector>(
     unsafe { guard(out, body) }
 }
 
+unsafe extern "C" fn transaction_boundaries<C: SourceConnector>(
+    connector: Handle,
+    config: Slice,
+    supported: *mut i32,
+    out: *mut Buffer,
+) -> Status {
+    let body = || {
+        // SAFETY: the slice lives as long as this call; the handle is one of ours.
+        let (connector, config) = unsafe { (instance::<C>(connector)?, config.bytes()) };
+        let yes =
+            connector.can_define_transaction_boundaries(&json::to_config(json::parse(config, "a configuration")?)?);
+        // SAFETY: the caller's place for a result.
+        unsafe { put(supported, i32::from(yes)) }
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn attach<const FORWARDS_LOGS: bool>(
+    settings: Slice,
+    log: *const layout::Log,
+    out: *mut Buffer,
+) -> Status {
+    let body = || {
+        // SAFETY: the slice lives as long as this call.
+        let settings = json::parse(unsafe { settings.bytes() }, "the node's settings")?;
+        if !settings.is_null() {
+            NodeSettings::from_json(&settings).install();
+        }
+        if FORWARDS_LOGS {
+            // SAFETY: it is the daemon's table.
+            unsafe { crate::abi::log::forward_to(log) };
+        }
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+/// The shim of `preview` for one kind of connector; `$body` gives the encoded result, if there is one.
+macro_rules! preview {
+    ($name:ident, $trait:ident, |$connector:ident, $config:ident, $limits:ident, $records:ident| $body:expr) => {
+        unsafe extern "C" fn $name<C: $trait>(
+            connector: Handle,
+            config: Slice,
+            limits: Slice,
+            records: Slice,
+            supported: *mut i32,
+            out: *mut Buffer,
+        ) -> Status {
+            let body = || {
+                let ($connector, config, limits, $records) =
+                    // SAFETY: the handle is one of ours, the slices live as long as this call.
+                    unsafe { (instance::<C>(connector)?, config.bytes(), limits.bytes(), records.bytes()) };
+                let $config = json::to_config(json::parse(config, "a configuration")?)?;
+                let $limits = v7::to_limits(&json::parse(limits, "preview limits")?)?;
+                let result: Option<Vec<u8>> = $body;
+                // SAFETY: the caller's place for a result.
+                unsafe { put(supported, i32::from(result.is_some())) }?;
+                Ok(result.unwrap_or_default())
+            };
+            // SAFETY: `out` is the caller's place for the result.
+            unsafe { guard(out, body) }
+        }
+    };
+}
+
+preview!(preview_source, SourceConnector, |connector, config, limits, _records| {
+    connector.preview(&config, &limits)?.map(|records| batch::write_source_records(&records, &[])).transpose()?
+});
+preview!(preview_sink, SinkConnector, |connector, config, limits, records| {
+    let writes = connector.preview(&config, &batch::read_sink(Bytes::copy_from_slice(records))?, &limits)?;
+    writes.map(|writes| json::bytes(&v7::of_planned_writes(&writes)))
+});
+
 impl<C: SourceConnector + Default + 'static> Export<OfSource> for C {
-    const CONNECTOR: &'static Connector = &Connector {
-        struct_size: size_of::<Connector>() as u32,
+    const CONNECTOR: &'static Connector = &source_base::<C>(size_of::<Connector>());
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV7>(&const { source_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV7>(&const { source_table::<C, true>() }).cast();
+}
+
+const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV7 {
+    ConnectorV7 {
+        base: source_base::<C>(size_of::<ConnectorV7>()),
+        attach: Some(attach::<FORWARDS_LOGS>),
+        advice: Some(source::advice::<C>),
+        transaction_boundaries: Some(transaction_boundaries::<C>),
+        preview: Some(preview_source::<C>),
+    }
+}
+
+const fn source_base<C: SourceConnector + Default>(size: usize) -> Connector {
+    Connector {
+        struct_size: size as u32,
         kind: KIND_SOURCE,
-        source_task: &raw const source_task::TABLE,
+        source_task: (&raw const source_task::TABLE).cast(),
         sink_task: ptr::null(),
         info: Some(source::info::<C>),
         create: Some(source::create::<C>),
@@ -214,15 +318,31 @@ impl<C: SourceConnector + Default + 'static> Export<OfSource> for C {
         exactly_once: Some(exactly_once::<C>),
         alter_offsets: Some(source::alter_offsets::<C>),
         start_in: Some(source::start_in::<C>),
-    };
+    }
 }
 
 impl<C: SinkConnector + Default + 'static> Export<OfSink> for C {
-    const CONNECTOR: &'static Connector = &Connector {
-        struct_size: size_of::<Connector>() as u32,
+    const CONNECTOR: &'static Connector = &sink_base::<C>(size_of::<Connector>());
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV7>(&const { sink_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV7>(&const { sink_table::<C, true>() }).cast();
+}
+
+const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV7 {
+    ConnectorV7 {
+        base: sink_base::<C>(size_of::<ConnectorV7>()),
+        attach: Some(attach::<FORWARDS_LOGS>),
+        advice: Some(sink::advice::<C>),
+        transaction_boundaries: None,
+        preview: Some(preview_sink::<C>),
+    }
+}
+
+const fn sink_base<C: SinkConnector + Default>(size: usize) -> Connector {
+    Connector {
+        struct_size: size as u32,
         kind: KIND_SINK,
         source_task: ptr::null(),
-        sink_task: &raw const sink_task::TABLE,
+        sink_task: (&raw const sink_task::TABLE).cast(),
         info: Some(sink::info::<C>),
         create: Some(sink::create::<C>),
         start: Some(sink::start::<C>),
@@ -234,5 +354,5 @@ impl<C: SinkConnector + Default + 'static> Export<OfSink> for C {
         exactly_once: None,
         alter_offsets: Some(sink::alter_offsets::<C>),
         start_in: Some(sink::start_in::<C>),
-    };
+    }
 }

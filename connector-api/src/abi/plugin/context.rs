@@ -1,21 +1,29 @@
 //! The daemon's context as the task sees it: callbacks behind the usual traits.
 
 use crate::{
-    ConnectorError, Problem, Progress, Result, SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition,
-    SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic, SinkRecord,
+    SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
     abi::{
-        batch, json,
-        layout::{self, Buffer, Slice},
+        OwnedBuffer, batch,
+        guard::{caught, guard},
+        json::{self, v7},
+        layout::{self, Buffer, Handle, Slice, Status},
         sized::copied,
         status,
     },
 };
-use std::{mem::offset_of, time::Duration};
+use std::{
+    mem::offset_of,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 /// Context of a source task; gives the context back when the last reference is dropped.
 pub(super) struct SourceContext {
     /// A copy of the daemon's table, so that calls a later version adds may be missing in it.
-    raw: layout::SourceContext,
+    raw: layout::SourceContextV7,
+    /// For wakers, which must neither outlive the daemon's context nor keep it alive.
+    this: Weak<Self>,
     connector: String,
     task: usize,
 }
@@ -23,7 +31,7 @@ pub(super) struct SourceContext {
 /// Context of a sink task; as [`SourceContext`].
 pub(super) struct SinkContext {
     /// As above.
-    raw: layout::SinkContext,
+    raw: layout::SinkContextV7,
     connector: String,
     task: usize,
 }
@@ -38,7 +46,7 @@ unsafe impl Send for SinkContext {}
 unsafe impl Sync for SinkContext {}
 
 macro_rules! context {
-    ($name:ident, $least:expr) => {
+    ($name:ident, $table:ident, $least:expr $(, $field:ident)?) => {
         impl $name {
             /// Takes the context over.
             ///
@@ -49,17 +57,17 @@ macro_rules! context {
                     return Err(ConnectorError::fatal("the context is null"));
                 }
                 // SAFETY: by contract; a call that is missing is all zeros.
-                let table = unsafe { copied(raw, $least) };
+                let table = unsafe { copied(raw.cast::<layout::$table>(), $least) };
                 // A daemon of an earlier minor version has no calls after the first ones.
                 let table = table
                     .map_err(|_| ConnectorError::fatal("the daemon's context is older than this library supports"))?;
                 // SAFETY: the name is valid until `release`.
                 let connector = String::from_utf8_lossy(unsafe { table.connector.bytes() }).into_owned();
                 let task = table.task as usize;
-                Ok(Self { raw: table, connector, task })
+                Ok(Self { raw: table, connector, task $(, $field: Weak::new())? })
             }
 
-            fn raw(&self) -> &layout::$name {
+            fn raw(&self) -> &layout::$table {
                 &self.raw
             }
         }
@@ -78,7 +86,7 @@ macro_rules! context {
 /// The context of a connector, for [`crate::ConnectorContext`]; gives it back when it is dropped.
 pub(super) struct ConnectorContext {
     /// A copy of the daemon's table.
-    raw: layout::ConnectorContext,
+    raw: layout::ConnectorContextV7,
 }
 
 // SAFETY: the daemon's calls may come from any thread, by contract of the context.
@@ -97,11 +105,23 @@ impl ConnectorContext {
         }
         let least = offset_of!(layout::ConnectorContext, release) + size_of::<usize>();
         // SAFETY: by contract; a call that is missing is all zeros.
-        unsafe { copied(raw, least) }.ok().map(|raw| Self { raw })
+        unsafe { copied(raw.cast::<layout::ConnectorContextV7>(), least) }.ok().map(|raw| Self { raw })
+    }
+
+    /// Connects the calls of `context` to the daemon's.
+    pub(super) fn behind(self, context: crate::ConnectorContext) -> crate::ConnectorContext {
+        let daemon = Arc::new(self);
+        let (raising, reading) = (Arc::clone(&daemon), Arc::clone(&daemon));
+        context
+            .with_reconfiguration(move || daemon.request_task_reconfiguration())
+            // SAFETY: the call and the handle are of a valid context.
+            .with_error_handler(move |error| unsafe { raise(raising.raw.raise_error, raising.raw.handle, &error) })
+            // SAFETY: as above.
+            .with_offset_reader(move |asked| unsafe { read_offsets(reading.raw.offsets, reading.raw.handle, asked) })
     }
 
     /// Asks for new task configurations.
-    pub(super) fn request_task_reconfiguration(&self) {
+    fn request_task_reconfiguration(&self) {
         if let Some(call) = self.raw.request_task_reconfiguration {
             // SAFETY: the context is valid.
             unsafe { call(self.raw.handle) }
@@ -118,8 +138,96 @@ impl Drop for ConnectorContext {
     }
 }
 
-context!(SourceContext, offset_of!(layout::SourceContext, progress));
-context!(SinkContext, offset_of!(layout::SinkContext, report));
+context!(SourceContext, SourceContextV7, offset_of!(layout::SourceContext, progress), this);
+context!(SinkContext, SinkContextV7, offset_of!(layout::SinkContext, report));
+
+impl SourceContext {
+    pub(super) fn shared(mut self) -> Arc<Self> {
+        Arc::new_cyclic(|this| {
+            self.this = this.clone();
+            self
+        })
+    }
+
+    /// A call of the table that returns yes or no; no if it is missing.
+    fn flag(&self, call: Option<unsafe extern "C" fn(Handle) -> i32>) -> bool {
+        // SAFETY: the context is valid.
+        call.is_some_and(|call| unsafe { call(self.raw.handle) } != 0)
+    }
+}
+
+impl SinkContext {
+    pub(super) fn shared(self) -> Arc<Self> {
+        Arc::new(self)
+    }
+}
+
+/// A call with one argument.
+type Request = Option<unsafe extern "C" fn(Handle, Slice, *mut Buffer) -> Status>;
+
+/// The result or the error of a call.
+///
+/// # Safety
+/// `body` gives the place to a call of the daemon's table and to nothing else.
+unsafe fn result_of(body: impl FnOnce(*mut Buffer) -> Status) -> Result<OwnedBuffer> {
+    let mut out = Buffer::EMPTY;
+    let status = body(&raw mut out);
+    // SAFETY: still empty, or filled by the daemon as a buffer is.
+    let bytes = unsafe { out.take() };
+    if status == status::OK { Ok(bytes) } else { Err(status::error_of(status, bytes.as_ref())) }
+}
+
+/// # Safety
+/// The call and the handle are of a valid context.
+unsafe fn request(call: Request, name: &str, handle: Handle, argument: &[u8]) -> Result<OwnedBuffer> {
+    let call = call.ok_or_else(|| missing(name))?;
+    // SAFETY: by contract; the argument lives as long as the call.
+    unsafe { result_of(|out| call(handle, Slice::of(argument), out)) }
+}
+
+/// # Safety
+/// As [`request`].
+unsafe fn read_offsets(
+    call: Request,
+    handle: Handle,
+    partitions: &[SourcePartition],
+) -> Result<Vec<Option<SourceOffset>>> {
+    // SAFETY: by contract.
+    let offsets = unsafe { request(call, "offsets", handle, &json::bytes(&json::of_partitions(partitions))) }?;
+    let offsets = json::to_objects(json::parse(offsets.as_ref(), "offsets")?, "offsets")?;
+    if offsets.len() != partitions.len() {
+        return Err(ConnectorError::fatal("the daemon returned a different number of offsets than requested"));
+    }
+    Ok(offsets)
+}
+
+/// # Safety
+/// As [`request`].
+unsafe fn raise(call: Option<unsafe extern "C" fn(Handle, Status, Slice)>, handle: Handle, error: &ConnectorError) {
+    let Some(call) = call else { return tracing::error!(%error, "the daemon is too old to take a raised error") };
+    // SAFETY: by contract; the text lives as long as the call.
+    unsafe { call(handle, status::of_error(error), Slice::of(status::text_of(error).as_bytes())) }
+}
+
+unsafe extern "C" fn run_check(handle: Handle, signals: Slice, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is the box of `check_signals`, the slice lives as long as this call.
+        let (check, signals) = unsafe { (&*handle.cast::<SignalCheck>(), signals.bytes()) };
+        json::to_signals(&json::parse(signals, "signals")?).iter().try_for_each(&**check)?;
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn release_check(handle: Handle) {
+    // There is no place for an error.
+    let _ = caught(|| {
+        // SAFETY: the box of `check_signals`, released once.
+        drop(unsafe { Box::from_raw(handle.cast::<SignalCheck>()) });
+        Ok(())
+    });
+}
 
 fn missing(call: &str) -> ConnectorError {
     ConnectorError::fatal(format!("the daemon's context has no `{call}`"))
@@ -135,19 +243,75 @@ impl SourceTaskContext for SourceContext {
     }
 
     fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
-        let call = self.raw().offsets.ok_or_else(|| missing("offsets"))?;
-        let asked = json::bytes(&json::of_partitions(partitions));
-        let mut out = Buffer::EMPTY;
-        // SAFETY: the arguments live as long as the call, and `out` is filled as a buffer is.
-        let (status, answer) = unsafe { (call(self.raw().handle, Slice::of(&asked), &raw mut out), out.take()) };
-        if status != status::OK {
-            return Err(status::error_of(status, answer.as_ref()));
-        }
-        let offsets = json::to_objects(json::parse(answer.as_ref(), "offsets")?, "offsets")?;
-        if offsets.len() != partitions.len() {
-            return Err(ConnectorError::fatal("the daemon returned a different number of offsets than requested"));
-        }
-        Ok(offsets)
+        // SAFETY: the context is valid.
+        unsafe { read_offsets(self.raw.offsets, self.raw.handle, partitions) }
+    }
+
+    fn stored_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        let Some(call) = self.raw.stored_offsets else { return Ok(Vec::new()) };
+        // SAFETY: the context is valid.
+        let stored = unsafe { result_of(|out| call(self.raw.handle, out)) }?;
+        let stored = json::to_offsets(json::parse(stored.as_ref(), "offsets")?)?;
+        Ok(stored.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
+    }
+
+    fn store_offset(&self, partition: &SourcePartition, offset: Option<&SourceOffset>) -> Result<()> {
+        let changes = json::bytes(&json::of_offsets([(partition, offset)].into_iter()));
+        // SAFETY: the context is valid.
+        unsafe { request(self.raw.store_offsets, "store_offsets", self.raw.handle, &changes) }.map(drop)
+    }
+
+    fn unresolved_value(&self, key: &str) -> Option<String> {
+        // SAFETY: the context is valid.
+        let value = unsafe { request(self.raw.unresolved_value, "unresolved_value", self.raw.handle, key.as_bytes()) };
+        Some(String::from_utf8_lossy(value.ok()?.as_ref()).into_owned()).filter(|value| !value.is_empty())
+    }
+
+    fn max_record_bytes(&self, topic: &str) -> Option<usize> {
+        let call = self.raw.max_record_bytes?;
+        // SAFETY: the context is valid and the topic lives as long as the call.
+        let bytes = unsafe { call(self.raw.handle, Slice::of(topic.as_bytes())) };
+        usize::try_from(bytes).ok().filter(|bytes| *bytes > 0)
+    }
+
+    fn tell_acknowledged(&self) -> bool {
+        self.flag(self.raw.request_acknowledged)
+    }
+
+    fn request_record_metadata(&self) -> bool {
+        self.flag(self.raw.request_record_metadata)
+    }
+
+    fn define_transactions(&self) -> bool {
+        self.flag(self.raw.define_transactions)
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        // SAFETY: the context is valid.
+        unsafe { raise(self.raw.raise_error, self.raw.handle, &error) }
+    }
+
+    fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
+        let (wake, this) = (self.raw.wake.filter(|_| self.flag(self.raw.request_waker))?, self.this.clone());
+        Some(Arc::new(move || {
+            if let Some(context) = this.upgrade() {
+                // SAFETY: the context is valid.
+                unsafe { wake(context.raw.handle) }
+            }
+        }))
+    }
+
+    fn check_signals(&self, check: SignalCheck) {
+        let Some(call) = self.raw.check_signals else { return };
+        let table = layout::SignalCheck {
+            struct_size: size_of::<layout::SignalCheck>() as u32,
+            reserved: 0,
+            handle: Box::into_raw(Box::new(check)).cast(),
+            check: Some(run_check),
+            release: Some(release_check),
+        };
+        // SAFETY: the context is valid, and the daemon copies the table.
+        unsafe { call(self.raw.handle, &raw const table) }
     }
 
     fn cancelled(&self) -> bool {
@@ -261,6 +425,35 @@ impl SinkTaskContext for SinkContext {
         let (answer, bytes) =
             unsafe { (call(self.raw().handle, topic, partition.partition, offset, &raw mut out), out.take()) };
         if answer == status::OK { Ok(()) } else { Err(status::error_of(answer, bytes.as_ref())) }
+    }
+
+    fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
+        let partitions = json::bytes(&json::of_topic_partitions(partitions));
+        // SAFETY: the context is valid.
+        unsafe { request(self.raw.pause, "pause", self.raw.handle, &partitions) }.map(drop)
+    }
+
+    fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
+        let partitions = json::bytes(&json::of_topic_partitions(partitions));
+        // SAFETY: the context is valid.
+        unsafe { request(self.raw.resume, "resume", self.raw.handle, &partitions) }.map(drop)
+    }
+
+    fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {
+        let call = self.raw.publish.ok_or_else(|| missing("publish"))?;
+        let (records, topic) = (v7::write_output(topic, records)?, json::bytes(&v7::of_output_topic(topic)));
+        // SAFETY: the context is valid, and the arguments live as long as the call.
+        unsafe { result_of(|out| call(self.raw.handle, Slice::of(&topic), Slice::of(&records), out)) }.map(drop)
+    }
+
+    fn has_error_reporter(&self) -> bool {
+        // SAFETY: the context is valid.
+        self.raw.has_error_reporter.is_some_and(|call| unsafe { call(self.raw.handle) } != 0)
+    }
+
+    fn raise_error(&self, error: ConnectorError) {
+        // SAFETY: the context is valid.
+        unsafe { raise(self.raw.raise_error, self.raw.handle, &error) }
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {

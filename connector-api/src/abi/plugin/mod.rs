@@ -17,8 +17,12 @@ pub use transform::ExportTransform;
 
 /// A type that is a connector; `Kind` is found by inference, as no type is both.
 pub trait Export<Kind> {
-    /// Its table.
+    /// Its table as of minor version 6.
     const CONNECTOR: &'static Connector;
+    /// Its table with all extensions.
+    const TABLE: *const Connector = Self::CONNECTOR;
+    /// The same, for a library that forwards its `tracing` events to the daemon's log.
+    const TABLE_WITH_LOGS: *const Connector = Self::TABLE;
 }
 
 impl PluginEntry {
@@ -41,9 +45,9 @@ impl PluginEntry {
 /// The entry of a library with these connectors, as a constant expression.
 #[macro_export]
 macro_rules! plugin_entry {
-    ($($connector:ty),+ $(,)?) => {{
+    (@$table:ident $($connector:ty),+) => {{
         const CONNECTORS: &[$crate::abi::layout::Pointer<$crate::abi::layout::Connector>] = &[$(
-            $crate::abi::layout::Pointer(<$connector as $crate::abi::plugin::Export<_>>::CONNECTOR)
+            $crate::abi::layout::Pointer(<$connector as $crate::abi::plugin::Export<_>>::$table)
         ),+];
         $crate::abi::layout::PluginEntry::new(
             ::core::env!("CARGO_PKG_NAME"),
@@ -51,10 +55,18 @@ macro_rules! plugin_entry {
             CONNECTORS,
         )
     }};
+    (forward_logs; $($connector:ty),+ $(,)?) => {
+        $crate::plugin_entry!(@TABLE_WITH_LOGS $($connector),+)
+    };
+    ($($connector:ty),+ $(,)?) => {
+        $crate::plugin_entry!(@TABLE $($connector),+)
+    };
 }
 
 /// Makes a `cdylib` crate a connector library: exports `levada_plugin_entry` with these connectors, each a
 /// type that is [`Default`] and a [`crate::SourceConnector`] or a [`crate::SinkConnector`].
+///
+/// With `export_connectors!(forward_logs; A, B)` the daemon's log becomes the library's global `tracing` subscriber.
 ///
 /// ```
 /// # use levada_connector_api::*;
@@ -69,10 +81,10 @@ macro_rules! plugin_entry {
 /// ```
 #[macro_export]
 macro_rules! export_connectors {
-    ($($connector:ty),+ $(,)?) => {
+    ($($connectors:tt)+) => {
         /// What the daemon reads first.
         #[unsafe(no_mangle)]
         #[allow(non_upper_case_globals)]
-        pub static levada_plugin_entry: $crate::abi::layout::PluginEntry = $crate::plugin_entry!($($connector),+);
+        pub static levada_plugin_entry: $crate::abi::layout::PluginEntry = $crate::plugin_entry!($($connectors)+);
     };
 }

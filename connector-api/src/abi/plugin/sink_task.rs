@@ -6,15 +6,18 @@ use crate::{
     abi::{
         batch,
         guard::guard,
-        json,
+        json::{self, v7::TaskOptions},
         layout::{self, Buffer, Handle, Slice, Status},
     },
 };
 type Task = dyn SinkTask;
 
 /// The one table of all sink tasks.
-pub(super) static TABLE: layout::SinkTask = layout::SinkTask {
-    struct_size: size_of::<layout::SinkTask>() as u32,
+pub(super) static TABLE: layout::SinkTaskV7 =
+    layout::SinkTaskV7 { base: BASE, options: Some(options), suspend: Some(suspend) };
+
+const BASE: layout::SinkTask = layout::SinkTask {
+    struct_size: size_of::<layout::SinkTaskV7>() as u32,
     reserved: 0,
     start: Some(task::start::<Task>),
     open: Some(open),
@@ -81,4 +84,24 @@ unsafe extern "C" fn close(handle: Handle, partitions: Slice, lost: i32, out: *m
     };
     // SAFETY: `out` is the caller's place for the answer.
     unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours.
+        let task = unsafe { task::<Task>(handle)? };
+        let options = TaskOptions {
+            is_movable: task.is_movable(),
+            commit_interval: task.commit_interval(),
+            idle_put_interval: task.idle_put_interval(),
+        };
+        Ok(json::bytes(&options.to_json()))
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn suspend(handle: Handle, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    unsafe { guard(out, || task::<Task>(handle).map(SinkTask::suspend).map(|()| Vec::new())) }
 }

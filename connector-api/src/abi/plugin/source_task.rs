@@ -2,11 +2,13 @@
 
 use super::task::{self, task};
 use crate::{
-    SourceTask,
+    Result, SourceOffset, SourcePartition, SourceTask,
     abi::{
-        batch,
         guard::guard,
-        json,
+        json::{
+            self,
+            v7::{self, TaskOptions},
+        },
         layout::{self, Buffer, Handle, Slice, Status},
     },
 };
@@ -15,8 +17,18 @@ use std::{sync::Arc, time::Duration};
 type Task = dyn SourceTask;
 
 /// The one table of all source tasks.
-pub(super) static TABLE: layout::SourceTask = layout::SourceTask {
-    struct_size: size_of::<layout::SourceTask>() as u32,
+pub(super) static TABLE: layout::SourceTaskV7 = layout::SourceTaskV7 {
+    base: BASE,
+    options: Some(options),
+    suspend: Some(suspend),
+    acknowledged: Some(acknowledged),
+    transaction_ends: Some(transaction_ends),
+    records_committed: Some(records_committed),
+    offsets_flushed: Some(offsets_flushed),
+};
+
+const BASE: layout::SourceTask = layout::SourceTask {
+    struct_size: size_of::<layout::SourceTaskV7>() as u32,
     reserved: 0,
     start: Some(task::start::<Task>),
     poll: Some(poll),
@@ -29,11 +41,7 @@ pub(super) static TABLE: layout::SourceTask = layout::SourceTask {
 unsafe extern "C" fn poll(handle: Handle, max_wait_ms: u64, out: *mut Buffer) -> Status {
     let body = || {
         // SAFETY: the handle is one of ours.
-        let batch = unsafe { task::<Task>(handle)? }.poll(Duration::from_millis(max_wait_ms))?;
-        if batch.records.is_empty() && batch.checkpoints.is_empty() {
-            return Ok(Vec::new());
-        }
-        batch::write_source(&batch)
+        Ok(unsafe { task::<Task>(handle)? }.poll_encoded(Duration::from_millis(max_wait_ms))?.into())
     };
     // SAFETY: `out` is the caller's place for the answer.
     unsafe { guard(out, body) }
@@ -43,13 +51,61 @@ unsafe extern "C" fn committed(handle: Handle, offsets: Slice, out: *mut Buffer)
     let body = || {
         // SAFETY: the handle is one of ours, the slice lives as long as this call.
         let (task, offsets) = unsafe { (task::<Task>(handle)?, offsets.bytes()) };
-        let offsets: Vec<_> = json::to_offsets(json::parse(offsets, "offsets")?)?
-            .into_iter()
-            .filter_map(|(partition, offset)| Some((Arc::new(partition), offset?)))
-            .collect();
-        task.committed(&offsets)?;
+        task.committed(&read_offsets(offsets)?)?;
         Ok(Vec::new())
     };
     // SAFETY: `out` is the caller's place for the answer.
     unsafe { guard(out, body) }
+}
+
+fn read_offsets(offsets: &[u8]) -> Result<Vec<(Arc<SourcePartition>, SourceOffset)>> {
+    let offsets = json::to_offsets(json::parse(offsets, "offsets")?)?;
+    Ok(offsets.into_iter().filter_map(|(partition, offset)| Some((Arc::new(partition), offset?))).collect())
+}
+
+unsafe extern "C" fn acknowledged(handle: Handle, offsets: Slice, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        let (task, offsets) = unsafe { (task::<Task>(handle)?, offsets.bytes()) };
+        task.acknowledged(&read_offsets(offsets)?);
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours.
+        let is_movable = unsafe { task::<Task>(handle)? }.is_movable();
+        Ok(json::bytes(&TaskOptions { is_movable, ..TaskOptions::default() }.to_json()))
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn suspend(handle: Handle, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    unsafe { guard(out, || Ok(json::bytes(&task::<Task>(handle)?.suspend().map(v7::millis).into()))) }
+}
+
+unsafe extern "C" fn transaction_ends(handle: Handle, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    unsafe { guard(out, || Ok(json::bytes(&v7::of_transaction_ends(&task::<Task>(handle)?.take_transaction_ends())))) }
+}
+
+unsafe extern "C" fn records_committed(handle: Handle, records: Slice, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        let (task, records) = unsafe { (task::<Task>(handle)?, records.bytes()) };
+        task.records_committed(&v7::to_metadata(&json::parse(records, "record metadata")?)?);
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn offsets_flushed(handle: Handle, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    unsafe { guard(out, || task::<Task>(handle)?.offsets_flushed().map(|()| Vec::new())) }
 }

@@ -10,7 +10,7 @@ use crate::{
         layout::{self, Buffer, Handle, Slice, Status},
     },
 };
-use std::{ptr, sync::Arc};
+use std::ptr;
 
 /// A kind of task, as its shims need it.
 pub(super) trait Task {
@@ -47,7 +47,7 @@ macro_rules! task {
             }
 
             fn start(&mut self, context: $context, config: Config) -> Result<()> {
-                $task::start(self, Arc::new(context), config)
+                $task::start(self, context.shared(), config)
             }
 
             fn stop(&mut self) {

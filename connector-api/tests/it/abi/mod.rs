@@ -7,3 +7,4 @@ mod header;
 mod refused;
 mod rust_connector;
 mod shims;
+mod v7;

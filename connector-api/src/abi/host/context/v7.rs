@@ -1,0 +1,233 @@
+//! The callbacks of minor version 7. The safety contract of each is its documentation in the table.
+
+use super::{HeldConnector, HeldSource, offsets_of, sink_context, source_context};
+use crate::{
+    ConnectorContext, ConnectorError, Result, TaskSignal, TopicPartition,
+    abi::{
+        guard::{caught, guard},
+        host::call::call,
+        json,
+        layout::{
+            self, Buffer, ConnectorContextV7, Handle, SignalCheck, SinkContextV7, Slice, SourceContextV7, Status,
+        },
+        sized::copied,
+        status,
+    },
+};
+use std::{borrow::Cow, sync::Arc};
+
+pub(super) fn source(base: layout::SourceContext) -> SourceContextV7 {
+    SourceContextV7 {
+        base,
+        raise_error: Some(source_raise_error),
+        request_acknowledged: Some(request_acknowledged),
+        request_record_metadata: Some(request_record_metadata),
+        define_transactions: Some(define_transactions),
+        request_waker: Some(request_waker),
+        wake: Some(wake),
+        check_signals: Some(check_signals),
+        max_record_bytes: Some(max_record_bytes),
+        stored_offsets: Some(stored_offsets),
+        store_offsets: Some(store_offsets),
+        unresolved_value: Some(unresolved_value),
+    }
+}
+
+pub(super) fn sink(base: layout::SinkContext) -> SinkContextV7 {
+    SinkContextV7 {
+        base,
+        raise_error: Some(sink_raise_error),
+        has_error_reporter: Some(has_error_reporter),
+        pause: Some(pause),
+        resume: Some(resume),
+        publish: Some(publish),
+    }
+}
+
+pub(super) fn connector(base: layout::ConnectorContext) -> ConnectorContextV7 {
+    ConnectorContextV7 { base, raise_error: Some(connector_raise_error), offsets: Some(connector_offsets) }
+}
+
+/// # Safety
+/// `slice` lives for `'a`.
+unsafe fn text<'a>(slice: Slice) -> Cow<'a, str> {
+    // SAFETY: by contract.
+    String::from_utf8_lossy(unsafe { slice.bytes() })
+}
+
+/// A yes or no; a failure is a no.
+fn flag(body: impl FnOnce() -> Result<bool>) -> i32 {
+    i32::from(caught(body).unwrap_or(false))
+}
+
+unsafe extern "C" fn source_raise_error(handle: Handle, status: i32, text: Slice) {
+    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    let _ =
+        caught(|| unsafe { source_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes()))) });
+}
+
+unsafe extern "C" fn request_acknowledged(handle: Handle) -> i32 {
+    // SAFETY: the handle is one of ours.
+    flag(|| Ok(unsafe { source_context(handle)? }.tell_acknowledged()))
+}
+
+unsafe extern "C" fn request_record_metadata(handle: Handle) -> i32 {
+    // SAFETY: the handle is one of ours.
+    flag(|| Ok(unsafe { source_context(handle)? }.request_record_metadata()))
+}
+
+unsafe extern "C" fn define_transactions(handle: Handle) -> i32 {
+    // SAFETY: the handle is one of ours.
+    flag(|| Ok(unsafe { source_context(handle)? }.define_transactions()))
+}
+
+/// # Safety
+/// `handle` is null or that of a source's context which was not released.
+unsafe fn waker<'a>(handle: Handle) -> Option<&'a (dyn Fn() + Send + Sync)> {
+    // SAFETY: by contract.
+    let held = unsafe { handle.cast::<HeldSource>().as_ref() }?;
+    held.waker.get_or_init(|| held.context.waker()).as_deref()
+}
+
+unsafe extern "C" fn request_waker(handle: Handle) -> i32 {
+    // SAFETY: the handle is one of ours.
+    flag(|| Ok(unsafe { waker(handle) }.is_some()))
+}
+
+unsafe extern "C" fn wake(handle: Handle) {
+    // SAFETY: the handle is one of ours. There is no place for an error.
+    let _ = caught(|| Ok(unsafe { waker(handle) }.map(|wake| wake())));
+}
+
+/// A library's check, which is released with this value.
+struct LibraryCheck(SignalCheck);
+
+// SAFETY: its calls may come from any thread, by contract of the table.
+unsafe impl Send for LibraryCheck {}
+// SAFETY: as above.
+unsafe impl Sync for LibraryCheck {}
+
+impl LibraryCheck {
+    fn check(&self, signal: &TaskSignal) -> Result<()> {
+        let Some(check) = self.0.check else { return Ok(()) };
+        let signals = json::bytes(&json::of_signals(std::slice::from_ref(signal)));
+        // SAFETY: the handle is the table's, and the signals outlive the call.
+        unsafe { call(|out| check(self.0.handle, Slice::of(&signals), out)) }.map(drop)
+    }
+}
+
+impl Drop for LibraryCheck {
+    fn drop(&mut self) {
+        if let Some(release) = self.0.release {
+            // SAFETY: this is its last call.
+            unsafe { release(self.0.handle) }
+        }
+    }
+}
+
+unsafe extern "C" fn check_signals(handle: Handle, check: *const SignalCheck) {
+    // There is no place for an error.
+    let _ = caught(|| {
+        // SAFETY: it is a table that starts with its size.
+        let table = (!check.is_null()).then(|| unsafe { copied(check, size_of::<SignalCheck>()) });
+        if let Some(Ok(table)) = table {
+            let check = LibraryCheck(table);
+            // SAFETY: the handle is one of ours.
+            unsafe { source_context(handle)? }.check_signals(Arc::new(move |signal| check.check(signal)));
+        }
+        Ok(())
+    });
+}
+
+unsafe extern "C" fn max_record_bytes(handle: Handle, topic: Slice) -> u64 {
+    // SAFETY: the handle is one of ours, the topic lives as long as this call.
+    let limit = caught(|| unsafe { Ok(source_context(handle)?.max_record_bytes(&text(topic))) });
+    limit.ok().flatten().map_or(0, |bytes| bytes as u64)
+}
+
+unsafe extern "C" fn stored_offsets(handle: Handle, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours.
+        let stored = unsafe { source_context(handle)? }.stored_offsets()?;
+        Ok(json::bytes(&json::of_offsets(stored.iter().map(|(partition, offset)| (partition, Some(offset))))))
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn store_offsets(handle: Handle, changes: Slice, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        let (context, changes) = unsafe { (source_context(handle)?, changes.bytes()) };
+        for (partition, offset) in json::to_offsets(json::parse(changes, "offsets")?)? {
+            context.store_offset(&partition, offset.as_ref())?;
+        }
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+unsafe extern "C" fn unresolved_value(handle: Handle, key: Slice, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, the key lives as long as this call, `out` is the caller's place for the result.
+    unsafe { guard(out, || Ok(source_context(handle)?.unresolved_value(&text(key)).unwrap_or_default().into_bytes())) }
+}
+
+unsafe extern "C" fn sink_raise_error(handle: Handle, status: i32, text: Slice) {
+    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    let _ = caught(|| unsafe { sink_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes()))) });
+}
+
+unsafe extern "C" fn has_error_reporter(handle: Handle) -> i32 {
+    // SAFETY: the handle is one of ours.
+    flag(|| Ok(unsafe { sink_context(handle)? }.has_error_reporter()))
+}
+
+/// # Safety
+/// `partitions` lives as long as the call.
+unsafe fn read_partitions(partitions: Slice) -> Result<Vec<TopicPartition>> {
+    // SAFETY: by contract.
+    json::to_topic_partitions(&json::parse(unsafe { partitions.bytes() }, "partitions")?)
+}
+
+unsafe extern "C" fn pause(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    unsafe { guard(out, || sink_context(handle)?.pause(&read_partitions(partitions)?).map(|()| Vec::new())) }
+}
+
+unsafe extern "C" fn resume(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    unsafe { guard(out, || sink_context(handle)?.resume(&read_partitions(partitions)?).map(|()| Vec::new())) }
+}
+
+unsafe extern "C" fn publish(handle: Handle, topic: Slice, records: Slice, out: *mut Buffer) -> Status {
+    let body = || {
+        // SAFETY: the handle is one of ours, the slices live as long as this call.
+        let (context, topic, records) = unsafe { (sink_context(handle)?, topic.bytes(), records.bytes()) };
+        let topic = json::v7::to_output_topic(&json::parse(topic, "an output topic")?)?;
+        context.publish(&topic, &json::v7::read_output(records)?)?;
+        Ok(Vec::new())
+    };
+    // SAFETY: `out` is the caller's place for the result.
+    unsafe { guard(out, body) }
+}
+
+/// # Safety
+/// `handle` is null or that of a connector's context which was not released.
+unsafe fn connector_context<'a>(handle: Handle) -> Result<&'a ConnectorContext> {
+    // SAFETY: by contract.
+    let held = unsafe { handle.cast::<HeldConnector>().as_ref() };
+    held.map(|held| &held.context).ok_or_else(|| ConnectorError::fatal("the context's handle is null"))
+}
+
+unsafe extern "C" fn connector_raise_error(handle: Handle, status: i32, text: Slice) {
+    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    let _ = caught(|| unsafe {
+        connector_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes())))
+    });
+}
+
+unsafe extern "C" fn connector_offsets(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
+    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    unsafe { guard(out, || offsets_of(partitions.bytes(), |asked| connector_context(handle)?.offsets(asked))) }
+}
