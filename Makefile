@@ -5,13 +5,13 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 RELEASE = cargo build --release --locked -p levada
 .DEFAULT_GOAL := help
-.PHONY: help build plugins demo check test test-long test-rust test-foreign fuzz bench package lint fmt clean-tools
+.PHONY: help build plugins demo check test test-long test-placements test-rust test-foreign fuzz bench package lint fmt clean-tools
 
 # No test may contact a cloud's instance metadata service.
-check test test-long test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
+check test test-long test-placements test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## the release binary, target/release/levada
 	@scripts/setup-test-tools.sh build
@@ -63,6 +63,13 @@ test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Ru
 	scripts/test-seaweedfs.sh
 	@scripts/package.sh
 	$(PYTEST) tests/foreign --rounds 10
+	$(MAKE) test-placements
+
+PLACEMENT_SUITES = files http http_runtime postgres s3 preview connect_kill9
+test-placements: plugins ## the connector suites again, with the libraries of `make plugins` in a process and in the daemon
+	@scripts/setup-test-tools.sh test
+	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
+	LEVADA_TEST_PLACEMENT=dylib $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
 
 test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 	@scripts/setup-test-tools.sh test

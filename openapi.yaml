@@ -490,21 +490,13 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [plugins, superseded, refused]
+                required: [plugins, components, superseded, refused]
                 properties:
-                  plugins:
+                  plugins: {type: array, items: {$ref: "#/components/schemas/LoadedPlugin"}, description: Connectors}
+                  components:
                     type: array
-                    items:
-                      type: object
-                      required: [class, aliases, type, version, placement, location]
-                      properties:
-                        class: {type: string}
-                        aliases: {type: array, items: {type: string}}
-                        type: {enum: [source, sink]}
-                        version: {type: string}
-                        placement: {enum: [static, dylib]}
-                        location: {type: [string, "null"]}
-                      additionalProperties: false
+                    items: {$ref: "#/components/schemas/LoadedPlugin"}
+                    description: Transforms, predicates and converters of libraries and jars
                   superseded:
                     type: array
                     items:
@@ -523,6 +515,37 @@ paths:
                       required: [path, reason]
                       properties: {path: {type: string}, reason: {type: string}}
                       additionalProperties: false
+                additionalProperties: false
+
+  /v1/plugins/reload:
+    post:
+      operationId: reloadPlugins
+      summary: Load new, replaced and removed libraries and jars, and restart the connectors that use them
+      description: >-
+        Affects only the worker that receives the request; in a cluster, send it to each. The response comes when the restarts have
+        begun. A file that cannot be used is reported as a change with a reason, and restarts nothing.
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [worker, changes, restarted]
+                properties:
+                  worker: {type: string, description: The URL of the worker that has reloaded}
+                  changes:
+                    type: array
+                    items:
+                      type: object
+                      required: [path, change, classes, reason]
+                      properties:
+                        path: {type: string}
+                        change: {enum: [added, replaced, removed, failed, restart_required]}
+                        classes: {type: array, items: {type: string}}
+                        reason: {type: [string, "null"], description: Why the change has no effect}
+                      additionalProperties: false
+                  restarted: {type: array, items: {type: string}, description: The connectors that restart on this worker}
                 additionalProperties: false
 
   /v1/connector-plugins/{plugin}/config/validate:
@@ -566,6 +589,8 @@ paths:
                     class: {type: string}
                     topics: {type: array, items: {type: string}, description: The topics that it reads or has written}
                     progress: {$ref: "#/components/schemas/SnapshotProgress"}
+                    placement: {enum: [static, dylib, process, java, null], description: Where it runs; null if the worker lacks its class}
+                    location: {type: [string, "null"], description: The library or jar of its class}
                   additionalProperties: false
 
   /v1/connectors/{connector}/health:
@@ -589,6 +614,8 @@ paths:
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
                   progress: {$ref: "#/components/schemas/SnapshotProgress"}
+                  placement: {enum: [static, dylib, process, java, null], description: Where it runs; null if the worker lacks its class}
+                  location: {type: [string, "null"], description: The library or jar of its class}
                   tasks:
                     type: array
                     items:
@@ -1655,6 +1682,17 @@ components:
             required: [key]
             properties: {key: {type: string}, value: {description: Any JSON value}}
             additionalProperties: false
+      additionalProperties: false
+    LoadedPlugin:
+      type: object
+      required: [class, aliases, type, version, placement, location]
+      properties:
+        class: {type: string}
+        aliases: {type: array, items: {type: string}}
+        type: {enum: [source, sink, transformation, predicate, converter, header_converter]}
+        version: {type: string}
+        placement: {enum: [static, dylib, process, java], description: Where it runs by default}
+        location: {type: [string, "null"], description: Its library or jar}
       additionalProperties: false
     SnapshotProgress:
       description: Null unless a snapshot is running

@@ -17,6 +17,9 @@ import requests
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = pathlib.Path(os.environ.get("LEVADA_BIN", ROOT / "target/release/levada"))
 TOOLS = ROOT / "target/test-tools"
+# With `process` or `dylib`, daemons take their connectors from the libraries of `make plugins`, in that placement.
+PLACEMENT = os.environ.get("LEVADA_TEST_PLACEMENT")
+PLUGINS = ROOT / "target/plugins"
 START_TIMEOUT = 30.0
 STOP_TIMEOUT = 30.0
 _LIBC = ctypes.CDLL(None)
@@ -106,6 +109,9 @@ class Daemon:
                    "--kafka-listen", listeners, "--rest-listen", f"127.0.0.1:{self.rest_port}", *self.options]
         if self.plugin_path:
             command += ["--plugin-path", str(self.plugin_path)]
+        elif PLACEMENT and self.binary == BINARY:
+            assert list(PLUGINS.glob("*.so")), f"no libraries in {PLUGINS}; run: make plugins"
+            command += ["--plugin-path", str(PLUGINS), "--set", f"plugin.placement={PLACEMENT}"]
         for setting in self.settings:
             command += ["--set", setting]
         return command

@@ -19,7 +19,8 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     let (info, target) = view.describe(name).zip(view.target_state(name)).ok_or_else(|| not_found(name))?;
     let info = rest.shown(info);
     let given = info.config.get("connector.class").map_or("", |class| class.trim());
-    let class = view.registry().find(given).map_or(given, |plugin| plugin.info.class.as_str());
+    let registry = view.registry();
+    let class = registry.lookup(&info.config).map_or(given, |plugin| plugin.info.class.as_str());
     let state = if target == TargetState::Started { "RUNNING" } else { target.name() };
     Ok(Json(json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config })))
 }

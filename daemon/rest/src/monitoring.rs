@@ -31,7 +31,10 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
         let (_, health) = view.health(&name, status.as_ref(), tasks);
         let latest = rest.history.latest(&name, health.state);
         let config = view.describe(&name).map(|connector| connector.config).unwrap_or_default();
+        let (placement, location) = placement(&rest, &name);
         ConnectorSummary {
+            placement,
+            location,
             class: config.get("connector.class").map_or("", |class| class.trim()).to_owned(),
             topics: topics(&rest, &name),
             progress: snapshot_progress(tasks, &name),
@@ -78,8 +81,17 @@ pub(super) fn snapshot_progress(running: &Running, name: &str) -> Option<Snapsho
 pub(super) fn unknown_keys(rest: &RestState, name: &str) -> Vec<String> {
     let view = rest.herder.view();
     let Some(config) = view.describe(name).map(|connector| connector.config) else { return Vec::new() };
-    let plugin = config.get("connector.class").and_then(|class| view.registry().find(class.trim()));
-    plugin.map(|plugin| validate::unknown_keys(plugin, &*rest.converters, &config)).unwrap_or_default()
+    let Some((plugin, _)) = view.plugin_of(name) else { return Vec::new() };
+    [validate::unknown_keys(&plugin, &*rest.converters, &config), validate::placement_findings(&plugin, &config)]
+        .concat()
+}
+
+/// Where a connector runs, and the library or jar that it comes from.
+pub(super) fn placement(rest: &RestState, name: &str) -> (Option<String>, Option<String>) {
+    let found = rest.herder.view().plugin_of(name);
+    found.map_or((None, None), |(plugin, placement)| {
+        (Some(placement.name().to_owned()), crate::plugins::location(&plugin.origin))
+    })
 }
 
 /// One digit behind the point is enough for people.

@@ -4,11 +4,11 @@ use super::{
     RestState, auth, config_schema, dto,
     error::RestError,
     extract::{JsonBody, Params, Query},
-    v1::{FindingList, LoadedPlugin, PluginCatalog, RejectedLibrary, SupersededPlugin},
+    v1::{FindingList, LoadedPlugin, PluginCatalog, PluginChange, PluginReload, RejectedLibrary, SupersededPlugin},
 };
 use axum::{Json, extract::State};
 use levada_connect::{
-    plugin::{Origin, Plugin},
+    plugin::{Component, ComponentKind, Origin, Plugin, Registry},
     validate::{self, RawConfig},
 };
 use levada_connector_api::{ConfigDef, ConnectorKind};
@@ -19,7 +19,8 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 /// `GET /connector-plugins`.
 pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Value> {
-    let connectors = rest.herder.view().registry().plugins().iter();
+    let registry = rest.herder.view().registry();
+    let connectors = registry.plugins().iter();
     let mut all: Vec<Value> = connectors
         .map(|plugin| json!({ "class": plugin.info.class, "type": kind(plugin), "version": plugin.info.version }))
         .collect();
@@ -32,8 +33,17 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Va
         for (class, kind) in transforms.chain(predicates) {
             all.push(json!({ "class": class, "type": kind, "version": env!("CARGO_PKG_VERSION") }));
         }
+        for component in components(&rest, &registry) {
+            all.push(json!({ "class": component.class, "type": component.kind.name(), "version": component.version }));
+        }
     }
     Json(json!(all))
+}
+
+/// The transforms, predicates and converters of libraries and jars that no built-in one hides.
+fn components<'a>(rest: &'a RestState, registry: &'a Registry) -> impl Iterator<Item = &'a Component> {
+    let all = registry.components().iter().map(|component| &**component);
+    all.filter(|component| !validate::is_built_in(&*rest.converters, component.kind, &component.class))
 }
 
 fn kind(plugin: &Plugin) -> &'static str {
@@ -51,27 +61,37 @@ pub(crate) async fn config(State(rest): State<RestState>, params: Params, query:
         has_version(&plugin.info.class, &plugin.info.version, asked)?;
         return Ok(Json(json!(validate::plugin_definitions(plugin))));
     }
-    let def = built_in_keys(&rest, name)?;
-    has_version(name, env!("CARGO_PKG_VERSION"), asked)?;
+    let (def, version) = component_keys(&rest, name)?;
+    has_version(name, &version, asked)?;
     Ok(Json(json!(def.info())))
 }
 
 /// `GET /v1/plugins/{plugin}/schema`.
 pub(crate) async fn schema(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Value>> {
     let name = params.get(0);
-    let Some(plugin) = rest.herder.view().registry().find(name) else {
-        return Ok(Json(config_schema::of_config(&built_in_keys(&rest, name)?, name)));
+    let registry = rest.herder.view().registry();
+    let Some(plugin) = registry.find(name) else {
+        return Ok(Json(config_schema::of_config(&component_keys(&rest, name)?.0, name)));
     };
     let schema = config_schema::of_config(&validate::all_keys(plugin), &plugin.info.class);
     Ok(Json(if query.flag("file", false) { config_schema::of_file(schema) } else { schema }))
 }
 
-/// The keys of a converter, transform or predicate.
-fn built_in_keys(rest: &RestState, name: &str) -> Result<ConfigDef> {
+/// The keys and the version of a converter, transform or predicate.
+fn component_keys(rest: &RestState, name: &str) -> Result<(ConfigDef, String)> {
+    use ComponentKind::{Converter, HeaderConverter, Predicate, Transformation};
     let converter = rest.converters.converter(name).or_else(|| rest.converters.header_converter(name));
     let transform = || levada_transforms::find(name).map(|class| class.config_def());
     let def = converter.or_else(transform).or_else(|| predicate::find(name).map(|class| class.config_def()));
-    def.ok_or_else(|| RestError::not_found(format!("Unknown plugin {name}.")))
+    if let Some(def) = def {
+        return Ok((def, env!("CARGO_PKG_VERSION").to_owned()));
+    }
+    let registry = rest.herder.view().registry();
+    let found = [Converter, HeaderConverter, Transformation, Predicate]
+        .into_iter()
+        .find_map(|kind| registry.component(kind, name));
+    let unknown = || RestError::not_found(format!("Unknown plugin {name}{}.", registry.why_missing(name)));
+    found.map(|component| (component.config_def.clone(), component.version.clone())).ok_or_else(unknown)
 }
 
 /// Whether the one version there is of a plugin is the one that is asked for (KIP-891): as it is, in brackets, or
@@ -139,16 +159,21 @@ fn means_same(rest: &RestState, asked: &str, given: &str) -> bool {
 /// `GET /v1/plugins`.
 pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog> {
     let registry = rest.herder.view().registry();
-    let plugins = registry.plugins().iter().map(|plugin| {
-        let location = location(&plugin.origin);
-        LoadedPlugin {
-            class: plugin.info.class.clone(),
-            aliases: plugin.info.aliases.clone(),
-            kind: kind(plugin).to_owned(),
-            version: plugin.info.version.clone(),
-            placement: if location.is_none() { "static" } else { "dylib" }.to_owned(),
-            location,
-        }
+    let plugins = registry.plugins().iter().map(|plugin| LoadedPlugin {
+        class: plugin.info.class.clone(),
+        aliases: plugin.info.aliases.clone(),
+        kind: kind(plugin).to_owned(),
+        version: plugin.info.version.clone(),
+        placement: plugin.placement.name().to_owned(),
+        location: location(&plugin.origin),
+    });
+    let components = components(&rest, &registry).map(|component| LoadedPlugin {
+        class: component.class.clone(),
+        aliases: component.aliases.clone(),
+        kind: component.kind.name().to_owned(),
+        version: component.version.clone(),
+        placement: component.placement().name().to_owned(),
+        location: location(&component.origin),
     });
     let superseded = registry.superseded().iter().map(|other| SupersededPlugin {
         class: other.class.clone(),
@@ -160,13 +185,31 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         .refused()
         .iter()
         .map(|file| RejectedLibrary { path: file.path.to_string_lossy().into_owned(), reason: file.reason.clone() });
-    Json(PluginCatalog { plugins: plugins.collect(), superseded: superseded.collect(), refused: refused.collect() })
+    Json(PluginCatalog {
+        plugins: plugins.collect(),
+        components: components.collect(),
+        superseded: superseded.collect(),
+        refused: refused.collect(),
+    })
 }
 
-/// The library's path; `None` for a plugin that is compiled in.
-fn location(origin: &Origin) -> Option<String> {
-    match origin {
-        Origin::Static => None,
-        Origin::Library(path) => Some(path.to_string_lossy().into_owned()),
-    }
+/// `POST /v1/plugins/reload`.
+pub(crate) async fn reload(State(rest): State<RestState>) -> Result<Json<PluginReload>> {
+    let reloaded = rest.herder.reload_plugins().await?;
+    let changes = reloaded.changes.into_iter().map(|change| PluginChange {
+        path: change.path.to_string_lossy().into_owned(),
+        change: change.kind.name().to_owned(),
+        classes: change.classes,
+        reason: change.reason,
+    });
+    Ok(Json(PluginReload {
+        worker: rest.advertised_url.clone(),
+        changes: changes.collect(),
+        restarted: reloaded.restarted,
+    }))
+}
+
+/// The path of a library or jar; `None` for a plugin that is compiled in.
+pub(crate) fn location(origin: &Origin) -> Option<String> {
+    origin.path().map(|path| path.to_string_lossy().into_owned())
 }

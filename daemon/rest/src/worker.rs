@@ -100,7 +100,10 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
             guarantee: health.guarantee.map(|guarantee| guarantee.name().to_owned()),
         })
         .collect();
+    let (placement, location) = monitoring::placement(&rest, name);
     Ok(Json(ConnectorHealth {
+        placement,
+        location,
         name: name.to_owned(),
         health: health.state.name().to_owned(),
         causes: health.causes,

@@ -252,7 +252,7 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     pub join_secret: Option<String>,
 
-    /// Directory with connector libraries; repeatable or comma-separated
+    /// Directory with plugin libraries and Java plugins; repeatable or comma-separated
     #[arg(long, value_name = "DIR")]
     pub plugin_path: Vec<String>,
 

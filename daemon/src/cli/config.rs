@@ -139,7 +139,14 @@ pub(crate) fn redacted_settings(settings: &Settings) -> Json {
 }
 
 fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
-    if is_secret_key(name) && !value.is_empty() || holds_password(name, value) { "[hidden]" } else { value }
+    // For example -Djavax.net.ssl.trustStorePassword=x.
+    let is_secret_option = |option: &str| option.split_once('=').is_some_and(|(key, _)| is_secret_key(key));
+    let has_secret_option = name.ends_with("plugin.java.options") && value.split_whitespace().any(is_secret_option);
+    if is_secret_key(name) && !value.is_empty() || holds_password(name, value) || has_secret_option {
+        "[hidden]"
+    } else {
+        value
+    }
 }
 
 /// Writes the configuration to stdout.

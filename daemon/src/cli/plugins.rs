@@ -2,12 +2,12 @@
 
 use super::{
     CliError, complete,
-    output::{Cell, Format, Output, Table, Tone, say},
+    output::{Cell, Format, Output, Table, Tone, clean, painted, say},
     remote::{Access, Rest, block_on, decode},
 };
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
-use levada_rest::v1::PluginCatalog;
+use levada_rest::v1::{PluginCatalog, PluginReload};
 use reqwest::Method;
 
 const TYPES: [&str; 6] = ["source", "sink", "transform", "predicate", "converter", "header_converter"];
@@ -17,7 +17,8 @@ const TYPES: [&str; 6] = ["source", "sink", "transform", "predicate", "converter
 #[command(after_help = "Examples:
   levada plugins
   levada plugins list --type transform
-  levada plugins get file-source")]
+  levada plugins get file-source
+  levada plugins reload")]
 pub(super) struct PluginsArgs {
     /// Without a subcommand, connectors, transforms and predicates are listed.
     #[command(subcommand)]
@@ -46,11 +47,16 @@ pub(super) enum PluginsCommand {
         #[arg(add = ArgValueCandidates::new(complete::plugins))]
         plugin: String,
     },
+    /// Load new, replaced and removed libraries and jars on one node, and restart the connectors that use them
+    Reload,
 }
 
 /// Runs `levada plugins`.
 pub(super) fn run(arguments: &PluginsArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
+    if matches!(arguments.command, Some(PluginsCommand::Reload)) {
+        return block_on(reload(&rest, arguments.access.output));
+    }
     let response = block_on(async {
         match &arguments.command {
             Some(PluginsCommand::Get { plugin }) => keys(&rest, plugin).await,
@@ -76,22 +82,50 @@ async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
         Err(failure) if failure.is_not_found() => PluginCatalog::default(),
         response => decode(&response?)?,
     };
-    let mut table = Table::new(["CLASS", "TYPE", "VERSION", "SHORT NAME"]);
+    // A worker of Apache Kafka has no catalog.
+    let built_in = if origins.plugins.is_empty() { "" } else { "static" };
+    let mut table = Table::new(["CLASS", "TYPE", "VERSION", "PLACEMENT", "SHORT NAME", "LOCATION"]);
     for plugin in data.as_array().into_iter().flatten() {
         let field = |name: &str| plugin[name].as_str().unwrap_or_default();
-        let origin = origins.plugins.iter().find(|known| known.class == field("class"));
+        let origin = origins.plugins.iter().chain(&origins.components).find(|known| known.class == field("class"));
         let alias = origin.and_then(|origin| origin.aliases.first()).map(String::as_str);
         table.row([
             field("class").into(),
             field("type").into(),
             field("version").into(),
+            origin.map_or(built_in, |origin| origin.placement.as_str()).into(),
             alias.unwrap_or_default().into(),
+            origin.and_then(|origin| origin.location.as_deref()).unwrap_or_default().into(),
         ]);
     }
     for library in &origins.refused {
         say(&format!("{} was not loaded: {}", library.path, library.reason));
     }
     Ok(Output::list(data, "class", &table))
+}
+
+/// Fails if a change had no effect, so that a deployment script notices.
+async fn reload(rest: &Rest, format: Format) -> Result<(), CliError> {
+    let data = rest.call(Method::POST, &["v1", "plugins", "reload"], &[], None).await?;
+    let PluginReload { worker, changes, restarted } = decode(&data)?;
+    let mut table = Table::new(["CHANGE", "PATH", "CLASSES"]);
+    for change in &changes {
+        table.row([change.change.as_str().into(), change.path.as_str().into(), change.classes.join(", ").into()]);
+    }
+    let mut lines = vec![if changes.is_empty() {
+        format!("No plugin has changed on {}.\n", clean(&worker))
+    } else {
+        table.render(painted())
+    }];
+    if !restarted.is_empty() {
+        lines.push(format!("Restarting on {}: {}\n", clean(&worker), clean(&restarted.join(", "))));
+    }
+    Output { data, names: restarted, text: lines.concat() }.print(format)?;
+    let failures: Vec<String> = changes
+        .iter()
+        .filter_map(|change| Some(format!("{}: {}", change.path, clean(change.reason.as_ref()?))))
+        .collect();
+    if failures.is_empty() { Ok(()) } else { Err(CliError::runtime(failures.join("\n"))) }
 }
 
 async fn keys(rest: &Rest, plugin: &str) -> Result<Output, CliError> {

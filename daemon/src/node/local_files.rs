@@ -1,13 +1,13 @@
 //! The node's own files, and the keys of built-in connectors and converters that could name one (invariant 12).
 
-use super::{crash_loop, group, jaas_file::file_of_connect, security};
+use super::{crash_loop, group, jaas_file::file_of_connect, plugins, security};
 use crate::config::{Key, List, Settings, USUAL_FILE, keys};
 use levada_connect::{
     config_provider::{Reader, SystemReader},
-    plugin::{Origin, Plugin},
+    plugin::{Plugin, host_files},
     validate::LocalFiles,
 };
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::{Config, NodeSettings, config::KeyError};
 use levada_connector_kit::local_files::{self, FilePolicy};
 use levada_env::{Env, disk::FileKind};
 use levada_rest::auth::UsersFile;
@@ -53,7 +53,12 @@ impl NodeFiles {
         // Its files hold passwords, and the next start would run what a connector writes there.
         protected.extend(settings.get(keys::node::CONNECTORS_DIR).map(PathBuf::from));
         protected.extend(security::jaas_file(settings).map(PathBuf::from));
-        protected.extend(levada_env::process::current_program());
+        let java = plugins::java_settings(settings);
+        if let Ok(program) = levada_env::process::current_program() {
+            protected.extend(host_files(&java, &program));
+            protected.push(program);
+        }
+        protected.extend(java.command.filter(|command| command.components().count() > 1));
         // The next start would read it, even if this one did not.
         protected.push(USUAL_FILE.into());
         let tls = FilePolicy {
@@ -77,9 +82,17 @@ impl NodeFiles {
         local_files::install(self.data);
     }
 
+    /// Adds the same policy to what libraries and plugin processes are told.
+    pub(super) fn for_plugins(self, mut node: NodeSettings) -> NodeSettings {
+        node.protected_paths = self.data.protected;
+        node.plugin_paths = self.data.library_directories;
+        node.allowed_paths = self.data.allowed;
+        node
+    }
+
     /// The paths in one key's value, each with its policy.
     fn paths(&self, plugin: &Plugin, key: &str, value: &str) -> Vec<(&FilePolicy, PathBuf)> {
-        let is_own = plugin.origin == Origin::Static && plugin.info.config_def.key(key).is_some();
+        let is_own = plugin.built_in_namesake().is_some_and(|built_in| built_in.info.config_def.key(key).is_some());
         let is_workers = key.contains(".converter.") || key.contains(".override.");
         let is_tls = |name: &str| TLS_ENDINGS.iter().any(|end| name.ends_with(end));
         if is_own && DATA_KEYS.contains(&key) {
@@ -139,7 +152,8 @@ impl Reader for ProviderReader {
 /// The node's state in its data directory, and its REST users.
 fn state(env: &Env, settings: &Settings) -> Vec<PathBuf> {
     let data_dir = Path::new(settings.get(keys::node::DATA_DIR));
-    let mut paths = ["log", group::MARKER, crash_loop::DIRECTORY].map(|name| data_dir.join(name)).to_vec();
+    let mut paths =
+        ["log", group::MARKER, crash_loop::DIRECTORY, plugins::CACHE_FILE].map(|name| data_dir.join(name)).to_vec();
     paths.extend(settings.get(keys::worker::REST_USERS_FILE).map(PathBuf::from));
     let of_connect = security::jaas_file(settings).and_then(|path| file_of_connect(Path::new(&path), &*env.disk).ok());
     paths.extend(of_connect.map(|(UsersFile::Own(path) | UsersFile::OfConnect(path))| path));

@@ -118,6 +118,7 @@ impl Node {
             None => Log::embedded(&env, start_broker(&env, &settings, config, progress).await?, &settings),
         };
         let broker = log.broker.clone();
+        plugins::save_cache(&registry).await;
         let providers = worker::providers(&env, &settings)?;
         let mut options =
             worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), broker.is_some())?;

@@ -1,48 +1,33 @@
 //! The connectors that this node knows: those compiled in, and those of `plugin.path`.
 
-use super::NodeError;
+use super::{NodeError, local_files::NodeFiles};
 use crate::config::{Key, List, Settings, keys};
-use levada_connect::{
-    plugin::{Factory, Hangs, Origin, Placement, Plugin, Registry, Scanned, Scanner, add_libraries},
-    task::AbandonedThreads,
-    worker::PluginCalls,
+use levada_connect::plugin::{
+    Factory, JavaSettings, Loader, Placement, Plugin, PluginSettings, ProcessSettings, Registry,
 };
+use levada_connector_api::NodeSettings;
 #[cfg(any(feature = "postgres", feature = "sql"))]
 use levada_connector_kit::jdbc;
-use levada_env::{Disk, Env};
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use levada_env::Env;
+use std::{io, path::PathBuf, sync::Arc};
 
-/// The key that keeps libraries which hang from being loaded again.
-const HANGS: &str = keys::worker::PLUGIN_PATH_HANGS.name;
+/// In the data directory: what the jars of `plugin.path` contain.
+pub(super) const CACHE_FILE: &str = "java-plugins.json";
 
-/// Fills the registry once, at start. A library gets its time to be looked at and its time to be loaded; when one hangs
-/// in this process, the process starts anew without it. So this comes before anything that a start would have to undo.
+/// Fills the registry at the start. When a library hangs in this process, the process restarts without it, so this comes before
+/// anything that a start would have to undo.
 pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
-    let mut registry = Registry::default();
-    builtin(&mut registry);
-    levada_connector_kit::use_data_directory(PathBuf::from(settings.get(keys::node::DATA_DIR)));
+    let mut built_in = Registry::default();
+    builtin(&mut built_in);
+    let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));
+    let allows_metadata = settings.get(keys::worker::AWS_INSTANCE_METADATA);
+    levada_connector_kit::use_data_directory(data_dir.clone());
     #[cfg(feature = "s3")]
-    levada_connector_s3::use_instance_metadata(settings.get(keys::worker::AWS_INSTANCE_METADATA));
-    let paths = |key: Key<List>| -> Vec<PathBuf> { settings.get(key).into_iter().map(PathBuf::from).collect() };
-    let directories = paths(keys::worker::PLUGIN_PATH);
-    if !directories.is_empty() {
-        let (disk, timeout) = (env.disk.clone(), settings.get(keys::worker::PLUGIN_SCAN_TIMEOUT_MS));
-        let dylib = settings.get(keys::worker::PLUGIN_PLACEMENT) == "dylib";
-        let placement = if dylib { Placement::Dylib } else { Placement::Unset };
-        let found = tokio::task::spawn_blocking(move || libraries(&*disk, &directories, timeout)).await;
-        let found = found.unwrap_or_else(|cause| {
-            tracing::error!(%cause, "plugin.path could not be looked through");
-            Vec::new()
-        });
-        let mut known = paths(keys::worker::PLUGIN_PATH_HANGS);
-        // No thread of a hanging load is left behind: it ends with the process.
-        let calls = PluginCalls::of_scan(Arc::new(AbandonedThreads::new(usize::MAX)), timeout);
-        if let Err(hangs) = add_libraries(&mut registry, found, placement, &known, &calls).await {
-            known.push(hangs.0.clone());
-            return Err(start_anew(&known, &hangs));
-        }
-    }
-    tell(&registry);
+    levada_connector_s3::use_instance_metadata(allows_metadata);
+    NodeFiles::new(env, settings).for_plugins(NodeSettings::new(Some(data_dir), allows_metadata)).install();
+    let loaded = Loader::new(plugin_settings(settings), env.disk.clone(), &built_in).load(Arc::default()).await;
+    let (registry, _) = loaded.map_err(|error| NodeError::Environment(error.to_string()))?;
+    registry.log();
     // A misspelled name would leave the class on.
     let key = keys::worker::CONNECTOR_CLASSES_DISABLED;
     let is_known = |name: &String| registry.plugins().iter().any(|plugin| plugin.is_called(name));
@@ -54,39 +39,52 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
     Ok(registry)
 }
 
-/// Replaces this process by a new one that does not load `known`; comes back only when that can't be done. Must not log
-/// before it has: see [`Hangs`].
-fn start_anew(known: &[PathBuf], hangs: &Hangs) -> NodeError {
-    let fix = "take the library out of plugin.path";
-    // A list's items are parted by commas.
-    let names: Option<Vec<&str>> = known.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
-    let Some(names) = names else { return NodeError::Environment(format!("{hangs}; {fix}")) };
-    let cause = levada_env::process::start_anew(["--set".to_owned(), format!("worker.{HANGS}={}", names.join(","))]);
-    NodeError::Environment(format!("{hangs}, and the process could not restart without it: {cause}; {fix}"))
-}
-
-fn libraries(disk: &dyn Disk, directories: &[PathBuf], timeout: Duration) -> Vec<Scanned> {
-    match levada_env::process::current_program() {
-        Ok(program) => Scanner { program, timeout }.scan(disk, directories),
-        Err(cause) => {
-            tracing::error!(%cause, "plugin.path is not looked through: this program is not found");
-            Vec::new()
-        }
+/// Stores the results of the scan, once the data directory exists.
+pub(super) async fn save_cache(registry: &Registry) {
+    if let Some(loader) = registry.loader().cloned() {
+        // Without the file, the next start scans again.
+        let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
     }
 }
 
-fn tell(registry: &Registry) {
-    for plugin in registry.plugins() {
-        if let Origin::Library(path) = &plugin.origin {
-            tracing::info!(class = plugin.info.class, version = plugin.info.version, path = %path.display(), "plugin");
-        }
+fn plugin_settings(settings: &Settings) -> PluginSettings {
+    let paths = |key: Key<List>| -> Vec<PathBuf> { settings.get(key).into_iter().map(PathBuf::from).collect() };
+    PluginSettings {
+        path: paths(keys::worker::PLUGIN_PATH),
+        placement: Placement::parse(settings.get(keys::worker::PLUGIN_PLACEMENT)).unwrap_or(Placement::Process),
+        scan_timeout: settings.get(keys::worker::PLUGIN_SCAN_TIMEOUT_MS),
+        hung: paths(keys::worker::PLUGIN_PATH_HANGS),
+        processes: ProcessSettings {
+            memory_bytes: settings.get(keys::worker::PLUGIN_PROCESS_MEMORY_BYTES).unsigned_abs(),
+            call_timeout: settings.get(keys::worker::PLUGIN_CALL_TIMEOUT_MS),
+            task_call_timeout: settings.get(keys::worker::TASK_CALL_TIMEOUT_MS),
+            stop_timeout: settings.get(keys::worker::TASK_SHUTDOWN_GRACEFUL_TIMEOUT_MS),
+        },
+        java: java_settings(settings),
+        program: levada_env::process::current_program().unwrap_or_default(),
+        cache_file: PathBuf::from(settings.get(keys::node::DATA_DIR)).join(CACHE_FILE),
+        restart_without,
     }
-    for other in registry.superseded() {
-        tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
+}
+
+pub(super) fn java_settings(settings: &Settings) -> JavaSettings {
+    let options = settings.get(keys::worker::PLUGIN_JAVA_OPTIONS).unwrap_or_default();
+    JavaSettings {
+        command: settings.get(keys::worker::PLUGIN_JAVA_COMMAND).map(PathBuf::from),
+        host: settings.get(keys::worker::PLUGIN_JAVA_HOST).map(PathBuf::from),
+        options: options.split_whitespace().map(str::to_owned).collect(),
+        scan_timeout: settings.get(keys::worker::PLUGIN_JAVA_SCAN_TIMEOUT_MS),
     }
-    for skipped in registry.refused() {
-        tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped a library that is not a plugin");
-    }
+}
+
+/// Replaces this process by one that does not load `hung`; returns only if it cannot. Must not log: see
+/// [`levada_connect::plugin::Hangs`].
+fn restart_without(hung: &[PathBuf]) -> io::Error {
+    // Commas separate the items of a list.
+    let names: Option<Vec<&str>> = hung.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
+    let Some(names) = names else { return io::Error::other("its path has a comma or is not UTF-8") };
+    let key = keys::worker::PLUGIN_PATH_HANGS.name;
+    levada_env::process::start_anew(["--set".to_owned(), format!("worker.{key}={}", names.join(","))])
 }
 
 /// The databases of the JDBC-compatible classes in this build.
@@ -118,11 +116,11 @@ pub(super) fn builtin(registry: &mut Registry) {
     let (sources, sinks) = (sources.chain(levada_connector_s3::sources()), sinks.chain(levada_connector_s3::sinks()));
     for make in sources {
         let (info, factory) = (make().info(), Factory::Source(Arc::new(move || Ok(make()))));
-        registry.add(Plugin { info, factory, origin: Origin::Static });
+        registry.add(Plugin::built_in(info, factory));
     }
     for make in sinks {
         let (info, factory) = (make().info(), Factory::Sink(Arc::new(move || Ok(make()))));
-        registry.add(Plugin { info, factory, origin: Origin::Static });
+        registry.add(Plugin::built_in(info, factory));
     }
 }
 

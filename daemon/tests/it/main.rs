@@ -10,6 +10,8 @@ mod http;
 mod log_admin;
 mod movable_tasks;
 mod node;
+mod placements;
+mod plugin_reload;
 mod plugins;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -15,11 +15,11 @@ use std::{
     time::Duration,
 };
 
-const LEVADA: &str = env!("CARGO_BIN_EXE_levada");
+pub(crate) const LEVADA: &str = env!("CARGO_BIN_EXE_levada");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Compiles C into a library.
-fn compile(library: &Path, source: &str) {
+pub(crate) fn compile(library: &Path, source: &str) {
     fs::create_dir_all(library.parent().unwrap()).unwrap();
     let file = library.with_extension("c");
     fs::write(&file, source).unwrap();
@@ -31,14 +31,14 @@ fn compile(library: &Path, source: &str) {
 }
 
 /// The example, with its source under the name of `class`.
-fn example(class: &str) -> String {
+pub(crate) fn example(class: &str) -> String {
     let source = fs::read_to_string(format!("{ROOT}/examples/c-connector/connector.c")).unwrap();
     assert!(source.contains("c.Count"));
     source.replace("c.Count", class)
 }
 
 /// A constructor that does `body`.
-fn constructor(body: &str) -> String {
+pub(crate) fn constructor(body: &str) -> String {
     format!(
         "#include <stdio.h>\n#include <stdlib.h>\n#include <unistd.h>\n__attribute__((constructor)) static void begin(void) {{ {body} }}\n{}",
         example("c.Never")
@@ -108,9 +108,9 @@ fn a_library_that_hangs_is_given_up() {
 }
 
 /// A daemon of its own process.
-struct Daemon {
+pub(crate) struct Daemon {
     process: Child,
-    rest: String,
+    pub(crate) rest: String,
 }
 
 impl Daemon {
@@ -127,14 +127,18 @@ impl Daemon {
         Self { process: process.unwrap(), rest }
     }
 
-    async fn start(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
+    pub(crate) async fn start(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
         let daemon = Self::spawn(home, plugins, placement);
         let answers = || async { levada_env::net::TcpStream::connect(&daemon.rest).await.is_ok() };
         eventually("the daemon answers", answers).await;
         daemon
     }
 
-    async fn plugins(&self) -> Value {
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    pub(crate) async fn plugins(&self) -> Value {
         let (status, body) = request(&self.rest, "GET", "/v1/plugins", None).await;
         assert_eq!(status, 200, "{body}");
         serde_json::from_str(&body).unwrap()
@@ -148,7 +152,7 @@ impl Drop for Daemon {
     }
 }
 
-const BUILT_IN: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
+pub(crate) const BUILT_IN: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_c_connector_moves_records_in_the_daemon_beside_bad_libraries() {
@@ -254,11 +258,11 @@ async fn libraries_that_hang_only_in_the_daemon_hold_up_neither_its_start_nor_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn libraries_do_not_run_unless_the_placement_says_so() {
+async fn libraries_do_not_run_with_the_static_placement() {
     let home = tempfile::tempdir().unwrap();
     let plugins = home.path().join("plugins");
     compile(&plugins.join("count.so"), &example("c.Count"));
-    let daemon = Daemon::start(home.path(), &[&plugins], &[]).await;
+    let daemon = Daemon::start(home.path(), &[&plugins], &["--set", "plugin.placement=static"]).await;
     let listed = daemon.plugins().await;
     assert!(listed["plugins"].as_array().unwrap().iter().all(|plugin| plugin["placement"] == "static"));
     let reason = listed["refused"][0]["reason"].as_str().unwrap();

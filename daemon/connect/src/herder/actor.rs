@@ -181,6 +181,7 @@ impl Actor {
             Command::ResetTopics { name, reply } => {
                 let _ = reply.send(self.reset_topics(&name));
             }
+            Command::PluginsChanged { names, reply } => self.plugins_changed(names, reply),
             Command::Assign { workload, reply } => self.assign(workload, reply).await,
             Command::CatchUp { reply } => {
                 if !reply.is_closed() && self.follow_retry.is_none() {
@@ -352,6 +353,11 @@ impl Actor {
     pub(super) fn reconcile(&mut self, name: &str) {
         if let Some(slot) = self.slots.get_mut(name) {
             slot.set_share(self.view.workload().share(name));
+            // Not during an operation, which may yet start something from the old plugin.
+            if !slot.busy && std::mem::take(&mut slot.has_old_plugin) {
+                slot.failed = None;
+                self.apply_restart(name, RestartRequest { include_tasks: true, only_failed: false });
+            }
         }
         loop {
             let entry = self.entry(name);
@@ -383,7 +389,7 @@ impl Actor {
         let operation = super::operation::Operation {
             name: name.to_owned(),
             worker: Arc::clone(&self.worker),
-            registry: Arc::clone(&self.view.registry),
+            registry: self.view.registry(),
             graceful: self.options.graceful_timeout,
             holds: Arc::clone(&self.options.holds),
             restrictions: self.options.policy.restrictions.clone(),
@@ -440,7 +446,7 @@ pub(super) fn not_stopped(name: &str) -> String {
 }
 
 pub(super) fn version_of(view: &View, entry: &ConnectorEntry) -> String {
-    let class = entry.config.as_ref().and_then(|config| config.get("connector.class"));
-    let plugin = class.and_then(|class| view.registry.find(class.trim()));
+    let registry = view.registry();
+    let plugin = entry.config.as_ref().and_then(|config| registry.lookup(config));
     plugin.map(|plugin| plugin.info.version.clone()).unwrap_or_default()
 }

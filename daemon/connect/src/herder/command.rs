@@ -47,6 +47,8 @@ pub(super) enum Command {
     HoldStopped { name: String, reply: Reply<Held> },
     /// Forgets which topics a connector has used.
     ResetTopics { name: String, reply: Reply<()> },
+    /// Restarts what runs here of these connectors; returns those of which something does.
+    PluginsChanged { names: Vec<String>, reply: Reply<Vec<String>> },
     /// Changes what this worker runs; answered when nothing else runs here any more.
     Assign { workload: Workload, reply: Reply<()> },
     /// Reads the config topic to its end.
@@ -129,6 +131,7 @@ impl Command {
             Self::Put { reply, .. } => drop(reply.send(Err(error))),
             Self::Restart { reply, .. } => drop(reply.send(Err(error))),
             Self::HoldStopped { reply, .. } => drop(reply.send(Err(error))),
+            Self::PluginsChanged { reply, .. } => drop(reply.send(Err(error))),
             Self::Ping { reply } => drop(reply.send(Ok(()))),
             Self::Delete { reply, .. }
             | Self::SetTarget { reply, .. }

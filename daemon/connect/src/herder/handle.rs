@@ -31,7 +31,7 @@ pub struct HerderHandle {
     pub(super) worker: Arc<dyn Worker>,
     pub(super) bus: Arc<dyn Bus>,
     pub(super) offset_store: Arc<OffsetStore>,
-    converters: Arc<dyn Converters>,
+    pub(super) converters: Arc<dyn Converters>,
     pub(super) options: Arc<WorkerOptions>,
     previews: preview::Slots,
 }
@@ -75,14 +75,14 @@ impl HerderHandle {
     }
 
     async fn validate_under(&self, policy: Policy, config: &RawConfig) -> Result<Validation, HerderError> {
-        let view = Arc::clone(&self.view);
+        let registry = self.view.registry();
         let converters = Arc::clone(&self.converters);
         let providers = self.options.providers.clone();
         let raw = config.clone();
         // Definitions hold functions of the plugin's, so this may hang (invariant 10).
         let check = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::validate(&view.registry, &*converters, &policy, &providers, &raw))
+            Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw))
         };
         let checked = self.worker.calls().call("validate", check).await;
         Ok(checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??)
@@ -122,7 +122,7 @@ impl HerderHandle {
         schemas: BuiltinRegistry,
     ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
         let node = preview::Node {
-            plugins: Arc::clone(&self.view.registry),
+            plugins: self.view.registry(),
             converters: Arc::clone(&self.converters),
             options: Arc::clone(&self.options),
             bus: Arc::clone(&self.bus),

@@ -18,6 +18,7 @@ mod operation;
 mod positions;
 mod progress;
 mod rebalance;
+mod reload;
 mod reports;
 mod restarts;
 mod slot;
@@ -32,6 +33,7 @@ pub use handle::HerderHandle;
 pub use holds::{Holds, VALIDATION_LABEL};
 pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
 pub(crate) use positions::SinkPositions;
+pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
 pub use view::View;
 pub(crate) use workload::Assignment;
@@ -108,7 +110,8 @@ impl Herder {
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
-            registry: self.registry,
+            registry: RwLock::new(self.registry),
+            reloading: tokio::sync::Mutex::default(),
             events: EventLog::new(self.clock),
             tasks: RwLock::default(),
             ready: watch::Sender::new(false),

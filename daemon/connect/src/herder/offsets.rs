@@ -9,7 +9,10 @@ use super::{
     health_monitor::of_consumer,
     model::Offsets,
 };
-use crate::{plugin::Plugin, sink_task::SinkTaskOptions};
+use crate::{
+    plugin::{Lifetime, Plugin},
+    sink_task::SinkTaskOptions,
+};
 use levada_bus::Bus;
 use levada_connector_api::{Config, ConnectorKind, OffsetMap, TopicPartition};
 use serde_json::{Value, json};
@@ -108,9 +111,8 @@ impl HerderHandle {
     }
 
     fn plugin_of(&self, config: &Config) -> Result<Arc<Plugin>, HerderError> {
-        let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
-        let plugin = self.view().registry().find(class).cloned();
-        plugin.ok_or_else(|| HerderError::Plugin(format!("there is no connector class {class}")))
+        let plugin = self.view().registry().placed(config, Lifetime::Request);
+        plugin.map_err(|error| HerderError::Plugin(error.to_string()))
     }
 
     async fn ask_plugin(&self, plugin: Arc<Plugin>, held: &Held, changes: &Offsets) -> Result<bool, HerderError> {

@@ -7,7 +7,7 @@ use super::{
     slot::Instance,
 };
 use crate::{
-    plugin::{Plugin, Registry},
+    plugin::{Lifetime, Plugin, Registry},
     store::{ConnectorEntry, TargetState},
     task::{self, TaskId},
     validate::Restrictions,
@@ -114,6 +114,7 @@ impl Operation {
                 let launch = TaskLaunch {
                     id: TaskId { connector: operation.name.as_str().into(), task: number },
                     plugin: operation.plugin(&of_connector)?,
+                    registry: Arc::clone(&operation.registry),
                     connector: of_connector,
                     config: of_task,
                     target: task_target(entry.target),
@@ -147,11 +148,7 @@ impl Operation {
     /// The plugin to start the connector or one of its tasks from.
     fn plugin(&self, config: &Config) -> Result<Arc<Plugin>, Failure> {
         self.holds.check(&self.name)?;
-        let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
-        let plugin = self.registry.find(class).cloned();
-        plugin.ok_or_else(|| {
-            Failure::connect(format!("there is no connector class {class}; install the plugin and restart the worker"))
-        })
+        self.registry.placed(config, Lifetime::Connector).map_err(|error| Failure::connect(error.to_string()))
     }
 
     async fn report(self, outcome: Outcome, done: &Sender<Done>) {

@@ -243,10 +243,7 @@ fn finish_task_configs(
         tracing::warn!(connector = name, "{text}");
     }
     let class = running.task_class();
-    let sink = config
-        .get("connector.class")
-        .and_then(|class| view.registry.find(class.trim()))
-        .is_some_and(|plugin| plugin.info.kind == ConnectorKind::Sink);
+    let sink = view.registry().lookup(config).is_some_and(|plugin| plugin.info.kind == ConnectorKind::Sink);
     let finish = |mut task: Config| {
         task.insert("task.class".to_owned(), class.clone());
         for key in ["topics", "topics.regex"].into_iter().filter(|_| sink) {

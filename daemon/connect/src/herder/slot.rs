@@ -57,9 +57,16 @@ pub(super) struct Slot {
     pub tasks: BTreeMap<usize, TaskSlot>,
     /// Whether an operation is under way; there is at most one per connector.
     pub busy: bool,
+    /// Whether instance and tasks shall restart, because a reload has changed code that they use.
+    pub has_old_plugin: bool,
 }
 
 impl Slot {
+    /// Whether nothing of the connector runs here, is starting, or has failed to start.
+    pub(super) fn is_empty(&self) -> bool {
+        self.instance.is_none() && self.failed.is_none() && self.tasks.is_empty() && !self.busy
+    }
+
     /// Whether this worker fences the former tasks when `tasks` new ones wait for that.
     pub(super) fn fences(&self, tasks: usize) -> bool {
         self.share.has_instance() || (self.stands_in && (0..tasks).any(|number| self.share.has_task(number)))

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     group::TaskSet,
     health::{self, Health},
-    plugin::Registry,
+    plugin::{Placement, Plugin, Registry},
     sink_task::SinkTaskOptions,
     store::{ConfigState, ConfigVersion, StatusStore, TargetState},
     task::{TaskHealth, TaskId},
@@ -26,7 +26,9 @@ use tokio::sync::watch;
 pub struct View {
     pub(super) config: Arc<RwLock<ConfigState>>,
     pub(super) statuses: Arc<StatusStore>,
-    pub(super) registry: Arc<Registry>,
+    pub(super) registry: RwLock<Arc<Registry>>,
+    /// Held during a reload of the plugins.
+    pub(super) reloading: tokio::sync::Mutex<()>,
     pub(super) events: EventLog,
     pub(super) tasks: RwLock<BTreeMap<TaskId, Arc<dyn RunningTask>>>,
     pub(super) ready: watch::Sender<bool>,
@@ -153,9 +155,18 @@ impl View {
         &self.events
     }
 
-    /// The known plugins.
-    pub fn registry(&self) -> &Registry {
-        &self.registry
+    /// The plugins that are known now.
+    pub fn registry(&self) -> Arc<Registry> {
+        Arc::clone(&self.registry.read())
+    }
+
+    /// The plugin of a connector, and where the connector runs.
+    pub fn plugin_of(&self, name: &str) -> Option<(Arc<Plugin>, Placement)> {
+        let state = self.config.read();
+        let config = state.config(name)?;
+        let plugin = Arc::clone(self.registry().lookup(config)?);
+        let placement = plugin.placement.for_connector(config);
+        Some((plugin, placement))
     }
 
     /// The tasks that run here.
@@ -193,6 +204,6 @@ impl View {
     }
 
     pub(super) fn kind(&self, config: &Config) -> &'static str {
-        self.registry.kind_name(config.get("connector.class").map(|class| class.trim()))
+        self.registry().kind_name(config)
     }
 }

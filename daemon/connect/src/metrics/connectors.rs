@@ -124,7 +124,7 @@ fn write_owned(view: &View, status: &ConnectorStatus, page: &mut MetricsPage) {
     let name = &status.name;
     page.add(&OWN_STATUS, [name, &status.connector.state.name().to_lowercase()], 1);
     page.add(&TYPE, [name, &status.kind], 1);
-    if let Some(plugin) = view.setting(name, "connector.class").and_then(|class| view.registry().find(class.trim())) {
+    if let Some((plugin, _)) = view.plugin_of(name) {
         page.add(&CLASS, [name, &plugin.info.class], 1);
         page.add(&VERSION, [name, &plugin.info.version], 1);
     }

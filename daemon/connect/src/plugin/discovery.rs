@@ -1,9 +1,12 @@
-//! Looks through `plugin.path`. Called once, at start; blocks, so not on the async runtime.
+//! Finds the libraries of `plugin.path`. Blocks, so not on the async runtime.
 //!
 //! Each file is loaded in a child process of its own first (invariant 9: nothing a plugin contains hurts the
 //! node), a few at a time, each with a limit on its time, output and memory.
 
-use super::report::{self, Report, ScannedClass};
+use super::{
+    jars,
+    report::{self, Report, ScannedClass},
+};
 use levada_env::{
     Disk,
     disk::FileKind,
@@ -12,11 +15,9 @@ use levada_env::{
 };
 use parking_lot::Mutex;
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 
@@ -52,35 +53,11 @@ pub struct Scanned {
 impl Scanner {
     /// Scans the libraries in `directories` and in their direct subdirectories, in that order and by name.
     pub fn scan(&self, disk: &dyn Disk, directories: &[PathBuf]) -> Vec<Scanned> {
-        let files = Arc::new(libraries(disk, directories));
-        let (next, found) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
-        let work = {
-            let (scanner, files, found) = (self.clone(), Arc::clone(&files), Arc::clone(&found));
-            move || {
-                while let Some(file) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let report = match file {
-                        Ok(path) => scanner.scan_file(path),
-                        Err((_, reason)) => Err(reason.clone()),
-                    };
-                    let (Ok(path) | Err((path, _))) = file;
-                    found.lock().push(Scanned { path: path.clone(), report });
-                }
-            }
-        };
-        let helpers =
-            (1..SCANS_AT_ONCE.min(files.len())).filter_map(|_| thread::spawn("plugin-scan", work.clone()).ok());
-        let helpers: Vec<_> = helpers.collect();
-        work();
-        for helper in helpers {
-            // It holds no lock while it does anything that could panic.
-            let _ = helper.join();
-        }
-        let mut found = std::mem::take(&mut *found.lock());
-        let place = |scanned: &Scanned| {
-            files.iter().position(|file| matches!(file, Ok(path) | Err((path, _)) if *path == scanned.path))
-        };
-        found.sort_by_key(place);
-        found
+        let scanner = self.clone();
+        in_parallel(libraries(disk, directories), move |file| match file {
+            Ok(path) => Scanned { report: scanner.scan_file(&path), path },
+            Err((path, reason)) => Scanned { path, report: Err(reason) },
+        })
     }
 
     fn scan_file(&self, file: &Path) -> Report {
@@ -100,6 +77,32 @@ impl Scanner {
             (Ended::Flooded, _) => Err(format!("it printed more than {MOST_OUTPUT} bytes while it was loaded")),
         }
     }
+}
+
+/// Scans a few items at a time, and returns the results in the order of the items.
+pub(super) fn in_parallel<T: Send + 'static, R: Send + 'static>(
+    items: Vec<T>,
+    scan: impl Fn(T) -> R + Clone + Send + 'static,
+) -> Vec<R> {
+    let threads = SCANS_AT_ONCE.min(items.len());
+    let (queue, found) = (Arc::new(Mutex::new(items.into_iter().enumerate())), Arc::new(Mutex::new(BTreeMap::new())));
+    let work = {
+        let found = Arc::clone(&found);
+        move || {
+            let next = || queue.lock().next();
+            while let Some((index, item)) = next() {
+                let result = scan(item);
+                found.lock().insert(index, result);
+            }
+        }
+    };
+    let helpers: Vec<_> = (1..threads).filter_map(|_| thread::spawn("plugin-scan", work.clone()).ok()).collect();
+    work();
+    for helper in helpers {
+        // It holds no lock while it does anything that could panic.
+        let _ = helper.join();
+    }
+    std::mem::take(&mut *found.lock()).into_values().collect()
 }
 
 fn signal_name(signal: i32) -> &'static str {
@@ -139,6 +142,7 @@ fn add_directory(
 ) -> Vec<PathBuf> {
     let entries = match disk.read_dir(directory) {
         Ok(entries) => entries,
+        Err(_) if jars::is_archive(directory) => return Vec::new(),
         Err(cause) => {
             files.push(Err((directory.to_owned(), format!("the directory can't be read: {cause}"))));
             return Vec::new();
@@ -168,5 +172,8 @@ pub fn scan_in_this_process(file: &Path, timeout: Duration) -> String {
 
 /// Classes for a text: `A, B`.
 pub(super) fn names(classes: &[ScannedClass]) -> String {
+    if classes.is_empty() {
+        return "transforms".to_owned();
+    }
     classes.iter().map(|class| class.class.as_str()).collect::<Vec<_>>().join(", ")
 }

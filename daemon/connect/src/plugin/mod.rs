@@ -1,15 +1,36 @@
-//! Plugins: what `connector.class` can name, and where it comes from.
+//! Plugins: what `connector.class` and the keys of transforms and converters can name, where it comes from and where it runs.
 //!
-//! The [`Registry`] is filled once at start, from the connectors compiled in and from whatever discovery finds in
-//! `plugin.path`; after that it is only read. Making a connector runs plugin code: call [`Factory`] through
-//! [`crate::worker::PluginCalls`], never on the herder.
+//! The [`Loader`] fills a [`Registry`] from the connectors compiled in and from the libraries and jars of `plugin.path`. A registry
+//! never changes: a reload creates another. Creating a connector runs plugin code and may start a process, so call [`Factory`]
+//! through [`crate::worker::PluginCalls`], never on the herder.
 
+mod artifact;
+mod bundle;
+mod changes;
+mod component;
+mod connector;
 mod discovery;
 mod dylib;
+mod jar_cache;
+mod jar_scan;
+mod jars;
+mod java;
+mod loader;
+pub(crate) mod placement;
+mod processes;
 mod registry;
 mod report;
 
+pub(crate) use artifact::Lifetime;
+pub use artifact::Origin;
+pub use changes::{Change, ChangeKind};
+pub use component::{Code, Component, ComponentKind};
+pub use connector::{Factory, Plugin};
 pub use discovery::{Scanned, Scanner, scan_in_this_process};
-pub use dylib::{Hangs, Placement, add_libraries};
-pub use registry::{Factory, Origin, Plugin, Refused, Registry};
+pub use dylib::Hangs;
+pub use java::{JavaSettings, host_files};
+pub use loader::{LoadError, Loader, PluginSettings};
+pub use placement::{MIN_MEMORY_BYTES, Placement};
+pub use processes::ProcessSettings;
+pub use registry::{NotFound, Refused, Registry, Superseded};
 pub use report::ScannedClass;

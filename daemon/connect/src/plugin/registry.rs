@@ -1,84 +1,16 @@
-//! All known connectors by their names.
+//! All known plugins by their names, and the reason why a name finds none.
 
-use levada_connector_api::{ConnectorInfo, ConnectorKind, SinkConnector, SourceConnector};
+use super::{
+    Component, ComponentKind, Loader, Origin, Placement, Plugin, artifact::Lifetime, bundle::Bundle, changes::Failed,
+    connector::is_name_of,
+};
+use levada_connector_api::{Config, ConnectorKind};
 use std::{
-    fmt,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-/// Makes connectors of one class.
-#[derive(Clone)]
-pub enum Factory {
-    /// A source.
-    Source(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SourceConnector>> + Send + Sync>),
-    /// A sink.
-    Sink(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SinkConnector>> + Send + Sync>),
-}
-
-impl Factory {
-    /// A factory of sources that can't fail.
-    pub fn source<C: SourceConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
-        Self::Source(Arc::new(move || Ok(Box::new(make()))))
-    }
-
-    /// A factory of sinks that can't fail.
-    pub fn sink<C: SinkConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
-        Self::Sink(Arc::new(move || Ok(Box::new(make()))))
-    }
-}
-
-impl fmt::Debug for Factory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Source(_) => "Source",
-            Self::Sink(_) => "Sink",
-        })
-    }
-}
-
-/// Where a plugin comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// Compiled into the daemon.
-    Static,
-    /// A library of `plugin.path`.
-    Library(PathBuf),
-}
-
-/// One connector class.
-#[derive(Clone, Debug)]
-pub struct Plugin {
-    /// What it says of itself.
-    pub info: ConnectorInfo,
-    /// Makes instances.
-    pub factory: Factory,
-    /// Where it comes from.
-    pub origin: Origin,
-}
-
-impl Plugin {
-    /// The class of its tasks, as Connect names it in task configs.
-    pub(crate) fn task_class(&self) -> String {
-        let class = &self.info.class;
-        if class.starts_with("io.debezium.") {
-            return format!("{class}Task");
-        }
-        format!("{}Task", class.strip_suffix("Connector").unwrap_or(class))
-    }
-
-    /// Whether `name` means this plugin: full class, simple class, alias, each also without `Connector`.
-    pub fn is_called(&self, name: &str) -> bool {
-        std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| {
-            let simple = class.rsplit('.').next().unwrap_or(class);
-            [class.as_str(), simple].into_iter().any(|class| {
-                class == name || class.strip_suffix("Connector").is_some_and(|short| !short.is_empty() && short == name)
-            })
-        })
-    }
-}
-
-/// A file of `plugin.path` that gave no plugin.
+/// A file of `plugin.path` that gave no plugin, or one of whose classes cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// The file.
@@ -100,37 +32,151 @@ pub struct Superseded {
     pub by: Origin,
 }
 
-/// All connectors.
+/// Why a connector's class cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotFound {
+    /// No plugin has this name.
+    #[error("there is no connector class {class}; install the plugin and run `levada plugins reload`{hints}")]
+    Unknown {
+        /// As given.
+        class: String,
+        /// What may keep jars from being found, as further sentences.
+        hints: String,
+    },
+    /// The connector asks for a jar, and only a native plugin has the class.
+    #[error(
+        "plugin.placement=java, but no jar in plugin.path has the class {class}; install it and run `levada plugins reload`, or \
+         remove the key to use the native connector{hints}"
+    )]
+    NoJar {
+        /// As given.
+        class: String,
+        /// What may keep jars from being found, as further sentences.
+        hints: String,
+    },
+    /// A file has the class, but it cannot run.
+    #[error("the class {class} of {} cannot be used: {reason}", path.display())]
+    Unusable {
+        /// Its full name.
+        class: String,
+        /// The library or Java plugin.
+        path: PathBuf,
+        /// Why.
+        reason: String,
+    },
+}
+
+/// All plugins of a worker at one time.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
+    /// What a class name means by default.
     plugins: Vec<Arc<Plugin>>,
+    /// The connectors of jars, also those that a native class hides.
+    jars: Vec<Arc<Plugin>>,
+    components: Vec<Arc<Component>>,
     superseded: Vec<Superseded>,
     refused: Vec<Refused>,
+    /// Class, file and reason.
+    unusable: Vec<(String, PathBuf, String)>,
+    /// What may keep a jar's classes from being found.
+    hints: Vec<String>,
+    /// The files that all this comes from, for the next reload.
+    pub(super) bundles: Vec<Arc<Bundle>>,
+    pub(super) failed: Vec<Failed>,
+    pub(super) loader: Option<Arc<Loader>>,
 }
 
 impl Registry {
-    /// Adds a plugin. One of a class that is there already replaces it, so that a library can supersede a built-in.
-    pub fn add(&mut self, plugin: Plugin) {
-        for known in self.plugins.extract_if(.., |known| known.info.class == plugin.info.class) {
-            self.superseded.push(Superseded {
-                class: known.info.class.clone(),
-                version: known.info.version.clone(),
-                origin: known.origin.clone(),
-                by: plugin.origin.clone(),
-            });
+    /// Adds a native plugin. One of a class that is there already replaces it, so that a library can supersede a built-in.
+    pub fn add(&mut self, mut plugin: Plugin) {
+        if let Some(index) = self.plugins.iter().position(|known| known.info.class == plugin.info.class) {
+            let known = self.plugins.remove(index);
+            self.supersede(&known, &plugin.origin);
+            plugin.namesake = Some(known);
         }
-        self.plugins.push(Arc::new(plugin));
+        self.list(Arc::new(plugin));
+    }
+
+    /// Adds the connector of a jar, after all native ones: those win.
+    fn add_jar(&mut self, mut plugin: Plugin) {
+        let native = self.native(&plugin.info.class).cloned();
+        plugin.namesake.clone_from(&native);
+        let plugin = Arc::new(plugin);
+        match native {
+            Some(native) => self.supersede(&plugin, &native.origin),
+            None => self.list(Arc::clone(&plugin)),
+        }
+        self.jars.push(plugin);
+    }
+
+    fn list(&mut self, plugin: Arc<Plugin>) {
+        self.plugins.push(plugin);
         self.plugins.sort_by(|a, b| (kind_order(a), &a.info.class).cmp(&(kind_order(b), &b.info.class)));
     }
 
+    fn supersede(&mut self, plugin: &Plugin, by: &Origin) {
+        let (class, version) = (plugin.info.class.clone(), plugin.info.version.clone());
+        self.superseded.push(Superseded { class, version, origin: plugin.origin.clone(), by: by.clone() });
+    }
+
+    /// Adds the classes of a library or Java plugin; libraries come first. Of two files with one class, the first is used.
+    pub(super) fn add_bundle(&mut self, bundle: Arc<Bundle>) {
+        let (path, is_jar) = (bundle.path(), bundle.artifact.jvm.is_some());
+        for plugin in &bundle.connectors {
+            let class = &plugin.info.class;
+            let rivals = if is_jar { &self.jars } else { &self.plugins };
+            match rivals.iter().find(|known| known.info.class == *class).and_then(|known| known.origin.path()) {
+                Some(first) => {
+                    let reason = format!("its {class} is not used: {} comes first in plugin.path", first.display());
+                    self.refuse(Refused { path: path.to_owned(), reason });
+                }
+                None if is_jar => self.add_jar(plugin.clone()),
+                None => self.add(plugin.clone()),
+            }
+        }
+        for component in &bundle.components {
+            let same = |known: &&Arc<Component>| known.kind == component.kind && known.class == component.class;
+            match self.components.iter().find(same) {
+                Some(first) => self.superseded.push(Superseded {
+                    class: component.class.clone(),
+                    version: component.version.clone(),
+                    origin: component.origin.clone(),
+                    by: first.origin.clone(),
+                }),
+                None => self.components.push(Arc::clone(component)),
+            }
+        }
+        for (class, reason) in &bundle.rejected {
+            self.refuse(Refused { path: path.to_owned(), reason: format!("its {class} cannot be used: {reason}") });
+            self.add_unusable(class, path, reason);
+        }
+        self.bundles.push(bundle);
+    }
+
     /// Notes a file that gave no plugin.
-    pub fn refuse(&mut self, refused: Refused) {
+    pub(super) fn refuse(&mut self, refused: Refused) {
         self.refused.push(refused);
     }
 
-    /// All plugins: sinks, then sources, by class, as Connect lists them.
+    /// Notes what to tell a connector that names `class`.
+    pub(super) fn add_unusable(&mut self, class: &str, path: &Path, reason: &str) {
+        self.unusable.push((class.to_owned(), path.to_owned(), reason.to_owned()));
+    }
+
+    /// Notes a file that gave no plugin, and that may have had any class.
+    pub(super) fn refuse_with_hint(&mut self, refused: Refused) {
+        self.hints.push(format!("{}: {}", refused.path.display(), refused.reason));
+        self.refuse(refused);
+    }
+
+    /// All connectors that are used by default: sinks, then sources, by class, as Connect lists them.
     pub fn plugins(&self) -> &[Arc<Plugin>] {
         &self.plugins
+    }
+
+    /// The transforms, predicates and converters of libraries and jars.
+    pub fn components(&self) -> &[Arc<Component>] {
+        &self.components
     }
 
     /// Plugins that are not used because another one has their class.
@@ -138,44 +184,102 @@ impl Registry {
         &self.superseded
     }
 
-    /// The library that a class comes from; `None` when it is compiled in or unknown.
-    pub(crate) fn library_of(&self, class: &str) -> Option<&Path> {
-        let plugin = self.plugins.iter().find(|plugin| plugin.info.class == class)?;
-        match &plugin.origin {
-            Origin::Library(path) => Some(path),
-            Origin::Static => None,
-        }
-    }
-
     /// Files of `plugin.path` that gave no plugin.
     pub fn refused(&self) -> &[Refused] {
         &self.refused
     }
 
-    /// The plugin that `connector.class` names: an exact class first, then an exact alias, then any of its other names. A
-    /// name that several have names none, as in Connect: the three JDBC sinks have one simple class and different keys.
+    /// What loads the next registry; `None` if this one is fixed.
+    pub fn loader(&self) -> Option<&Arc<Loader>> {
+        self.loader.as_ref()
+    }
+
+    /// The plugin that a class name means by default. A jar never takes a name that a native plugin has.
     pub fn find(&self, name: &str) -> Option<&Arc<Plugin>> {
-        let exact = self.plugins.iter().find(|plugin| plugin.info.class == name);
-        exact
-            .or_else(|| self.only(|plugin| plugin.info.aliases.iter().any(|alias| alias == name)))
-            .or_else(|| self.only(|plugin| plugin.is_called(name)))
+        if self.natives().any(|plugin| plugin.is_called(name)) {
+            return self.native(name);
+        }
+        named(self.plugins.iter(), name)
     }
 
-    /// The plugin that `is` holds for, unless there are several.
-    fn only(&self, is: impl Fn(&Plugin) -> bool) -> Option<&Arc<Plugin>> {
-        let mut found = self.plugins.iter().filter(|plugin| is(plugin));
-        let first = found.next()?;
-        found.next().is_none().then_some(first)
+    fn natives(&self) -> impl Iterator<Item = &Arc<Plugin>> + Clone {
+        self.plugins.iter().filter(|plugin| plugin.placement != Placement::Java)
     }
 
-    /// `source`, `sink` or `unknown` for a class name, as in REST answers.
-    pub(crate) fn kind_name(&self, class: Option<&str>) -> &'static str {
-        match class.and_then(|class| self.find(class)).map(|plugin| plugin.info.kind) {
+    fn native(&self, name: &str) -> Option<&Arc<Plugin>> {
+        named(self.natives(), name)
+    }
+
+    /// The plugin of the connector with this configuration, for its description.
+    pub fn lookup(&self, config: &Config) -> Option<&Arc<Plugin>> {
+        let class = config.get("connector.class")?.trim();
+        if Placement::requested(config) == Some(Placement::Java) {
+            named(self.jars.iter(), class)
+        } else {
+            self.find(class)
+        }
+    }
+
+    /// The plugin of the connector with this configuration, ready to create instances in the connector's placement.
+    pub(crate) fn placed(&self, config: &Config, lifetime: Lifetime) -> Result<Arc<Plugin>, NotFound> {
+        if let Some(plugin) = self.lookup(config) {
+            return Ok(plugin.placed(config, lifetime));
+        }
+        let name = config.get("connector.class").map_or("", |class| class.trim());
+        if let Some((class, path, reason)) = self.unusable.iter().find(|(class, ..)| is_name_of(class, name)).cloned() {
+            return Err(NotFound::Unusable { class, path, reason });
+        }
+        let (class, hints) = (name.to_owned(), self.hints());
+        Err(if self.native(name).is_some() {
+            NotFound::NoJar { class, hints }
+        } else {
+            NotFound::Unknown { class, hints }
+        })
+    }
+
+    /// Why there is no transform, predicate or converter of this name, as further sentences; often empty.
+    pub fn why_missing(&self, name: &str) -> String {
+        match self.unusable.iter().find(|(class, ..)| is_name_of(class, name)) {
+            Some((_, path, reason)) => format!(". {} has it, but it cannot be used: {reason}", path.display()),
+            None => self.hints(),
+        }
+    }
+
+    fn hints(&self) -> String {
+        const MAX_HINTS: usize = 5;
+        self.hints.iter().take(MAX_HINTS).flat_map(|hint| [". It may be in ", hint]).collect()
+    }
+
+    /// The transform, predicate or converter of a library or jar: by its class, or else by a name that only it has.
+    pub fn component(&self, kind: ComponentKind, name: &str) -> Option<&Arc<Component>> {
+        let mut of_kind = self.components.iter().filter(|component| component.kind == kind);
+        let called = of_kind.clone().filter(|component| component.is_called(name));
+        of_kind.find(|component| component.class == name).or_else(|| only(called))
+    }
+
+    /// `source`, `sink` or `unknown` for a connector, as in REST responses.
+    pub(crate) fn kind_name(&self, config: &Config) -> &'static str {
+        match self.lookup(config).map(|plugin| plugin.info.kind) {
             Some(ConnectorKind::Source) => "source",
             Some(ConnectorKind::Sink) => "sink",
             None => "unknown",
         }
     }
+}
+
+/// An exact class first, then an exact alias, then any other name. A name that several have names none, as in Connect: the three
+/// JDBC sinks have one simple class and different keys.
+fn named<'a>(plugins: impl Iterator<Item = &'a Arc<Plugin>> + Clone, name: &str) -> Option<&'a Arc<Plugin>> {
+    let exact = plugins.clone().find(|plugin| plugin.info.class == name);
+    exact
+        .or_else(|| only(plugins.clone().filter(|plugin| plugin.info.aliases.iter().any(|alias| alias == name))))
+        .or_else(|| only(plugins.filter(|plugin| plugin.is_called(name))))
+}
+
+/// The first item, unless there are several.
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    let first = items.next()?;
+    items.next().is_none().then_some(first)
 }
 
 fn kind_order(plugin: &Plugin) -> u8 {
@@ -188,7 +292,8 @@ fn kind_order(plugin: &Plugin) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{ConfigDef, ConnectorError};
+    use crate::plugin::Factory;
+    use levada_connector_api::{ConfigDef, ConnectorError, ConnectorInfo};
 
     fn plugin(class: &str, kind: ConnectorKind) -> Plugin {
         let info = ConnectorInfo {
@@ -199,7 +304,36 @@ mod tests {
             config_def: ConfigDef::default(),
         };
         let factory = Factory::Source(Arc::new(|| Err(ConnectorError::fatal("not for tests"))));
-        Plugin { info, factory, origin: Origin::Static }
+        Plugin::built_in(info, factory)
+    }
+
+    fn config(class: &str, placement: &str) -> Config {
+        [("connector.class".to_owned(), class.to_owned()), ("plugin.placement".to_owned(), placement.to_owned())].into()
+    }
+
+    #[test]
+    fn a_native_class_wins_over_a_jar_unless_the_connector_asks_for_the_jar() {
+        let mut registry = Registry::default();
+        registry.add(plugin("a.FileConnector", ConnectorKind::Source));
+        let jar = Origin::Jar("/p/x".into());
+        for class in ["a.FileConnector", "b.FileConnector", "b.OtherConnector"] {
+            let mut plugin = plugin(class, ConnectorKind::Source);
+            plugin.info.aliases.clear();
+            registry.add_jar(Plugin { origin: jar.clone(), placement: Placement::Java, ..plugin });
+        }
+        let found =
+            |class, placement| registry.lookup(&config(class, placement)).map(|it| (&*it.info.class, &it.origin));
+        for name in ["a.FileConnector", "File", "FileSource"] {
+            assert_eq!(found(name, "process"), Some(("a.FileConnector", &Origin::Static)));
+        }
+        for name in ["a.FileConnector", "FileSource"] {
+            assert_eq!(found(name, "java"), Some(("a.FileConnector", &jar)));
+        }
+        assert_eq!(found("b.FileConnector", ""), Some(("b.FileConnector", &jar)));
+        assert_eq!(found("Other", ""), Some(("b.OtherConnector", &jar)));
+        assert_eq!((registry.plugins().len(), registry.superseded().len()), (3, 1));
+        let shadowed = registry.lookup(&config("a.FileConnector", "java")).unwrap();
+        assert!(shadowed.is_called("FileSource") && shadowed.built_in_namesake().is_some());
     }
 
     #[test]
@@ -218,8 +352,8 @@ mod tests {
         for name in ["", "Connector", "FileStream", "filestreamsource"] {
             assert!(registry.find(name).is_none(), "{name}");
         }
-        assert_eq!(registry.kind_name(Some("FileStreamSource")), "source");
-        assert_eq!(registry.kind_name(Some("X")), "unknown");
+        assert_eq!(registry.kind_name(&config("FileStreamSource", "")), "source");
+        assert_eq!(registry.kind_name(&config("X", "")), "unknown");
         let found = registry.find("FileStreamSource").unwrap();
         assert_eq!(found.task_class(), "org.apache.kafka.connect.file.FileStreamSourceTask");
     }

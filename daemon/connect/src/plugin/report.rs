@@ -5,7 +5,7 @@
 
 use levada_connector_api::{
     ConnectorKind,
-    abi::host::{Library, load},
+    abi::host::{Library, load, load_transforms},
 };
 use serde_json::{Value, json};
 use std::path::Path;
@@ -30,7 +30,7 @@ pub(crate) type Report = Result<Vec<ScannedClass>, String>;
 /// Loads a library and says what it is, in the form that [`read`] takes. Only for a process that may die of it.
 pub(super) fn write(file: &Path) -> String {
     // SAFETY: nothing vouches for the library; that is why this process does nothing else.
-    let answer = match unsafe { load(file) } {
+    let answer = match unsafe { load(file).and_then(|library| load_transforms(file).map(|_| library)) } {
         Ok(library) => json!({ "connectors": classes(&library) }),
         Err(error) => json!({ "refused": error.to_string() }),
     };

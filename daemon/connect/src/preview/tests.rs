@@ -2,7 +2,7 @@
 
 use super::{Node, PreviewError, Request, Slots, offline, slots::SLOTS};
 use crate::{
-    plugin::{Factory, Origin, Plugin, Registry},
+    plugin::{Factory, Plugin, Registry},
     schemas::{SchemaRegistry, for_converters},
     task::AbandonedThreads,
     testing::{MemoryBus, eventually},
@@ -117,7 +117,7 @@ impl Fixture {
             (SourceConnector::info(&create()), Factory::source(create.clone())),
             (SinkConnector::info(&create()), Factory::sink(create.clone())),
         ] {
-            plugins.add(Plugin { info, factory, origin: Origin::Static });
+            plugins.add(Plugin::built_in(info, factory));
         }
         let schemas = Arc::new(SchemaRegistry::new(self.bus.clone(), 1));
         let node = Node {

@@ -2,7 +2,7 @@
 
 use crate::{
     herder::TaskReports,
-    plugin::{Factory, Origin, Plugin, Registry},
+    plugin::{Factory, Plugin, Registry},
     task::{
         AbandonedThreads, SignalError, TargetState, TaskHealth, TaskId, TaskMetrics, TaskStatus, TaskStatusListener,
     },
@@ -45,7 +45,7 @@ pub fn registry() -> Registry {
             config_def: ConfigDef { keys: keys(), advice: vec![Rule::new(advice)], ..ConfigDef::default() },
         };
         let factory = Factory::Source(Arc::new(|| Err(ConnectorError::fatal("fakes are not made by factories"))));
-        registry.add(Plugin { info, factory, origin: Origin::Static });
+        registry.add(Plugin::built_in(info, factory));
     }
     registry
 }

@@ -1,6 +1,10 @@
 //! The keys that every connector has, whatever its plugin: Connect's own names, types, defaults and groups, in
 //! Connect's order, since tools show them in it.
 
+use crate::plugin::{
+    MIN_MEMORY_BYTES,
+    placement::{MEMORY_KEY, PLACEMENT_KEY},
+};
 use levada_connector_api::config::{Check, ConfigDef, Importance, Key, Type, Width};
 use levada_java::regex::JavaRegex;
 use std::sync::LazyLock;
@@ -153,6 +157,25 @@ fn common() -> Vec<Key> {
         )
         .default("restart")
         .check(words(&["none", "restart"]))
+        .width(Width::Medium),
+        key(
+            PLACEMENT_KEY,
+            String,
+            COMMON,
+            11,
+            "Placement",
+            "process: run in a child process, so that a crash fails only this connector. java: use the class of a jar instead of the native one. static and dylib only confirm the plugin's own placement.",
+        )
+        .check(words(&["process", "java", "static", "dylib"])),
+        key(
+            MEMORY_KEY,
+            Long,
+            COMMON,
+            12,
+            "Memory limit of the process",
+            "Resident memory at which the connector's process or JVM is killed; the worker's setting when unset.",
+        )
+        .check(at_least(MIN_MEMORY_BYTES as f64))
         .width(Width::Medium),
         key(
             "errors.retry.timeout",

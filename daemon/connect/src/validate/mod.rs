@@ -8,6 +8,7 @@ mod base_keys;
 mod exactly_once;
 mod findings;
 mod items;
+mod plugin_checks;
 mod restrictions;
 mod rules;
 mod transforms;
@@ -17,13 +18,14 @@ pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
+pub use plugin_checks::{is_built_in, placement_findings};
 pub(crate) use restrictions::reserved_topic_text;
 pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
 pub use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Resolved},
-    plugin::{Plugin, Registry},
+    plugin::{Lifetime, NotFound, Plugin, Registry, placement},
 };
 use indexmap::IndexMap;
 use levada_connector_api::{Config, ConfigDef, ConnectorKind};
@@ -71,14 +73,19 @@ pub enum ValidateError {
     NoClass(String),
     /// No plugin is called so.
     #[error(
-        "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {available}"
+        "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {available}{hints}"
     )]
     UnknownClass {
         /// As given.
         class: String,
         /// What there is.
         available: String,
+        /// What may keep jars from being found, as further sentences.
+        hints: String,
     },
+    /// The class is known, but cannot run as configured.
+    #[error(transparent)]
+    Unusable(NotFound),
 }
 
 /// The answer.
@@ -163,8 +170,8 @@ pub fn validate(
     raw: &RawConfig,
 ) -> Result<Validation, ValidateError> {
     let class = class_of(raw)?;
-    let plugin = registry.find(&class).ok_or_else(|| unknown_class(registry, &class))?;
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+    let plugin = &registry.placed(&stored, Lifetime::Request).map_err(|error| unknown_class(registry, error))?;
     let (resolved, unresolved) = resolve(providers, &stored);
     let config = &resolved.config;
     let base = base_def(plugin.info.kind);
@@ -174,13 +181,12 @@ pub fn validate(
     let mut slips = transforms::check(&mut items, config);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
-    if violations.is_empty() && !policy.is_offline {
-        items.add(own, own.validate(config));
-    } else {
-        // The plugin's rules would open the forbidden file, or connect to a server.
-        let keys_only = ConfigDef { keys: own.keys.clone(), ..ConfigDef::default() };
-        items.add(&keys_only, keys_only.validate(config));
-    }
+    // The plugin's rules would open the forbidden file, or connect to a server.
+    plugin_checks::own_keys(&mut items, plugin, config, violations.is_empty() && !policy.is_offline);
+    let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
+    plugin_checks::placement_keys(&mut items, default_placement, &stored);
+    plugin_checks::standard_input(&mut items, plugin, config);
+    slips.extend(placement::warning(default_placement, &stored));
     rules::converters(&mut items, converters, config);
     if plugin.info.kind == ConnectorKind::Sink {
         rules::sink_topics(&mut items, config, policy);
@@ -259,6 +265,7 @@ pub(crate) fn is_worker_key(key: &str) -> bool {
     let overrides = ["producer.override.", "consumer.override.", "admin.override."];
     let exact = ["topics", "topics.regex", "connector.class", "exactly.once.support"];
     exact.contains(&key)
+        || [placement::PLACEMENT_KEY, placement::MEMORY_KEY].contains(&key)
         || is_converter_key(key)
         || prefixes.iter().chain(&overrides).any(|prefix| key.starts_with(prefix))
 }
@@ -279,7 +286,8 @@ fn class_of(raw: &RawConfig) -> Result<String, ValidateError> {
     }
 }
 
-fn unknown_class(registry: &Registry, class: &str) -> ValidateError {
+fn unknown_class(registry: &Registry, error: NotFound) -> ValidateError {
+    let NotFound::Unknown { class, hints } = error else { return ValidateError::Unusable(error) };
     let available: Vec<&str> = registry.plugins().iter().map(|plugin| plugin.info.class.as_str()).collect();
-    ValidateError::UnknownClass { class: class.to_owned(), available: available.join(", ") }
+    ValidateError::UnknownClass { class, available: available.join(", "), hints }
 }

@@ -1,7 +1,7 @@
 //! Keys of a configuration that neither the worker, the connector nor its converters read.
 
 use super::{Converters, all_keys, base_def, is_worker_key};
-use crate::plugin::Plugin;
+use crate::plugin::{Placement, Plugin};
 use levada_connector_api::Config;
 
 /// One warning for each such key, with the nearest known one. Runs no plugin code.
@@ -15,7 +15,8 @@ pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Confi
     };
     let mut unknown = Vec::new();
     // Every overview asks, so the definitions are only merged when there is something to suggest.
-    if !config.keys().all(|key| is_known(key)) {
+    // Java plugins pass on many keys that they do not list.
+    if plugin.placement != Placement::Java && !config.keys().all(|key| is_known(key)) {
         unknown = all_keys(plugin).unknown_keys(config, is_known);
     }
     for name in ["key.converter", "value.converter"] {

@@ -16,7 +16,7 @@ pub(crate) use launch::converter_of;
 pub use options::{ConverterDefaults, RestartPolicy, WorkerOptions};
 
 use super::{
-    plugin::Plugin,
+    plugin::{Plugin, Registry},
     store::OwnerCheck,
     task::{SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
 };
@@ -112,6 +112,8 @@ pub struct TaskLaunch {
     pub id: TaskId,
     /// The connector's plugin.
     pub plugin: Arc<Plugin>,
+    /// For the transforms and converters of libraries and jars.
+    pub registry: Arc<Registry>,
     /// The connector's configuration.
     pub connector: Config,
     /// The task's configuration.

@@ -46,6 +46,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/routes" => list, Read, Local;
     POST   "/v1/preview" => preview::preview, Admin, Local;
     GET    "/v1/plugins" => plugins::origins, Read, Local;
+    POST   "/v1/plugins/reload" => plugins::reload, Admin, Local;
     GET    "/v1/plugins/{plugin}/schema" => plugins::schema, Read, Local;
     PUT    "/v1/connector-plugins/{plugin}/config/validate" => plugins::findings, Admin, Local;
     GET    "/v1/connectors" => monitoring::connectors, Read, Overview;

@@ -37,6 +37,10 @@ pub struct ConnectorSummary {
     pub topics: Vec<String>,
     /// `None` unless a snapshot is running.
     pub progress: Option<SnapshotProgress>,
+    /// Where it runs: `static`, `dylib`, `process` or `java`. `None` if this worker lacks its class.
+    pub placement: Option<String>,
+    /// The library or jar of its class; `None` if that is compiled in.
+    pub location: Option<String>,
 }
 
 /// The progress of a running snapshot.
@@ -101,6 +105,10 @@ pub struct ConnectorHealth {
     pub tasks: Vec<TaskHealth>,
     /// `None` unless a snapshot is running.
     pub progress: Option<SnapshotProgress>,
+    /// Where it runs: `static`, `dylib`, `process` or `java`. `None` if this worker lacks its class.
+    pub placement: Option<String>,
+    /// The library or jar of its class; `None` if that is compiled in.
+    pub location: Option<String>,
 }
 
 /// The health of one task.

@@ -20,5 +20,5 @@ pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub use levada_connect::validate::FindingList;
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub(crate) use worker::{CallerRole, RouteEntry};
-pub(crate) use worker::{LoadedPlugin, RejectedLibrary, RestUser, SupersededPlugin};
-pub use worker::{PluginCatalog, UserList};
+pub(crate) use worker::{LoadedPlugin, PluginChange, RejectedLibrary, RestUser, SupersededPlugin};
+pub use worker::{PluginCatalog, PluginReload, UserList};

@@ -16,13 +16,15 @@ pub(crate) struct RouteEntry {
 pub struct PluginCatalog {
     /// The connector plugins in use.
     pub plugins: Vec<LoadedPlugin>,
+    /// The transforms, predicates and converters of libraries and jars.
+    pub components: Vec<LoadedPlugin>,
     /// Plugins that another of the same class replaced.
     pub superseded: Vec<SupersededPlugin>,
     /// Files in `plugin.path` that provided no plugin.
     pub refused: Vec<RejectedLibrary>,
 }
 
-/// A connector plugin.
+/// A plugin class.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoadedPlugin {
@@ -30,14 +32,14 @@ pub struct LoadedPlugin {
     pub class: String,
     /// Other names of the class.
     pub aliases: Vec<String>,
-    /// `source` or `sink`.
+    /// `source`, `sink`, `transformation`, `predicate`, `converter` or `header_converter`.
     #[serde(rename = "type")]
     pub kind: String,
     /// The plugin's version.
     pub version: String,
-    /// `static` or `dylib`.
+    /// Where it runs by default: `static`, `dylib`, `process` or `java`.
     pub placement: String,
-    /// The library's path; `None` if the plugin is compiled in.
+    /// The path of its library or jar; `None` if the plugin is compiled in.
     pub location: Option<String>,
 }
 
@@ -63,6 +65,32 @@ pub struct RejectedLibrary {
     pub path: String,
     /// Why it was rejected.
     pub reason: String,
+}
+
+/// `POST /v1/plugins/reload`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PluginReload {
+    /// The URL of the worker that has reloaded. Other workers are not affected.
+    pub worker: String,
+    /// The libraries and Java plugins that have changed.
+    pub changes: Vec<PluginChange>,
+    /// The connectors that restart on this worker.
+    pub restarted: Vec<String>,
+}
+
+/// What a reload found out about one library or Java plugin.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PluginChange {
+    /// The file or directory.
+    pub path: String,
+    /// `added`, `replaced`, `removed`, `failed` or `restart_required`.
+    pub change: String,
+    /// The classes that it has, or had.
+    pub classes: Vec<String>,
+    /// Why the change has no effect.
+    pub reason: Option<String>,
 }
 
 /// `GET /v1/role`.

@@ -26,6 +26,9 @@ pub(in crate::cli) struct Overview {
     /// Connect's own state.
     pub(in crate::cli) state: String,
     pub(in crate::cli) class: String,
+    pub(in crate::cli) placement: Option<String>,
+    /// The library or jar of its class.
+    pub(in crate::cli) location: Option<String>,
     /// Over the last 10 s.
     pub(in crate::cli) records_per_second: Option<f64>,
     /// Records that a sink has still to write.
@@ -115,7 +118,11 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
     };
     let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let summary = health.as_ref().map(decode).transpose()?.map(
-        |ConnectorHealth { health, causes, findings, lag, unsent_dead_letters, progress, .. }| ConnectorSummary {
+        |ConnectorHealth {
+             health, causes, findings, lag, unsent_dead_letters, progress, placement, location, ..
+         }| ConnectorSummary {
+            placement,
+            location,
             health,
             causes,
             findings,
@@ -156,6 +163,8 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         lag,
         unsent_dead_letters,
         progress,
+        placement,
+        location,
         ..
     } = summary;
     let (kind, lag) = (text(status, "type"), lag.map(|lag| lag as i64));
@@ -169,6 +178,8 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         findings,
         state,
         class,
+        placement,
+        location,
         records_per_second,
         lag,
         unsent_dead_letters,

@@ -80,6 +80,10 @@ fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> St
     for line in found.causes.iter().chain(&progress).chain(&found.findings).chain(&found.unsent_note()) {
         let _ = writeln!(text, "         {}", clean(line));
     }
+    if let Some(placement) = found.placement.as_deref().filter(|placement| *placement != "static") {
+        let origin = found.location.as_deref().unwrap_or("built in");
+        let _ = writeln!(text, "Plugin:  {}, placement {}", clean(origin), clean(placement));
+    }
     if !topics.is_empty() {
         let _ = writeln!(text, "Topics:  {}", clean(&topics.join(", ")));
     }

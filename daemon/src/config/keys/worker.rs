@@ -5,6 +5,7 @@ use crate::config::{
     key::{Kind, Table},
     typed_key::{List, Prefix, Text, keys},
 };
+use levada_connect::plugin::MIN_MEMORY_BYTES;
 use std::time::Duration;
 
 const PARTITIONS: Kind = Kind::Integer(1, i32::MAX as i64);
@@ -152,22 +153,39 @@ keys! {
     /// Time for all tasks to shut down gracefully.
     TASK_SHUTDOWN_GRACEFUL_TIMEOUT_MS: Duration = "task.shutdown.graceful.timeout.ms", MILLIS, default "5000";
 
-    /// Directories with connector libraries.
+    /// Directories with plugin libraries and Java plugins.
     PLUGIN_PATH: List = "plugin.path", Kind::List;
 
-    /// Where connectors of plugin.path run.
-    PLUGIN_PLACEMENT: Text = "plugin.placement", Kind::OneOf(&["static", "dylib"]), default "static";
+    /// Where the libraries of plugin.path run: in a child process for each connector, or inside the daemon (`dylib`). With
+    /// `static`, nothing of plugin.path runs.
+    PLUGIN_PLACEMENT: Text = "plugin.placement", Kind::OneOf(&["process", "static", "dylib"]), default "process";
+
+    /// Resident memory at which a plugin process or JVM is killed, unless its connector sets this key.
+    PLUGIN_PROCESS_MEMORY_BYTES: i64 =
+        "plugin.process.memory.bytes", Kind::Integer(MIN_MEMORY_BYTES as i64, i64::MAX), default "1073741824";
+
+    /// The JVM for Java plugins; by default that of `JAVA_HOME`, or `java` in `PATH`.
+    PLUGIN_JAVA_COMMAND: Option<Text> = "plugin.java.command", Kind::Text;
+
+    /// Directory of levada-java-host.jar; by default `java-host`, `../share/levada/java-host` or `../java-host` from the binary.
+    PLUGIN_JAVA_HOST: Option<Text> = "plugin.java.host", Kind::Text;
+
+    /// Further options for every JVM, separated by spaces.
+    PLUGIN_JAVA_OPTIONS: Option<Text> = "plugin.java.options", Kind::Text;
+
+    /// Timeout for scanning one Java plugin of plugin.path.
+    PLUGIN_JAVA_SCAN_TIMEOUT_MS: Duration = "plugin.java.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "60000";
 
     /// Whether S3 connectors without other credentials ask the machine's metadata service for those of its role.
     AWS_INSTANCE_METADATA: bool = "aws.instance.metadata", Kind::Boolean, default "false";
 
-    /// Timeout for scanning one library of plugin.path at startup.
+    /// Timeout for scanning one library of plugin.path.
     PLUGIN_SCAN_TIMEOUT_MS: Duration = "plugin.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "10000";
 
     /// Libraries of plugin.path that are skipped because they hung; the daemon adds one itself and restarts.
     PLUGIN_PATH_HANGS: List = "plugin.path.hangs", Kind::List;
 
-    /// Accepted for compatibility; JVM plugins are not loaded.
+    /// Accepted for compatibility; jars are always scanned for classes.
     PLUGIN_DISCOVERY: Text =
         "plugin.discovery",
         Kind::OneOf(&["only_scan", "service_load", "hybrid_warn", "hybrid_fail"]),

@@ -16,7 +16,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const at = path`/connectors/${name}`, own = `#/connector/${encodeURIComponent(name)}`;
   const [info, { plugins }] = await Promise.all([get(at, life.signal), get("/v1/plugins", life.signal)]);
   const cdc = isCdc(findPlugin(plugins, info.config["connector.class"]));
-  const health = h("span"), lead = h("p.lead", {}, info.type, " · ", info.config["connector.class"]);
+  const health = h("span"), origin = h("span"), lead = h("p.lead", {}, info.type, " · ", info.config["connector.class"], origin);
   const tabs = Object.entries(TABS).filter(([key]) => key !== "letters" || info.type === "sink");
   const place = h("div");
   const refresh = () => look();
@@ -43,6 +43,8 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const look = life.watch(async signal => {
     const now = await get(`/v1${at}/health`, signal);
     if (health.textContent.toUpperCase() !== now.health) fill(health, badge(now.health));
+    const placement = [null, "static"].includes(now.placement) ? "" : ` · ${now.placement} placement${now.location ? `, from ${now.location}` : ""}`;
+    if (origin.textContent !== placement) origin.textContent = placement;
     buttons.update([now]);
     snapshot.hidden = !cdc || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
     await after?.(now, signal);

@@ -1,0 +1,93 @@
+//! Reloads `plugin.path`, and restarts what this worker runs of the connectors whose code has changed.
+
+use super::{
+    actor::Actor,
+    command::{Command, Reply},
+    error::HerderError,
+    handle::HerderHandle,
+};
+use crate::{
+    plugin::{Change, ComponentKind},
+    validate::Converters,
+    worker::{WorkerOptions, converter_of},
+};
+use levada_connector_api::Config;
+use std::sync::Arc;
+
+/// The result of a reload.
+#[derive(Clone, Debug, Default)]
+pub struct Reloaded {
+    /// The libraries and Java plugins that have changed.
+    pub changes: Vec<Change>,
+    /// The connectors that restart on this worker.
+    pub restarted: Vec<String>,
+}
+
+impl HerderHandle {
+    /// Scans `plugin.path` again. Returns when the restarts have begun.
+    pub async fn reload_plugins(&self) -> Result<Reloaded, HerderError> {
+        // A caller that gives up must not leave the new plugins in place without the restarts.
+        let herder = self.clone();
+        let reloaded = tokio::spawn(async move { herder.reload().await }).await;
+        reloaded.map_err(|cause| HerderError::Plugin(format!("the reload failed: {cause}")))?
+    }
+
+    async fn reload(&self) -> Result<Reloaded, HerderError> {
+        let view = self.view();
+        view.wait_ready().await;
+        let _turn = view.reloading.lock().await;
+        let previous = view.registry();
+        let Some(loader) = previous.loader().cloned() else { return Ok(Reloaded::default()) };
+        let loaded = Arc::clone(&loader).load(Arc::clone(&previous)).await;
+        let (next, changes) = loaded.map_err(|error| HerderError::Plugin(error.to_string()))?;
+        let next = Arc::new(next);
+        *view.registry.write() = Arc::clone(&next);
+        for Change { path, kind, reason, .. } in &changes {
+            tracing::info!(path = %path.display(), change = kind.name(), reason, "plugin reloaded");
+        }
+        // Listed after the exchange, so that no connector starts from the old registry unnoticed.
+        let mut names = view.names();
+        names.retain(|name| {
+            view.config_of(name).is_ok_and(|config| {
+                previous.differs_for(&next, &config, &components(&config, &self.options, &*self.converters))
+            })
+        });
+        let restarted = self.ask(|reply| Command::PluginsChanged { names, reply }).await?;
+        let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
+        Ok(Reloaded { changes, restarted })
+    }
+}
+
+impl Actor {
+    pub(super) fn plugins_changed(&mut self, mut names: Vec<String>, reply: Reply<Vec<String>>) {
+        names.retain(|name| self.slots.get(name).is_some_and(|slot| !slot.is_empty()));
+        for name in &names {
+            if let Some(slot) = self.slots.get_mut(name) {
+                slot.has_old_plugin = true;
+            }
+            self.restarts.forget(name);
+            self.view.events.add(name, "restart", None, "restart after a reload of its plugin");
+            self.reconcile(name);
+        }
+        let _ = reply.send(Ok(names));
+    }
+}
+
+/// The classes of a connector's transforms, predicates and converters that are not built in.
+fn components(config: &Config, options: &WorkerOptions, converters: &dyn Converters) -> Vec<(ComponentKind, String)> {
+    let mut classes = Vec::new();
+    for (list, kind) in [("transforms", ComponentKind::Transformation), ("predicates", ComponentKind::Predicate)] {
+        let types = levada_transforms::aliases(config, list).into_iter();
+        let types = types.filter_map(|alias| config.get(&format!("{list}.{alias}.type")));
+        classes.extend(types.map(|class| (kind, class.trim().to_owned())));
+    }
+    for (key, default, kind) in [
+        ("key.converter", &options.key_converter, ComponentKind::Converter),
+        ("value.converter", &options.value_converter, ComponentKind::Converter),
+        ("header.converter", &options.header_converter, ComponentKind::HeaderConverter),
+    ] {
+        classes.push((kind, converter_of(config, key, default).0));
+    }
+    classes.retain(|(kind, class)| !crate::validate::is_built_in(converters, *kind, class));
+    classes
+}

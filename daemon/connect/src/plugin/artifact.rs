@@ -1,0 +1,166 @@
+//! One version of a library, of a Java plugin or of the daemon itself, and how a process for it is started.
+
+use super::{
+    java::{self, Java},
+    placement,
+    processes::Processes,
+};
+use levada_connector_api::{Config, Result};
+use levada_env::FileIdentity;
+use levada_plugin_host::{Deadline, Host, HostSpec, Limits, Load, Program, Validation};
+use serde::{Deserialize, Serialize};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// The hidden command that hosts libraries and built-in connectors.
+const HOST_COMMAND: &str = "plugin-host";
+/// For a small, mostly idle JVM that ends when its heap is exhausted.
+const JVM_OPTIONS: [&str; 8] = [
+    "-XX:+UseSerialGC",
+    "-XX:+ExitOnOutOfMemoryError",
+    "-XX:-UsePerfData",
+    "-Xshare:auto",
+    "-Xms16m",
+    "-XX:MaxHeapFreeRatio=40",
+    "-XX:MinHeapFreeRatio=20",
+    "-Djava.awt.headless=true",
+];
+/// The optimizing compiler does not pay in a JVM that serves one call.
+const SHORT_LIVED_JVM_OPTION: &str = "-XX:TieredStopAtLevel=1";
+
+/// Where a plugin comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Compiled into the daemon.
+    Static,
+    /// A library of `plugin.path`.
+    Library(PathBuf),
+    /// An archive of `plugin.path`, or a directory of archives or classes.
+    Jar(PathBuf),
+}
+
+impl Origin {
+    /// `None` for a plugin that is compiled in.
+    pub fn path(&self) -> Option<&Path> {
+        match self {
+            Self::Static => None,
+            Self::Library(path) | Self::Jar(path) => Some(path),
+        }
+    }
+}
+
+/// Changes when one of a plugin's files is written or replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Revision(u64);
+
+impl Revision {
+    pub(super) fn of(files: &[PathBuf]) -> io::Result<Self> {
+        files.iter().try_fold(Self::default(), |revision, file| {
+            // Without the device, whose number may change when the machine restarts.
+            let FileIdentity { inode, len, changed_ns, .. } = FileIdentity::of(file)?;
+            Ok(revision.with((file, inode, len, changed_ns)))
+        })
+    }
+
+    /// A revision that also changes with `more`.
+    pub(super) fn with(self, more: impl Hash) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (self, more).hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
+
+/// How long a process is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    /// For a running connector, whose instance, tasks and transforms share it.
+    Connector,
+    /// For one validation, preview or change of offsets.
+    Request,
+}
+
+/// Code that a plugin process can load.
+#[derive(Debug)]
+pub(super) struct Artifact {
+    pub(super) origin: Origin,
+    pub(super) revision: Revision,
+    /// The JVM and the class path of a Java plugin.
+    pub(super) jvm: Option<(Arc<Java>, Vec<PathBuf>)>,
+    pub(super) processes: Arc<Processes>,
+}
+
+/// Starts the processes of one artifact for one connector.
+#[derive(Clone)]
+pub(super) struct Launcher {
+    artifact: Arc<Artifact>,
+    spec: HostSpec,
+    is_shared: bool,
+}
+
+impl Artifact {
+    /// For the connector with this configuration.
+    pub(super) fn launcher(self: &Arc<Self>, config: &Config, lifetime: Lifetime) -> Launcher {
+        let name = config.get("name").filter(|name| !name.is_empty());
+        let memory_bytes = placement::memory_bytes(config).unwrap_or(self.processes.settings.memory_bytes);
+        let spec = self.spec(name.map_or("validation", String::as_str), memory_bytes, lifetime);
+        Launcher { artifact: Arc::clone(self), spec, is_shared: lifetime == Lifetime::Connector && name.is_some() }
+    }
+
+    /// Starts a process for a scan, which must end within `deadline`.
+    pub(super) fn spawn_for_scan(&self, deadline: Deadline) -> Result<Arc<Host>> {
+        let mut spec = self.spec("plugin scan", self.processes.settings.memory_bytes, Lifetime::Request);
+        spec.limits.start = deadline;
+        Host::spawn(&spec)
+    }
+
+    fn spec(&self, name: &str, memory_bytes: u64, lifetime: Lifetime) -> HostSpec {
+        let (program, load) = match (&self.jvm, self.origin.path().map(Path::to_owned)) {
+            (Some((java, class_path)), Some(location)) => {
+                (jvm(java, memory_bytes, lifetime), Load::Java { location, class_path: class_path.clone() })
+            }
+            (None, Some(path)) => (Program::this([HOST_COMMAND]), Load::Library { path }),
+            (_, None) => (Program::this([HOST_COMMAND]), Load::Builtin),
+        };
+        let settings = &self.processes.settings;
+        let call = || Deadline { key: "plugin.call.timeout.ms", time: settings.call_timeout };
+        let limits = Limits {
+            memory_bytes: Some(memory_bytes),
+            start: call(),
+            call: call(),
+            task_call: Deadline { key: "task.call.timeout.ms", time: settings.task_call_timeout },
+            stop: Deadline { key: "task.shutdown.graceful.timeout.ms", time: settings.stop_timeout },
+        };
+        HostSpec { name: name.to_owned(), program, load, limits }
+    }
+}
+
+/// The operator's options come last, so that they win.
+fn jvm(java: &Java, memory_bytes: u64, lifetime: Lifetime) -> Program {
+    let heap = format!("-Xmx{}m", java::heap_bytes(memory_bytes) >> 20);
+    let short_lived = (lifetime == Lifetime::Request).then_some(SHORT_LIVED_JVM_OPTION);
+    let options = JVM_OPTIONS.into_iter().chain([heap.as_str()]).chain(short_lived);
+    let mut program = Program::new(&java.command, options.chain(java.options.iter().map(String::as_str)));
+    program.arguments.extend(["-jar".into(), java.host_jar.clone().into_os_string()]);
+    program
+}
+
+impl Launcher {
+    /// The connector's running process, or a new one. Blocks.
+    pub(super) fn host(&self) -> Result<Arc<Host>> {
+        if self.is_shared {
+            self.artifact.processes.shared(&self.spec, self.artifact.revision)
+        } else {
+            Host::spawn(&self.spec)
+        }
+    }
+
+    /// Runs the checks of a connector class in a process of their own. Blocks.
+    pub(super) fn validate(&self, class: &str, config: &Config) -> Result<Validation> {
+        let _turn = self.artifact.processes.validation_turn()?;
+        Host::spawn(&self.spec)?.validate(class, config)
+    }
+}

@@ -1,0 +1,69 @@
+//! The classes of one library or Java plugin.
+
+use super::{Component, ComponentKind, Plugin, artifact::Artifact};
+use levada_connector_api::{Result, abi::stage::StageInfo};
+use levada_plugin_host::{Class, ClassKind, Description};
+use std::{path::Path, sync::Arc};
+
+/// What one version of a file provides.
+#[derive(Debug)]
+pub(super) struct Bundle {
+    pub(super) artifact: Arc<Artifact>,
+    pub(super) connectors: Vec<Plugin>,
+    pub(super) components: Vec<Arc<Component>>,
+    /// Classes that cannot be used, each with the reason.
+    pub(super) rejected: Vec<(String, String)>,
+    /// Whether it is loaded into the daemon, which is for good.
+    pub(super) is_loaded: bool,
+}
+
+impl Bundle {
+    /// From what a process has described.
+    pub(super) fn described(artifact: Artifact, description: &Description) -> Self {
+        let rejected = description.rejected.iter().map(|it| (it.class.clone(), it.reason.clone())).collect();
+        let artifact = Arc::new(artifact);
+        let mut bundle = Self { artifact, connectors: Vec::new(), components: Vec::new(), rejected, is_loaded: false };
+        for class in &description.classes {
+            if let Err(error) = bundle.add(class) {
+                bundle.rejected.push((class.class.clone(), format!("its description is invalid: {error}")));
+            }
+        }
+        bundle
+    }
+
+    fn add(&mut self, class: &Class) -> Result<()> {
+        let kind = match class.kind {
+            ClassKind::Transformation => ComponentKind::Transformation,
+            ClassKind::Predicate => ComponentKind::Predicate,
+            ClassKind::Converter => ComponentKind::Converter,
+            ClassKind::HeaderConverter => ComponentKind::HeaderConverter,
+            ClassKind::Source | ClassKind::Sink => {
+                let hosted = |info| Plugin::hosted(info, class.task_class.clone(), &self.artifact);
+                self.connectors.extend(class.connector_info()?.map(hosted));
+                return Ok(());
+            }
+        };
+        let info = StageInfo {
+            kind,
+            class: class.class.clone(),
+            aliases: class.aliases.clone(),
+            version: class.version.clone(),
+            config_def: class.config_def()?,
+        };
+        self.components.push(Component::new(info, &self.artifact, None));
+        Ok(())
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.artifact.origin.path().unwrap_or(Path::new(""))
+    }
+
+    /// The classes that can be used, sorted.
+    pub(super) fn classes(&self) -> Vec<String> {
+        let connectors = self.connectors.iter().map(|plugin| plugin.info.class.clone());
+        let mut classes: Vec<_> = connectors.chain(self.components.iter().map(|it| it.class.clone())).collect();
+        classes.sort();
+        classes.dedup();
+        classes
+    }
+}

@@ -1,0 +1,205 @@
+//! Compares a scan of `plugin.path` with what is in use: which files are used next, what to report, and which connectors are
+//! affected. Pure.
+
+use super::{
+    ComponentKind, Origin, Registry,
+    artifact::{Artifact, Revision},
+    bundle::Bundle,
+};
+use levada_connector_api::Config;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+const KEPT: &str = "Its connectors were not restarted, but they cannot start again until the file is fixed";
+const IN_DAEMON: &str =
+    "a library that is loaded into the daemon (plugin.placement=dylib) cannot be unloaded; restart the node";
+
+/// What a reload found out about one library or Java plugin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The file or directory.
+    pub path: PathBuf,
+    /// What happened.
+    pub kind: ChangeKind,
+    /// The classes that it has, or had.
+    pub classes: Vec<String>,
+    /// Why the change has no effect.
+    pub reason: Option<String>,
+}
+
+/// What happened to a library or Java plugin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// It is new.
+    Added,
+    /// Its new version is used.
+    Replaced,
+    /// It is gone.
+    Removed,
+    /// The new file cannot be used.
+    Failed,
+    /// It was replaced or removed, but the daemon has loaded it.
+    RestartRequired,
+}
+
+impl ChangeKind {
+    /// The name in REST responses.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Added => "added",
+            Self::Replaced => "replaced",
+            Self::Removed => "removed",
+            Self::Failed => "failed",
+            Self::RestartRequired => "restart_required",
+        }
+    }
+}
+
+/// A file that gave no bundle.
+#[derive(Clone, Debug)]
+pub(super) struct Failed {
+    pub(super) origin: Origin,
+    /// `None` if it cannot be read.
+    pub(super) revision: Option<Revision>,
+    pub(super) reason: String,
+    /// The classes that it is known to have.
+    pub(super) classes: Vec<String>,
+}
+
+impl Failed {
+    pub(super) fn java(path: PathBuf, revision: Option<Revision>, reason: String) -> Self {
+        Self { origin: Origin::Jar(path), revision, reason, classes: Vec::new() }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.origin.path().unwrap_or(Path::new(""))
+    }
+}
+
+/// What a scan made of one file.
+pub(super) enum Found {
+    Bundle(Arc<Bundle>),
+    Failed(Failed),
+}
+
+/// What the next registry consists of.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) bundles: Vec<Arc<Bundle>>,
+    pub(super) failed: Vec<Failed>,
+    pub(super) changes: Vec<Change>,
+}
+
+impl Plan {
+    pub(super) fn new(previous: &Registry, found: Vec<Found>) -> Self {
+        let mut plan = Self::default();
+        let mut unseen = previous.bundles.clone();
+        for found in found {
+            let (origin, revision) = match &found {
+                Found::Bundle(bundle) => (&bundle.artifact.origin, Some(bundle.artifact.revision)),
+                Found::Failed(failed) => (&failed.origin, failed.revision),
+            };
+            let old = unseen.iter().position(|old| old.artifact.origin == *origin).map(|index| unseen.remove(index));
+            let has_failed = previous.failed.iter().any(|known| known.origin == *origin && known.revision == revision);
+            // A file without a usable class is not in use.
+            match (old.filter(|old| !old.classes().is_empty() || Some(old.artifact.revision) == revision), found) {
+                (Some(old), Found::Bundle(new)) if Some(old.artifact.revision) == revision => plan.unchanged(old, new),
+                (Some(old), _) if Some(old.artifact.revision) == revision => plan.bundles.push(old),
+                (Some(old), _) if old.is_loaded => plan.keep(old, ChangeKind::RestartRequired, IN_DAEMON.to_owned()),
+                (Some(old), Found::Bundle(new)) => plan.replace(old, new),
+                (Some(old), Found::Failed(failed)) => plan.keep_for(old, failed),
+                (None, Found::Bundle(new)) => plan.add(new),
+                (None, Found::Failed(failed)) => {
+                    if !has_failed {
+                        plan.report(
+                            failed.path(),
+                            ChangeKind::Failed,
+                            failed.classes.clone(),
+                            Some(failed.reason.clone()),
+                        );
+                    }
+                    plan.failed.push(failed);
+                }
+            }
+        }
+        // Last, so that a new file with the same classes takes over.
+        for old in unseen.into_iter().filter(|old| !old.classes().is_empty()) {
+            let unreadable = plan.failed.iter().find(|it| it.revision.is_some() && old.path().starts_with(it.path()));
+            if old.is_loaded {
+                plan.keep(old, ChangeKind::RestartRequired, IN_DAEMON.to_owned());
+            } else if let Some(reason) = unreadable.map(|directory| format!("{}. {KEPT}", directory.reason)) {
+                plan.keep(old, ChangeKind::Failed, reason);
+            } else {
+                plan.report(old.path(), ChangeKind::Removed, old.classes(), None);
+            }
+        }
+        plan
+    }
+
+    /// Another JVM or host may see more classes in the same jars.
+    fn unchanged(&mut self, old: Arc<Bundle>, new: Arc<Bundle>) {
+        if old.classes() == new.classes() { self.bundles.push(new) } else { self.replace(old, new) }
+    }
+
+    fn add(&mut self, new: Arc<Bundle>) {
+        match (new.classes(), new.rejected.first()) {
+            (classes, _) if !classes.is_empty() => self.report(new.path(), ChangeKind::Added, classes, None),
+            (classes, Some((class, reason))) => {
+                self.report(
+                    new.path(),
+                    ChangeKind::Failed,
+                    classes,
+                    Some(format!("its {class} cannot be used: {reason}")),
+                );
+            }
+            (_, None) => {}
+        }
+        self.bundles.push(new);
+    }
+
+    /// A version in which a class in use has become unusable is broken. One that no longer has the class is not.
+    fn replace(&mut self, old: Arc<Bundle>, new: Arc<Bundle>) {
+        let (before, classes) = (old.classes(), new.classes());
+        let reason = match new.rejected.iter().find(|(class, _)| before.contains(class)) {
+            Some((class, reason)) => format!("its {class} cannot be used: {reason}"),
+            None if classes.is_empty() => "it has no plugin".to_owned(),
+            None => {
+                self.report(new.path(), ChangeKind::Replaced, classes, None);
+                return self.bundles.push(new);
+            }
+        };
+        let (origin, revision) = (new.artifact.origin.clone(), Some(new.artifact.revision));
+        self.keep_for(old, Failed { origin, revision, reason, classes: Vec::new() });
+    }
+
+    fn keep_for(&mut self, old: Arc<Bundle>, replacement: Failed) {
+        self.keep(old, ChangeKind::Failed, format!("{}. {KEPT}", replacement.reason));
+        self.failed.push(replacement);
+    }
+
+    fn keep(&mut self, old: Arc<Bundle>, kind: ChangeKind, reason: String) {
+        self.report(old.path(), kind, old.classes(), Some(reason));
+        self.bundles.push(old);
+    }
+
+    fn report(&mut self, path: &Path, kind: ChangeKind, classes: Vec<String>, reason: Option<String>) {
+        self.changes.push(Change { path: path.to_owned(), kind, classes, reason });
+    }
+}
+
+impl Registry {
+    /// Whether the connector with this configuration runs other code under `next`. `components` are the classes of its
+    /// transforms, predicates and converters that are not built in.
+    pub(crate) fn differs_for(&self, next: &Self, config: &Config, components: &[(ComponentKind, String)]) -> bool {
+        let code = |registry: &Self| -> Vec<Option<(Origin, Revision)>> {
+            let of = |artifact: &Arc<Artifact>| (artifact.origin.clone(), artifact.revision);
+            let connector = registry.lookup(config).and_then(|plugin| plugin.artifact.as_ref()).map(of);
+            let components =
+                components.iter().map(|(kind, class)| Some(of(&registry.component(*kind, class)?.artifact)));
+            components.chain([connector]).collect()
+        };
+        code(self) != code(next)
+    }
+}

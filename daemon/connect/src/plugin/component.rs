@@ -1,0 +1,84 @@
+//! A transform, predicate or converter class of a library or jar, and the way to its code.
+
+use super::{
+    Origin, Placement,
+    artifact::{Artifact, Lifetime},
+};
+use levada_connector_api::{
+    Config, ConfigDef, Result,
+    abi::stage::{StageClass, StageInfo},
+};
+use levada_plugin_host::Host;
+use std::sync::Arc;
+
+pub use levada_connector_api::abi::stage::StageKind as ComponentKind;
+
+/// One class.
+#[derive(Debug)]
+pub struct Component {
+    /// Its full name.
+    pub class: String,
+    /// Other names of the same class.
+    pub aliases: Vec<String>,
+    /// What it does.
+    pub kind: ComponentKind,
+    /// Its version.
+    pub version: String,
+    /// Its keys, without rules.
+    pub config_def: ConfigDef,
+    /// Where it comes from.
+    pub origin: Origin,
+    pub(super) artifact: Arc<Artifact>,
+    /// `Some` if the library is loaded into the daemon.
+    loaded: Option<StageClass>,
+}
+
+/// Where the instances of a component are created.
+pub enum Code {
+    /// In the daemon.
+    Library(StageClass),
+    /// In this child process.
+    Process(Arc<Host>),
+}
+
+impl Component {
+    pub(super) fn new(info: StageInfo, artifact: &Arc<Artifact>, loaded: Option<StageClass>) -> Arc<Self> {
+        let StageInfo { kind, class, aliases, version, config_def } = info;
+        let config_def = ConfigDef { keys: config_def.keys, ..ConfigDef::default() };
+        let (origin, artifact) = (artifact.origin.clone(), Arc::clone(artifact));
+        Arc::new(Self { class, aliases, kind, version, config_def, origin, artifact, loaded })
+    }
+
+    /// Where it runs unless a connector asks for a process.
+    pub fn placement(&self) -> Placement {
+        match (&self.loaded, &self.artifact.jvm) {
+            (Some(_), _) => Placement::Dylib,
+            (None, Some(_)) => Placement::Java,
+            (None, None) => Placement::Process,
+        }
+    }
+
+    /// Whether `name` is its class, its simple name or an alias.
+    pub(super) fn is_called(&self, name: &str) -> bool {
+        let names = |class: &String| class == name || class.rsplit('.').next() == Some(name);
+        names(&self.class) || self.aliases.iter().any(names)
+    }
+
+    /// The code for the tasks of the connector with this configuration. They share a process, with the connector too if it comes
+    /// from the same file. Blocks.
+    pub fn open(&self, connector: &Config) -> Result<Code> {
+        self.open_for(connector, Lifetime::Connector)
+    }
+
+    /// The code for a validation or a preview, which must not disturb the running connector. Blocks.
+    pub fn open_alone(&self, connector: &Config) -> Result<Code> {
+        self.open_for(connector, Lifetime::Request)
+    }
+
+    fn open_for(&self, connector: &Config, lifetime: Lifetime) -> Result<Code> {
+        match &self.loaded {
+            Some(class) if !self.placement().for_connector(connector).is_isolated() => Ok(Code::Library(class.clone())),
+            _ => self.artifact.launcher(connector, lifetime).host().map(Code::Process),
+        }
+    }
+}

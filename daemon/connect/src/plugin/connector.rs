@@ -1,0 +1,153 @@
+//! One connector class: its names, and the factory of its instances in each placement.
+
+use super::{
+    Origin, Placement,
+    artifact::{Artifact, Launcher, Lifetime},
+};
+use levada_connector_api::{
+    Config, ConnectorError, ConnectorInfo, ConnectorKind, SinkConnector, SourceConnector,
+    config::{KeyError, Rule},
+};
+use std::{fmt, sync::Arc};
+
+/// Makes connectors of one class.
+#[derive(Clone)]
+pub enum Factory {
+    /// A source.
+    Source(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SourceConnector>> + Send + Sync>),
+    /// A sink.
+    Sink(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SinkConnector>> + Send + Sync>),
+}
+
+impl Factory {
+    /// A factory of sources that can't fail.
+    pub fn source<C: SourceConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
+        Self::Source(Arc::new(move || Ok(Box::new(make()))))
+    }
+
+    /// A factory of sinks that can't fail.
+    pub fn sink<C: SinkConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
+        Self::Sink(Arc::new(move || Ok(Box::new(make()))))
+    }
+}
+
+impl fmt::Debug for Factory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Source(_) => "Source",
+            Self::Sink(_) => "Sink",
+        })
+    }
+}
+
+/// One connector class.
+#[derive(Clone, Debug)]
+pub struct Plugin {
+    /// Its description.
+    pub info: ConnectorInfo,
+    /// Creates instances.
+    pub factory: Factory,
+    /// Where it comes from.
+    pub origin: Origin,
+    /// Where the instances of `factory` run.
+    pub placement: Placement,
+    /// Only a Java plugin names it.
+    pub(super) task_class: Option<String>,
+    /// What a process for it loads; `None` on a worker that starts no processes.
+    pub(super) artifact: Option<Arc<Artifact>>,
+    /// The plugin from another origin that has the same class.
+    pub(super) namesake: Option<Arc<Plugin>>,
+}
+
+impl Plugin {
+    /// A connector that is compiled in.
+    pub fn built_in(info: ConnectorInfo, factory: Factory) -> Self {
+        let (origin, placement) = (Origin::Static, Placement::Static);
+        Self { info, factory, origin, placement, task_class: None, artifact: None, namesake: None }
+    }
+
+    /// A connector of a library or jar that is never loaded into the daemon.
+    pub(super) fn hosted(info: ConnectorInfo, task_class: Option<String>, artifact: &Arc<Artifact>) -> Self {
+        let launcher = artifact.launcher(&Config::new(), Lifetime::Request);
+        Self {
+            factory: process_factory(&info, launcher),
+            info,
+            origin: artifact.origin.clone(),
+            placement: if artifact.jvm.is_some() { Placement::Java } else { Placement::Process },
+            task_class,
+            artifact: Some(Arc::clone(artifact)),
+            namesake: None,
+        }
+    }
+
+    /// This plugin for the connector with `config`: in its placement, with its limits. Runs no plugin code.
+    pub(crate) fn placed(self: &Arc<Self>, config: &Config, lifetime: Lifetime) -> Arc<Self> {
+        let placement = self.placement.for_connector(config);
+        let Some(artifact) = self.artifact.as_ref().filter(|_| placement.is_isolated()) else {
+            return Arc::clone(self);
+        };
+        let mut info = self.info.clone();
+        let (def, checks) = (&mut info.config_def, artifact.launcher(config, Lifetime::Request));
+        // Only a process can tell whether a library or jar has checks. Kafka Connect's plugins give no advice.
+        let is_known = !self.placement.is_isolated();
+        if !is_known || !def.rules.is_empty() {
+            let (checks, class) = (checks.clone(), info.class.clone());
+            def.rules = vec![Rule::always(move |config| {
+                checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.errors)
+            })];
+        }
+        if self.placement == Placement::Process || !def.advice.is_empty() {
+            let class = info.class.clone();
+            def.advice = vec![Rule::always(move |config| {
+                checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.advice)
+            })];
+        }
+        let factory = process_factory(&info, artifact.launcher(config, lifetime));
+        Arc::new(Self { info, factory, placement, ..Self::clone(self) })
+    }
+
+    /// The class of its tasks, as Connect names it in task configs.
+    pub(crate) fn task_class(&self) -> String {
+        let class = &self.info.class;
+        match &self.task_class {
+            Some(declared) => declared.clone(),
+            None if class.starts_with("io.debezium.") => format!("{class}Task"),
+            None => format!("{}Task", class.strip_suffix("Connector").unwrap_or(class)),
+        }
+    }
+
+    /// Whether `name` means this plugin: full class, simple class, alias, each also without `Connector`. A plugin also has the
+    /// names of one with the same class, so that a restriction holds for both.
+    pub fn is_called(&self, name: &str) -> bool {
+        std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| is_name_of(class, name))
+            || self.namesake.as_ref().is_some_and(|other| other.is_called(name))
+    }
+
+    /// The built-in connector of this class. A library or jar with the class of one reads the same keys.
+    pub fn built_in_namesake(&self) -> Option<&Self> {
+        if self.origin == Origin::Static { Some(self) } else { self.namesake.as_ref()?.built_in_namesake() }
+    }
+}
+
+/// Whether `name` is `class` or its simple name, with or without `Connector`.
+pub(super) fn is_name_of(class: &str, name: &str) -> bool {
+    let simple = class.rsplit('.').next().unwrap_or(class);
+    [class, simple].into_iter().any(|class| {
+        class == name || class.strip_suffix("Connector").is_some_and(|short| !short.is_empty() && short == name)
+    })
+}
+
+fn process_factory(info: &ConnectorInfo, launcher: Launcher) -> Factory {
+    let info = info.clone();
+    match info.kind {
+        ConnectorKind::Source => Factory::Source(Arc::new(move || launcher.host()?.source(&info))),
+        ConnectorKind::Sink => Factory::Sink(Arc::new(move || launcher.host()?.sink(&info))),
+    }
+}
+
+fn unchecked(error: &ConnectorError) -> KeyError {
+    KeyError {
+        key: "connector.class".to_owned(),
+        message: format!("The connector could not check the configuration: {error}"),
+    }
+}

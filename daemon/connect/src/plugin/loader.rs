@@ -1,0 +1,231 @@
+//! Fills a registry from the built-in connectors and `plugin.path`, at the start and at each reload.
+
+use super::{
+    Change, Hangs, JavaSettings, Origin, Placement, Plugin, ProcessSettings, Refused, Registry, Scanned, Scanner,
+    artifact::{Artifact, Revision},
+    bundle::Bundle,
+    changes::{Failed, Found, Plan},
+    discovery::names,
+    dylib,
+    jar_cache::JarCache,
+    jar_scan::{self, JarScan},
+    processes::Processes,
+};
+use levada_bus::BoxFuture;
+use levada_env::Disk;
+use levada_plugin_host::Deadline;
+use parking_lot::Mutex;
+use std::{fmt, path::PathBuf, slice, sync::Arc, time::Duration};
+
+const HUNG: &str =
+    "it hung when the daemon loaded it, for longer than plugin.scan.timeout.ms; the daemon restarted without it";
+
+/// The worker's settings about plugins.
+#[derive(Clone, Debug)]
+pub struct PluginSettings {
+    /// `plugin.path`.
+    pub path: Vec<PathBuf>,
+    /// `plugin.placement`: where libraries run.
+    pub placement: Placement,
+    /// `plugin.scan.timeout.ms`.
+    pub scan_timeout: Duration,
+    /// `plugin.path.hangs`.
+    pub hung: Vec<PathBuf>,
+    /// The limits of plugin processes.
+    pub processes: ProcessSettings,
+    /// `plugin.java.*`.
+    pub java: JavaSettings,
+    /// The daemon's binary, near which the Java host is.
+    pub program: PathBuf,
+    /// Where the results of scanning jars are kept.
+    pub cache_file: PathBuf,
+    /// Restarts the process without these libraries, the last of which hangs. Returns only if it cannot, with the cause.
+    pub restart_without: fn(&[PathBuf]) -> std::io::Error,
+}
+
+/// Why no registry could be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// See [`Hangs`].
+    #[error("{0}, and the process could not restart without it: {1}; take the library out of plugin.path")]
+    Hangs(Hangs, #[source] std::io::Error),
+    /// A bug.
+    #[error("plugin.path could not be scanned: {0}")]
+    Scan(#[from] tokio::task::JoinError),
+}
+
+/// A library after its scan.
+enum Library {
+    Done(Found),
+    /// The operator wants it in the daemon.
+    ToLoad(PathBuf, Artifact),
+}
+
+/// Creates registries.
+pub struct Loader {
+    settings: PluginSettings,
+    disk: Arc<dyn Disk>,
+    built_in: Registry,
+    processes: Arc<Processes>,
+    cache: Mutex<Option<JarCache>>,
+}
+
+impl fmt::Debug for Loader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Loader").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+impl Loader {
+    /// `built_in` has the connectors that are compiled in.
+    pub fn new(settings: PluginSettings, disk: Arc<dyn Disk>, built_in: &Registry) -> Arc<Self> {
+        let processes = Arc::new(Processes::new(settings.processes.clone()));
+        let (origin, revision) = (Origin::Static, Revision::default());
+        let daemon = Arc::new(Artifact { origin, revision, jvm: None, processes: Arc::clone(&processes) });
+        let mut registry = Registry::default();
+        for plugin in built_in.plugins() {
+            registry.add(Plugin { artifact: Some(Arc::clone(&daemon)), ..Plugin::clone(plugin) });
+        }
+        Arc::new(Self { settings, disk, built_in: registry, processes, cache: Mutex::default() })
+    }
+
+    /// Scans `plugin.path`. Returns the registry that follows `previous`, and how their files differ.
+    pub fn load(
+        self: Arc<Self>,
+        previous: Arc<Registry>,
+    ) -> BoxFuture<'static, Result<(Registry, Vec<Change>), LoadError>> {
+        Box::pin(async move {
+            let (loader, known) = (Arc::clone(&self), Arc::clone(&previous));
+            let (libraries, jars) = tokio::task::spawn_blocking(move || loader.scan(&known)).await?;
+            let mut found = Vec::new();
+            for library in libraries {
+                found.push(match library {
+                    Library::Done(found) => found,
+                    Library::ToLoad(path, artifact) => self.load_into_daemon(path, artifact).await?,
+                });
+            }
+            found.extend(jars.found);
+            let plan = Plan::new(&previous, found);
+            let mut registry = self.assemble(plan.bundles, plan.failed, jars.notes);
+            registry.loader = Some(self);
+            Ok((registry, plan.changes))
+        })
+    }
+
+    /// Stores what the last scan found in jars. Blocks.
+    pub fn save_cache(&self) {
+        let cache = self.cache.lock().clone();
+        if let Some(cache) = cache.filter(|cache| !cache.0.is_empty()) {
+            cache.write(&*self.disk, &self.settings.cache_file);
+        }
+    }
+
+    fn scan(&self, previous: &Registry) -> (Vec<Library>, JarScan) {
+        if self.settings.path.is_empty() {
+            return (Vec::new(), JarScan::default());
+        }
+        let program = levada_plugin_host::Program::this([""; 0]).command;
+        let scanned = Scanner { program, timeout: self.settings.scan_timeout }.scan(&*self.disk, &self.settings.path);
+        let libraries = scanned.into_iter().map(|scanned| self.library(scanned, previous)).collect();
+        let cache = self.cache.lock().take().unwrap_or_else(|| JarCache::read(&*self.disk, &self.settings.cache_file));
+        let mut jars = jar_scan::scan(&*self.disk, &self.settings, &self.processes, cache, &previous.bundles);
+        *self.cache.lock() = Some(std::mem::take(&mut jars.cache));
+        (libraries, jars)
+    }
+
+    fn library(&self, Scanned { path, report }: Scanned, previous: &Registry) -> Library {
+        let (origin, revision) = (Origin::Library(path.clone()), Revision::of(slice::from_ref(&path)).ok());
+        let failed = |reason: String, classes: Vec<String>| {
+            Library::Done(Found::Failed(Failed { origin: origin.clone(), revision, reason, classes }))
+        };
+        let old = previous.bundles.iter().find(|old| old.artifact.origin == origin);
+        if let Some(old) = old.filter(|old| Some(old.artifact.revision) == revision) {
+            return Library::Done(Found::Bundle(Arc::clone(old)));
+        }
+        let classes = match report {
+            Ok(classes) => classes,
+            Err(reason) => return failed(reason, Vec::new()),
+        };
+        let processes = Arc::clone(&self.processes);
+        let artifact =
+            Artifact { origin: origin.clone(), revision: revision.unwrap_or_default(), jvm: None, processes };
+        let reason = match self.settings.placement {
+            Placement::Static => format!(
+                "it has {}, but worker.plugin.placement=static runs no libraries: remove the setting, or set plugin.placement=dylib",
+                names(&classes)
+            ),
+            Placement::Dylib if self.settings.hung.contains(&path) => HUNG.to_owned(),
+            // The system would return the old code for this path.
+            Placement::Dylib if old.is_some() => "it is loaded already".to_owned(),
+            Placement::Dylib => return Library::ToLoad(path, artifact),
+            Placement::Process | Placement::Java => {
+                let deadline = Deadline { key: "plugin.scan.timeout.ms", time: self.settings.scan_timeout };
+                match artifact.spawn_for_scan(deadline).and_then(|host| host.describe()) {
+                    Ok(description) => {
+                        return Library::Done(Found::Bundle(Arc::new(Bundle::described(artifact, &description))));
+                    }
+                    Err(error) => error.to_string(),
+                }
+            }
+        };
+        failed(reason, classes.into_iter().map(|class| class.class).collect())
+    }
+
+    async fn load_into_daemon(&self, path: PathBuf, artifact: Artifact) -> Result<Found, LoadError> {
+        let (origin, revision) = (artifact.origin.clone(), Some(artifact.revision));
+        match dylib::load_bundle(&path, artifact, self.settings.scan_timeout).await {
+            Ok(Ok(bundle)) => Ok(Found::Bundle(Arc::new(bundle))),
+            Ok(Err(error)) => {
+                Ok(Found::Failed(Failed { origin, revision, reason: error.to_string(), classes: Vec::new() }))
+            }
+            Err(hangs) => {
+                let hung: Vec<_> = self.settings.hung.iter().cloned().chain([path]).collect();
+                Err(LoadError::Hangs(hangs, (self.settings.restart_without)(&hung)))
+            }
+        }
+    }
+
+    fn assemble(&self, mut bundles: Vec<Arc<Bundle>>, failed: Vec<Failed>, notes: Vec<Refused>) -> Registry {
+        let mut registry = self.built_in.clone();
+        // The first hints are shown, and these are about whole directories.
+        for note in notes {
+            registry.refuse_with_hint(note);
+        }
+        for file in &failed {
+            for class in &file.classes {
+                registry.add_unusable(class, file.path(), &file.reason);
+            }
+            let refused = Refused { path: file.path().to_owned(), reason: file.reason.clone() };
+            if matches!(file.origin, Origin::Jar(_)) {
+                registry.refuse_with_hint(refused)
+            } else {
+                registry.refuse(refused)
+            }
+        }
+        bundles.sort_by_key(|bundle| bundle.artifact.jvm.is_some());
+        for bundle in bundles {
+            if bundle.classes().is_empty() && bundle.rejected.is_empty() {
+                let reason = "it has no connector, transform, predicate or converter".to_owned();
+                registry.refuse(Refused { path: bundle.path().to_owned(), reason });
+            }
+            registry.add_bundle(bundle);
+        }
+        registry.failed = failed;
+        registry
+    }
+}
+
+impl Registry {
+    /// Logs what came from `plugin.path`, and what could not.
+    pub fn log(&self) {
+        for bundle in self.bundles.iter().filter(|bundle| !bundle.classes().is_empty()) {
+            tracing::info!(classes = bundle.classes().join(", "), path = %bundle.path().display(), "plugin");
+        }
+        for other in self.superseded() {
+            tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
+        }
+        for skipped in self.refused() {
+            tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped a file of plugin.path");
+        }
+    }
+}

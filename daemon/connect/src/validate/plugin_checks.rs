@@ -1,0 +1,65 @@
+//! The checks of a connector's own keys, and of the keys that say where it runs.
+
+use super::{Converters, Items, base_def};
+use crate::plugin::{ComponentKind, Placement, Plugin, placement};
+use levada_connector_api::{Config, ConfigDef};
+
+/// Adds the plugin's keys, and with `asks_rules` what its own code finds.
+pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, asks_rules: bool) {
+    let own = &plugin.info.config_def;
+    let rules = if asks_rules { own.rules.clone() } else { Vec::new() };
+    if plugin.placement != Placement::Java {
+        let def = ConfigDef { keys: own.keys.clone(), rules, ..ConfigDef::default() };
+        return items.add(&def, def.validate(config));
+    }
+    // A Java plugin may override `validate`, and its key list is often stricter than that. So only the JVM decides.
+    let base = base_def(plugin.info.kind);
+    let keys = own.keys.iter().filter(|key| base.key(&key.name).is_none()).cloned().collect();
+    let listed = ConfigDef { keys, ..ConfigDef::default() };
+    let mut validated = listed.validate(config);
+    for state in &mut validated.states {
+        state.errors.clear();
+    }
+    items.add(&listed, validated);
+    for error in (ConfigDef { rules, ..ConfigDef::default() }).validate(config).errors() {
+        if !items.errors().any(|known| known == error.message) {
+            items.error(&error.key, None, error.message);
+        }
+    }
+}
+
+/// Adds the errors of `plugin.placement` and its relatives. `default` is the placement of the connector's plugin.
+pub(super) fn placement_keys(items: &mut Items, default: Placement, stored: &Config) {
+    for error in placement::errors(default, stored) {
+        if !items.list().iter().any(|item| item.name == error.key && !item.errors.is_empty()) {
+            items.error(&error.key, None, error.message);
+        }
+    }
+}
+
+/// Rejects a FileStream source that would wait for ever on the empty standard input of a plugin process.
+pub(super) fn standard_input(items: &mut Items, plugin: &Plugin, config: &Config) {
+    let is_file_stream =
+        plugin.info.class.ends_with(".FileStreamSourceConnector") && plugin.info.config_def.key("file").is_some();
+    if is_file_stream && plugin.placement.is_isolated() && config.get("file").is_none_or(|file| file.trim().is_empty())
+    {
+        items.error("file", None, "A connector in a process of its own has no standard input to read; set file");
+    }
+}
+
+/// The placement keys of a stored configuration that have no effect. Runs no plugin code.
+pub fn placement_findings(plugin: &Plugin, config: &Config) -> Vec<String> {
+    let errors =
+        placement::errors(plugin.placement, config).into_iter().map(|error| format!("ignored: {}", error.message));
+    errors.chain(placement::warning(plugin.placement, config)).collect()
+}
+
+/// Whether the daemon has a transform, predicate or converter of this name. It wins over those of libraries and jars.
+pub fn is_built_in(converters: &dyn Converters, kind: ComponentKind, name: &str) -> bool {
+    match kind {
+        ComponentKind::Transformation => levada_transforms::find(name).is_some(),
+        ComponentKind::Predicate => levada_transforms::predicate::find(name).is_some(),
+        ComponentKind::Converter => converters.converter(name).is_some(),
+        ComponentKind::HeaderConverter => converters.header_converter(name).is_some(),
+    }
+}
