@@ -65,7 +65,7 @@ test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Ru
 	$(PYTEST) tests/foreign --rounds 10
 	$(MAKE) test-placements
 
-PLACEMENT_SUITES = files http http_runtime postgres s3 preview connect_kill9
+PLACEMENT_SUITES = placements files http http_runtime postgres s3 preview connect_kill9
 test-placements: plugins ## the connector suites again, with the libraries of `make plugins` in a process and in the daemon
 	@scripts/setup-test-tools.sh test
 	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
