@@ -8,6 +8,7 @@ use levada_connector_api::{
     Config, ConnectorError, ConnectorInfo, ConnectorKind, SinkConnector, SourceConnector,
     config::{KeyError, Rule},
 };
+use levada_plugin_host::Validation;
 use std::{fmt, sync::Arc};
 
 /// Makes connectors of one class.
@@ -104,6 +105,13 @@ impl Plugin {
         }
         let factory = process_factory(&info, artifact.launcher(config, lifetime));
         Arc::new(Self { info, factory, placement, ..Self::clone(self) })
+    }
+
+    /// Runs the plugin's own checks in a process, which for a Java plugin also recommends values. Blocks.
+    pub(crate) fn validate_in_process(&self, config: &Config) -> Validation {
+        let Some(artifact) = &self.artifact else { return Validation::default() };
+        let checked = artifact.launcher(config, Lifetime::Request).validate(&self.info.class, config);
+        checked.unwrap_or_else(|error| Validation { errors: vec![unchecked(&error)], ..Validation::default() })
     }
 
     /// The class of its tasks, as Connect names it in task configs.

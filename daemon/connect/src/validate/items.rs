@@ -18,6 +18,7 @@ pub struct Item {
     /// Value as it may be shown.
     value: Option<String>,
     recommended: Vec<String>,
+    is_visible: bool,
     /// Whole error texts.
     pub errors: Vec<String>,
 }
@@ -27,12 +28,19 @@ impl Item {
     pub fn of(state: KeyState<'_>) -> Self {
         let (name, definition) = (state.key.name.clone(), Some(state.key.info()));
         let recommended = state.key.check.recommended();
-        Self { name, definition, value: state.value, recommended, errors: state.errors }
+        Self { name, definition, value: state.value, recommended, is_visible: true, errors: state.errors }
     }
 
     fn bare(name: &str, value: Option<&str>) -> Self {
         let value = value.map(str::to_owned);
-        Self { name: name.to_owned(), definition: None, value, recommended: Vec::new(), errors: Vec::new() }
+        Self {
+            name: name.to_owned(),
+            definition: None,
+            value,
+            recommended: Vec::new(),
+            is_visible: true,
+            errors: Vec::new(),
+        }
     }
 
     /// REST form.
@@ -44,7 +52,7 @@ impl Item {
                 "value": self.value,
                 "recommended_values": self.recommended,
                 "errors": self.errors,
-                "visible": true,
+                "visible": self.is_visible,
             },
         })
     }
@@ -91,6 +99,13 @@ impl Items {
         });
         if let Some(item) = self.list.get_mut(at) {
             item.errors.push(message.into());
+        }
+    }
+
+    /// Sets what a Java plugin's recommender says of a key.
+    pub(super) fn offer(&mut self, name: &str, recommended: Vec<String>, is_visible: bool) {
+        if let Some(item) = self.list.iter_mut().find(|item| item.name == name) {
+            (item.recommended, item.is_visible) = (recommended, is_visible);
         }
     }
 

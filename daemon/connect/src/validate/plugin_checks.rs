@@ -7,8 +7,8 @@ use levada_connector_api::{Config, ConfigDef};
 /// Adds the plugin's keys, and with `asks_rules` what its own code finds.
 pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, asks_rules: bool) {
     let own = &plugin.info.config_def;
-    let rules = if asks_rules { own.rules.clone() } else { Vec::new() };
     if plugin.placement != Placement::Java {
+        let rules = if asks_rules { own.rules.clone() } else { Vec::new() };
         let def = ConfigDef { keys: own.keys.clone(), rules, ..ConfigDef::default() };
         return items.add(&def, def.validate(config));
     }
@@ -21,7 +21,14 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, asks
         state.errors.clear();
     }
     items.add(&listed, validated);
-    for error in (ConfigDef { rules, ..ConfigDef::default() }).validate(config).errors() {
+    if !asks_rules {
+        return;
+    }
+    let found = plugin.validate_in_process(config);
+    for offer in found.values.into_iter().filter(|offer| listed.key(&offer.key).is_some_and(|key| !key.is_secret())) {
+        items.offer(&offer.key, offer.recommended, offer.visible);
+    }
+    for error in found.errors {
         if !items.errors().any(|known| known == error.message) {
             items.error(&error.key, None, error.message);
         }
