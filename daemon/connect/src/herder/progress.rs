@@ -7,6 +7,7 @@ use super::{
     view::View,
 };
 use crate::{
+    plugin::Placement,
     store::{State, StatusKey, TargetState},
     task::{TaskId, TaskStatus},
     worker::{Failure, RunningConnector, is_config, is_retriable},
@@ -243,9 +244,14 @@ fn finish_task_configs(
         tracing::warn!(connector = name, "{text}");
     }
     let class = running.task_class();
-    let sink = view.registry().lookup(config).is_some_and(|plugin| plugin.info.kind == ConnectorKind::Sink);
+    let plugin = view.registry().lookup(config).cloned();
+    let sink = plugin.as_ref().is_some_and(|plugin| plugin.info.kind == ConnectorKind::Sink);
+    // The Java host names the class, since a connector may choose it when it starts.
+    let has_own_class = plugin.is_some_and(|plugin| plugin.placement == Placement::Java);
     let finish = |mut task: Config| {
-        task.insert("task.class".to_owned(), class.clone());
+        if !(has_own_class && task.contains_key("task.class")) {
+            task.insert("task.class".to_owned(), class.clone());
+        }
         for key in ["topics", "topics.regex"].into_iter().filter(|_| sink) {
             if let Some(value) = config.get(key) {
                 task.insert(key.to_owned(), value.clone());
