@@ -197,9 +197,9 @@ impl Loader {
             }
             let refused = Refused { path: file.path().to_owned(), reason: file.reason.clone() };
             if matches!(file.origin, Origin::Jar(_)) {
-                registry.refuse_with_hint(refused)
+                registry.refuse_with_hint(refused);
             } else {
-                registry.refuse(refused)
+                registry.refuse(refused);
             }
         }
         bundles.sort_by_key(|bundle| bundle.artifact.jvm.is_some());
