@@ -140,6 +140,39 @@ mod tests {
     }
 
     #[test]
+    fn the_connector_boundary_needs_a_connector_that_defines_one() {
+        use levada_connector_api::{ConnectorContext, ConnectorInfo, Result, SourceTask};
+        struct Source(bool);
+        impl SourceConnector for Source {
+            fn info(&self) -> ConnectorInfo {
+                unreachable!()
+            }
+            fn start(&mut self, _: ConnectorContext, _: Config) -> Result<()> {
+                unreachable!()
+            }
+            fn task_configs(&self, _: usize) -> Result<Vec<Config>> {
+                unreachable!()
+            }
+            fn task(&self) -> Box<dyn SourceTask> {
+                unreachable!()
+            }
+            fn exactly_once_support(&self, _: &Config) -> ExactlyOnceSupport {
+                ExactlyOnceSupport::Supported
+            }
+            fn can_define_transaction_boundaries(&self, _: &Config) -> bool {
+                self.0
+            }
+        }
+        let policy = Policy { exactly_once_sources: ByDefault, ..Policy::default() };
+        let of = |defines, boundary| policy.transactions(&Source(defines), &config(&[(BOUNDARY, boundary)]));
+        assert_eq!(
+            (of(true, "connector"), of(false, "interval")),
+            (Ok(Transactions::Required), Ok(Transactions::Required))
+        );
+        assert!(of(false, "connector").unwrap_err().ends_with("Set transaction.boundary to poll or interval."));
+    }
+
+    #[test]
     fn a_connector_without_support_is_refused_only_if_it_demands_transactions() {
         for worker in [Disabled, ByDefault, Enabled] {
             let of = |entries: &[(&str, &str)]| decide(worker, &config(entries), || ExactlyOnceSupport::Unsupported);

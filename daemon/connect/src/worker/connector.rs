@@ -146,3 +146,26 @@ impl RunningConnector for PluginConnector {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        store::{InternalTopic, TopicSpec},
+        testing::MemoryBus,
+    };
+    use levada_connector_api::OffsetMap;
+
+    #[tokio::test]
+    async fn a_connector_reads_only_its_own_offsets_from_any_thread() {
+        let map = |key: &str, value: i64| OffsetMap::from_iter([(key.to_owned(), value.into())]);
+        let spec =
+            TopicSpec { name: "offsets".to_owned(), partitions: 1, replication_factor: 1, exact_partitions: false };
+        let store = Arc::new(OffsetStore::new(InternalTopic::new(MemoryBus::new(), spec)));
+        store.put("c", &[(map("file", 1), Some(map("position", 7)))], None).await.unwrap();
+        store.put("other", &[(map("file", 2), Some(map("position", 8)))], None).await.unwrap();
+        let context = with_offsets(ConnectorContext::new("c"), store, Duration::from_secs(30));
+        let read = tokio::task::spawn_blocking(move || context.offsets(&[map("file", 1), map("file", 2)]));
+        assert_eq!(read.await.unwrap().unwrap(), [Some(map("position", 7)), None]);
+    }
+}
