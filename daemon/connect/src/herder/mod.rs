@@ -17,7 +17,9 @@ mod offsets;
 mod operation;
 mod positions;
 mod progress;
+mod raised;
 mod rebalance;
+mod reload;
 mod reports;
 mod restarts;
 mod slot;
@@ -32,6 +34,7 @@ pub use handle::HerderHandle;
 pub use holds::{Holds, VALIDATION_LABEL};
 pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
 pub(crate) use positions::SinkPositions;
+pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
 pub use view::View;
 pub(crate) use workload::Assignment;
@@ -108,7 +111,8 @@ impl Herder {
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
-            registry: self.registry,
+            registry: RwLock::new(self.registry),
+            reloading: tokio::sync::Mutex::default(),
             events: EventLog::new(self.clock),
             tasks: RwLock::default(),
             ready: watch::Sender::new(false),

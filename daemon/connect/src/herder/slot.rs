@@ -1,6 +1,6 @@
 //! What this worker runs of one connector, and the pure decision what to do next.
 
-use super::workload::Share;
+use super::{raised::Raised, workload::Share};
 use crate::{
     store::{ConnectorEntry, TargetState},
     validate::is_worker_key,
@@ -40,6 +40,8 @@ pub(super) struct Slot {
     /// What this worker shall run of the connector.
     pub share: Share,
     pub instance: Option<Instance>,
+    /// The error that the last started instance has raised.
+    pub raised: Raised,
     /// The configuration of the last start that failed; it is not tried again before something changes.
     pub failed: Option<Config>,
     /// Whether the instance shall be made anew: on request, or because the connector was stopped or deleted since its
@@ -57,9 +59,16 @@ pub(super) struct Slot {
     pub tasks: BTreeMap<usize, TaskSlot>,
     /// Whether an operation is under way; there is at most one per connector.
     pub busy: bool,
+    /// Whether instance and tasks shall restart, because a reload has changed code that they use.
+    pub has_old_plugin: bool,
 }
 
 impl Slot {
+    /// Whether nothing of the connector runs here, is starting, or has failed to start.
+    pub(super) fn is_empty(&self) -> bool {
+        self.instance.is_none() && self.failed.is_none() && self.tasks.is_empty() && !self.busy
+    }
+
     /// Whether this worker fences the former tasks when `tasks` new ones wait for that.
     pub(super) fn fences(&self, tasks: usize) -> bool {
         self.share.has_instance() || (self.stands_in && (0..tasks).any(|number| self.share.has_task(number)))
