@@ -92,7 +92,8 @@ def values(node, topic):
 
 def test_apaches_file_connectors_copy_a_file_and_resume_after_kill_9_of_their_jvms(node, worker, topic, scratch):
     source, copy = scratch / "in.txt", scratch / "out.txt"
-    lines = [f"line {number} ü" for number in range(6000)]
+    # ASCII, because Apache's source counts its position in characters and resumes by bytes.
+    lines = [f"line {number}" for number in range(6000)]
     source.write_text("".join(f"{line}\n" for line in lines[:3000]))
     assert worker.create("in", connect.file_source(source, topic, **JAVA)).status == 201
     assert worker.create("out", connect.file_sink(copy, topic, **JAVA)).status == 201
