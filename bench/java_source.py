@@ -55,7 +55,7 @@ def load(rest_url: str, bootstrap: str, config: dict[str, str], lines: int) -> d
 
 
 def create_topic(bootstrap: str) -> None:
-    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
     admin.create_topics([NewTopic(TOPIC, 1)])[TOPIC].result()
 
 

@@ -167,10 +167,20 @@ def test_a_source_commits_and_aborts_its_own_transactions(node, probe, topic):
     assert values(node, topic) == [f"value {n}" for n in range(20) if n % 10 >= 5]
 
 
+@pytest.mark.long
+def test_records_that_await_their_commit_do_not_exhaust_the_heap(worker, probe, topic):
+    # 200 MB of records, and 128 MiB of heap.
+    large = {"count": "2000", "padding": "100000", "plugin.process.memory.bytes": str(256 << 20), "restart.policy": "none"}
+    source = probe("Source", topic, **large, **{"transaction.boundary": "interval", "transaction.boundary.interval.ms": "2000"})
+    assert [int(line.split()[0]) for line in source.wait_for("commitRecord ", 2000)] == list(range(2000))
+    endless = probe("Source", topic, fault="endless-transaction", **large, **{"transaction.boundary": "connector"})
+    assert "raise plugin.process.memory.bytes" in worker.wait_for_failure(endless.name)
+
+
 @pytest.mark.parametrize(("fault", "texts"), [
     ("poll", ["ConnectException: cannot read", "at probe.Source$Task.poll(Source.java:", "Caused by: java.io.IOException: the disk is on fire"]),
     ("raise", ["IllegalStateException: the monitor died", "at probe.Source.lambda"]),
-    ("heap", ["OutOfMemoryError"])])
+    pytest.param("heap", ["OutOfMemoryError"], marks=pytest.mark.long)])
 def test_the_status_of_a_failure_has_its_cause(worker, probe, topic, fault, texts):
     source = probe("Source", topic, fault=fault, **{"restart.policy": "none", "plugin.process.memory.bytes": str(300 << 20)})
     trace = worker.wait_for_failure(source.name)

@@ -55,6 +55,7 @@ def test_a_file_goes_through_a_topic_into_a_file(tree, tmp_path):
             daemon.kill9()
 
 
+@pytest.mark.parametrize("tree", ["tar.gz"], indirect=True)
 def test_the_binary_finds_the_java_host_and_every_jar_has_a_notice(tree, tmp_path):
     host = tree / "usr/share/levada/java-host"
     libraries = {re.sub(r"-\d.*", "", jar.name) for jar in host.glob("lib/*.jar")}

@@ -43,7 +43,8 @@ public class Source extends SourceConnector {
                 .define("journal", Type.STRING, Importance.HIGH, "File of calls.")
                 .define("count", Type.INT, 20, ConfigDef.Range.atLeast(0), Importance.LOW, "Number of records.")
                 .define("typed", Type.BOOLEAN, false, Importance.LOW, "Whether values are structs.")
-                .define("fault", Type.STRING, "", Importance.LOW, "poll, heap or raise.")
+                .define("padding", Type.INT, 0, Importance.LOW, "Spaces after each string value.")
+                .define("fault", Type.STRING, "", Importance.LOW, "poll, heap, raise or endless-transaction.")
                 .define("token", Type.PASSWORD, null, Importance.LOW, "A secret that the task logs.");
     }
 
@@ -157,8 +158,9 @@ public class Source extends SourceConnector {
         /** With transactions, the first five of every ten records are aborted. */
         private SourceRecord record(int n) {
             Struct sample = Boolean.parseBoolean(config.get("typed")) ? Sample.value(n) : null;
+            String text = "value " + n + " ".repeat(Integer.parseInt(config.getOrDefault("padding", "0")));
             SourceRecord record = new SourceRecord(PARTITION, Map.of("next", n + 1), config.get("topic"), null, Schema.STRING_SCHEMA,
-                    "" + n, sample == null ? Schema.STRING_SCHEMA : sample.schema(), sample == null ? "value " + n : sample);
+                    "" + n, sample == null ? Schema.STRING_SCHEMA : sample.schema(), sample == null ? text : sample);
             record.headers().addString("origin", "probe");
             if (sample != null) {
                 try (JsonConverter apache = new JsonConverter()) {
@@ -166,7 +168,7 @@ public class Source extends SourceConnector {
                     journal.note("json " + new String(apache.fromConnectData("", sample.schema(), sample), StandardCharsets.UTF_8));
                 }
             }
-            TransactionContext transactions = context.transactionContext();
+            TransactionContext transactions = "endless-transaction".equals(config.get("fault")) ? null : context.transactionContext();
             if (transactions != null && n % 10 == 4) {
                 transactions.abortTransaction(record);
             } else if (transactions != null && n % 10 == 9) {
