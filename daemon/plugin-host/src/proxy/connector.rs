@@ -19,25 +19,13 @@ use levada_connector_api::{
 use serde_json::json;
 use std::sync::Arc;
 
-impl Host {
-    /// Creates a source connector of the class that `info` describes.
-    pub fn source(self: &Arc<Self>, info: &ConnectorInfo) -> Result<Box<dyn SourceConnector>> {
-        Ok(Box::new(ConnectorProxy::create(self, ClassKind::Source, info)?))
-    }
-
-    /// Creates a sink connector of the class that `info` describes.
-    pub fn sink(self: &Arc<Self>, info: &ConnectorInfo) -> Result<Box<dyn SinkConnector>> {
-        Ok(Box::new(ConnectorProxy::create(self, ClassKind::Sink, info)?))
-    }
-}
-
-struct ConnectorProxy {
+pub(super) struct ConnectorProxy {
     object: Object,
     info: ConnectorInfo,
 }
 
 impl ConnectorProxy {
-    fn create(host: &Arc<Host>, kind: ClassKind, info: &ConnectorInfo) -> Result<Self> {
+    pub(super) fn create(host: &Arc<Host>, kind: ClassKind, info: &ConnectorInfo) -> Result<Self> {
         let object = Object::create(host, json!({ "kind": kind, "class": info.class }), host.process.limits.call)?;
         Ok(Self { object, info: info.clone() })
     }

@@ -1,6 +1,7 @@
 //! The traits of `connector-api`, implemented by calls to a child.
 
 mod connector;
+mod create;
 mod object;
 mod sink;
 mod source;

@@ -1,21 +1,13 @@
 //! A transform, predicate or converter in a child.
 
 use super::object::Object;
-use crate::{description::StageSpec, host::Host};
 use bytes::Bytes;
 use levada_connector_api::Result;
-use serde_json::{Value as Json, json};
-use std::{fmt, sync::Arc};
+use serde_json::Value as Json;
+use std::fmt;
 
 /// A configured instance, which is closed when this is dropped.
-pub struct Stage(Object);
-
-impl Host {
-    /// Creates and configures a transform, predicate or converter.
-    pub fn stage(self: &Arc<Self>, spec: &StageSpec) -> Result<Stage> {
-        Object::create(self, json!(spec), self.process.limits.task_call).map(Stage)
-    }
-}
+pub struct Stage(pub(super) Object);
 
 impl Stage {
     /// Returns the outcomes for an encoded batch. An error concerns the whole call and not a record.
