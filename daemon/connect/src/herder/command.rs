@@ -3,6 +3,7 @@
 use super::{
     error::HerderError,
     model::{ConnectorStatus, RestartRequest},
+    raised::Raised,
     slot::Instance,
     workload::Workload,
 };
@@ -47,6 +48,8 @@ pub(super) enum Command {
     HoldStopped { name: String, reply: Reply<Held> },
     /// Forgets which topics a connector has used.
     ResetTopics { name: String, reply: Reply<()> },
+    /// Restarts what runs here of these connectors; returns those of which something does.
+    PluginsChanged { names: Vec<String>, reply: Reply<Vec<String>> },
     /// Changes what this worker runs; answered when nothing else runs here any more.
     Assign { workload: Workload, reply: Reply<()> },
     /// Reads the config topic to its end.
@@ -72,6 +75,8 @@ pub(super) enum Outcome {
     },
     /// The connector asks for its work to be divided anew.
     DivisionAsked,
+    /// An instance of the connector has raised an error.
+    ErrorRaised,
     /// It was divided anew; `None` is an instance that was lost on the way.
     Divided {
         instance: Option<Instance>,
@@ -95,6 +100,7 @@ pub(super) enum Outcome {
 pub(super) struct Started {
     pub running: Box<dyn RunningConnector>,
     pub tasks: Result<Vec<Config>, Failure>,
+    pub raised: Raised,
 }
 
 /// A task that has been started, or not.
@@ -129,6 +135,7 @@ impl Command {
             Self::Put { reply, .. } => drop(reply.send(Err(error))),
             Self::Restart { reply, .. } => drop(reply.send(Err(error))),
             Self::HoldStopped { reply, .. } => drop(reply.send(Err(error))),
+            Self::PluginsChanged { reply, .. } => drop(reply.send(Err(error))),
             Self::Ping { reply } => drop(reply.send(Ok(()))),
             Self::Delete { reply, .. }
             | Self::SetTarget { reply, .. }

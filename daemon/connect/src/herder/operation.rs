@@ -4,10 +4,11 @@ use super::{
     command::{Done, Outcome, Started, StartedTask},
     holds::Holds,
     progress::tasks_max,
+    raised::Raised,
     slot::Instance,
 };
 use crate::{
-    plugin::{Plugin, Registry},
+    plugin::{Lifetime, Plugin, Registry},
     store::{ConnectorEntry, TargetState},
     task::{self, TaskId},
     validate::Restrictions,
@@ -52,14 +53,15 @@ impl Operation {
     }
 
     async fn start(&self, plugin: Arc<Plugin>, config: &Config, asked: Sender<Done>) -> Result<Started, Failure> {
-        let name = self.name.clone();
-        let context = ConnectorContext::new(&*self.name).with_reconfiguration(move || {
+        let (name, raised) = (self.name.clone(), Raised::default());
+        let context = ConnectorContext::new(&*name).with_error_handler(raised.handler(name.clone(), asked.clone()));
+        let context = context.with_reconfiguration(move || {
             // Without room it is lost, and the connector asks again.
             let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::DivisionAsked });
         });
         let running = self.worker.start_connector(context, plugin, config.clone()).await?;
         let tasks = running.task_configs(self.tasks_allowed(config)).await;
-        Ok(Started { running, tasks })
+        Ok(Started { running, tasks, raised })
     }
 
     /// Asks a running connector to divide its work anew.
@@ -114,6 +116,7 @@ impl Operation {
                 let launch = TaskLaunch {
                     id: TaskId { connector: operation.name.as_str().into(), task: number },
                     plugin: operation.plugin(&of_connector)?,
+                    registry: Arc::clone(&operation.registry),
                     connector: of_connector,
                     config: of_task,
                     target: task_target(entry.target),
@@ -147,11 +150,7 @@ impl Operation {
     /// The plugin to start the connector or one of its tasks from.
     fn plugin(&self, config: &Config) -> Result<Arc<Plugin>, Failure> {
         self.holds.check(&self.name)?;
-        let class = config.get("connector.class").map(|class| class.trim()).unwrap_or_default();
-        let plugin = self.registry.find(class).cloned();
-        plugin.ok_or_else(|| {
-            Failure::connect(format!("there is no connector class {class}; install the plugin and restart the worker"))
-        })
+        self.registry.placed(config, Lifetime::Connector).map_err(|error| Failure::connect(error.to_string()))
     }
 
     async fn report(self, outcome: Outcome, done: &Sender<Done>) {
