@@ -1,1 +1,37 @@
-//! An Iceberg sink with the keys of Apache's and Tabular's sinks, with upserts and deletes.
+//! An Apache Iceberg sink with the keys of Apache's and Tabular's sinks.
+//!
+//! The path of a record:
+//! 1. `event` decides what it asks for, and `route` which tables it goes to.
+//! 2. `row` converts it to a table's types, and derives new and evolved schemas.
+//! 3. `table` buffers the rows of one table and commits them. `index` finds the rows that they replace.
+//! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.
+
+mod assignment;
+mod config;
+mod connector;
+mod doctor;
+mod error;
+mod event;
+mod index;
+mod offsets;
+mod preview;
+mod route;
+mod row;
+mod table;
+mod task;
+#[cfg(test)]
+mod tests;
+
+use connector::IcebergSink;
+use levada_connector_api::SinkConnector;
+
+/// Version that the connector reports.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Creates a sink connector that is not started yet.
+pub type NewSink = fn() -> Box<dyn SinkConnector>;
+
+/// The sink connectors of this crate.
+pub fn sinks() -> Vec<NewSink> {
+    vec![|| Box::new(IcebergSink::default())]
+}

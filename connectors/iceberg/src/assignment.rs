@@ -1,0 +1,102 @@
+//! The topic partitions that a task owns, and how far it is in each. Pure state.
+
+use levada_connector_api::{Committed, SinkRecord, TopicPartition, Value};
+use std::sync::Arc;
+
+/// A small number that stands for an owned partition. It is reused after the partition is closed.
+pub(crate) type Slot = u32;
+
+/// Metadata of a group offset at which the tombstone of a delete event may follow.
+pub(crate) const AFTER_DELETE: &str = "after-delete";
+
+/// What the last record of a partition was.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Previous {
+    /// A delete event with this key; `None` if it was read before the task owned the partition.
+    Delete(Option<Value>),
+    Other,
+}
+
+/// An owned partition.
+#[derive(Debug)]
+pub(crate) struct Owned {
+    pub partition: TopicPartition,
+    pub topic_id: Option<String>,
+    /// Where this task began to read; `None` for the start of the log.
+    pub start: Option<i64>,
+    /// The offset that the group has.
+    pub group: Option<i64>,
+    /// The offset after the last handled record.
+    pub next: i64,
+    /// The offset after the last `put` that succeeded. Only later records may be delivered twice.
+    pub acknowledged: i64,
+    /// The first record that some table may not have committed.
+    pub first_buffered: Option<i64>,
+    pub previous: Previous,
+}
+
+/// All owned partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Assignment {
+    slots: Vec<Option<Owned>>,
+    /// The slot that was found last.
+    recent: usize,
+}
+
+impl Assignment {
+    /// Adds a partition that is not owned yet.
+    pub(crate) fn add(&mut self, added: &Committed, topic_id: Option<String>) -> Slot {
+        let owned = Owned {
+            partition: added.partition.clone(),
+            topic_id,
+            start: added.offset,
+            group: added.offset,
+            next: 0,
+            acknowledged: 0,
+            first_buffered: None,
+            previous: if added.metadata == AFTER_DELETE { Previous::Delete(None) } else { Previous::Other },
+        };
+        let slot = self.slots.iter().position(Option::is_none).unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(owned);
+        slot as Slot
+    }
+
+    pub(crate) fn remove(&mut self, partition: &TopicPartition) -> Option<Slot> {
+        let slot = self.find(&partition.topic, partition.partition)?;
+        self.slots[slot as usize] = None;
+        Some(slot)
+    }
+
+    pub(crate) fn of_record(&mut self, record: &SinkRecord) -> Option<Slot> {
+        self.find(record.original_topic(), record.partition)
+    }
+
+    pub(crate) fn find(&mut self, topic: &Arc<str>, partition: i32) -> Option<Slot> {
+        let is_it = |owned: &Option<Owned>| {
+            owned.as_ref().is_some_and(|owned| owned.partition.partition == partition && owned.partition.topic == *topic)
+        };
+        if !self.slots.get(self.recent).is_some_and(is_it) {
+            self.recent = self.slots.iter().position(is_it)?;
+        }
+        Some(self.recent as Slot)
+    }
+
+    pub(crate) fn get(&self, slot: Slot) -> Option<&Owned> {
+        self.slots.get(slot as usize)?.as_ref()
+    }
+
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut Owned> {
+        self.slots.get_mut(slot as usize)?.as_mut()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Owned)> {
+        (0..).zip(&self.slots).filter_map(|(slot, owned)| Some((slot, owned.as_ref()?)))
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Owned> {
+        self.slots.iter_mut().flatten()
+    }
+}

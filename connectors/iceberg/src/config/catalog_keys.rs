@@ -1,0 +1,102 @@
+//! Declares the keys that are not read into a struct: families, the catalog's keys, and Java's keys without effect.
+
+use levada_connector_api::config::{
+    Importance, Key,
+    Type::{self, Boolean, Int, Long, Password, String as Text},
+};
+
+/// The prefix of the keys that `levada_iceberg::catalog` interprets.
+pub(super) const CATALOG_PREFIX: &str = "iceberg.catalog.";
+
+type Declaration = (&'static str, Type, &'static str);
+
+const TABLES: &[Declaration] = &[
+    ("iceberg.table.(.+).route-regex", Text, "The table gets the records whose whole route value matches."),
+    ("iceberg.table.(.+).id-columns", Text, "Overrides `iceberg.tables.default-id-columns` for one table."),
+    ("iceberg.table.(.+).partition-by", Text, "Overrides `iceberg.tables.default-partition-by` for one table."),
+    ("iceberg.table.(.+).commit-branch", Text, "Overrides `iceberg.tables.default-commit-branch` for one table."),
+    ("iceberg.tables.auto-create-props.(.+)", Text, "A property of new tables."),
+    ("iceberg.tables.write-props.(.+)", Text, "Overrides a `write.*` table property for this connector."),
+];
+
+/// Below [`CATALOG_PREFIX`]. The last one covers all others, and is secret because unknown keys may hold credentials.
+const CATALOG: &[Declaration] = &[
+    ("type", Text, "`rest`, or `hadoop` for a warehouse without a catalog server."),
+    ("catalog-impl", Text, "The Java class of one of those catalogs, as an alternative to the type."),
+    ("io-impl", Text, "Accepted for compatibility. A file's location decides how it is accessed."),
+    ("uri", Text, "The URL of the REST catalog."),
+    ("warehouse", Text, "REST: the warehouse to request. Hadoop: a directory or an `s3://` location."),
+    ("prefix", Text, "The prefix of the REST catalog's paths, unless the catalog returns one."),
+    ("credential", Password, "OAuth client credentials, as `id:secret`."),
+    ("token", Password, "A bearer token."),
+    ("scope", Text, "The OAuth scope."),
+    ("audience", Text, "The OAuth audience."),
+    ("resource", Text, "The OAuth resource."),
+    ("oauth2-server-uri", Text, "The token endpoint; by default the catalog's."),
+    ("header.(.+)", Password, "A header of every request to the catalog."),
+    ("rest.auth.type", Text, "`none`, `basic`, `oauth2` or `sigv4`; by default it follows from the other keys."),
+    ("rest.auth.basic.username", Text, "The user of basic authentication."),
+    ("rest.auth.basic.password", Password, "The password of basic authentication."),
+    ("rest.sigv4-enabled", Boolean, "Whether requests to the catalog are signed, as AWS Glue and S3 Tables require."),
+    ("rest.signing-name", Text, "The service name of signatures; by default `execute-api`."),
+    ("rest.signing-region", Text, "The region of signatures."),
+    ("rest.access-key-id", Password, "The access key of signatures; by default from AWS's credential chain."),
+    ("rest.secret-access-key", Password, "The secret key of signatures."),
+    ("rest.session-token", Password, "The session token of signatures."),
+    ("rest.client.connection-timeout-ms", Long, "The limit for connecting to the catalog; by default 10000."),
+    ("rest.client.socket-timeout-ms", Long, "The limit for the catalog's response; by default 60000."),
+    ("ssl.truststore.location", Text, "The certificate authorities to trust."),
+    ("ssl.truststore.password", Password, "The password of the trust store."),
+    ("ssl.keystore.location", Text, "The client certificate and its key."),
+    ("ssl.keystore.password", Password, "The password of the key store."),
+    ("s3.endpoint", Text, "The URL of an S3-compatible store."),
+    ("s3.access-key-id", Password, "The access key; by default vended by the catalog, or from AWS's credential chain."),
+    ("s3.secret-access-key", Password, "The secret key."),
+    ("s3.session-token", Password, "The session token."),
+    ("s3.path-style-access", Boolean, "Whether the bucket is part of the path instead of the host name."),
+    ("s3.sse.type", Text, "Server-side encryption: `none`, `s3`, `kms`, `dsse-kms` or `custom`."),
+    ("s3.sse.key", Password, "The KMS key id, or the custom key in base64."),
+    ("s3.acl", Text, "The canned ACL of new objects."),
+    ("s3.write.storage-class", Text, "The storage class of new objects."),
+    ("s3.multipart.part-size-bytes", Long, "The size of an upload's parts; by default 8 MiB."),
+    ("client.region", Text, "The AWS region."),
+    ("client.assume-role.arn", Text, "A role to assume."),
+    ("client.assume-role.external-id", Password, "The external id of that role."),
+    ("client.assume-role.session-name", Text, "The session name of that role."),
+    ("(.+)", Password, "Any other catalog property. `levada doctor` lists those that have no effect."),
+];
+
+const NO_COORDINATOR: &str = "Has no effect: each task commits for itself, without a control topic.";
+const NO_HADOOP: &str = "Has no effect: Hadoop's file systems are not used.";
+
+/// Keys of the Java sinks that are accepted and ignored.
+pub(super) const IGNORED: &[Declaration] = &[
+    ("iceberg.catalog", Text, "Has no effect: a connector has one catalog, which needs no name."),
+    ("iceberg.control.commit.threads", Int, "Has no effect: a task commits its tables one after another."),
+    (
+        "iceberg.control.commit.max-consecutive-failures",
+        Int,
+        "Has no effect: transient errors are retried and reported, and others fail the task.",
+    ),
+    ("iceberg.control.topic", Text, NO_COORDINATOR),
+    ("iceberg.control.group-id-prefix", Text, NO_COORDINATOR),
+    ("iceberg.control.group-id", Text, NO_COORDINATOR),
+    ("iceberg.connect.group-id", Text, NO_COORDINATOR),
+    ("iceberg.coordinator.transactional.prefix", Text, NO_COORDINATOR),
+    ("iceberg.kafka.(.+)", Password, NO_COORDINATOR),
+    ("iceberg.hadoop-conf-dir", Text, NO_HADOOP),
+    ("iceberg.hadoop.(.+)", Password, NO_HADOOP),
+];
+
+/// All keys of this file.
+pub(super) fn keys() -> impl Iterator<Item = Key> {
+    let groups = [("Tables", "", TABLES), ("Catalog", CATALOG_PREFIX, CATALOG), ("Without effect", "", IGNORED)];
+    groups.into_iter().flat_map(|(group, prefix, declarations)| {
+        declarations.iter().zip(100..).map(move |((name, kind, documentation), order_in_group)| {
+            let is_basic = ["type", "uri", "warehouse"].contains(name);
+            let importance = if is_basic { Importance::High } else { Importance::Low };
+            let key = Key::new(format!("{prefix}{name}"), *kind, importance, *documentation);
+            Key { group: Some(group.to_owned()), order_in_group, ..key }
+        })
+    })
+}

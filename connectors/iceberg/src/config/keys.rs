@@ -1,0 +1,106 @@
+//! The keys with fixed names, except those of the catalog.
+
+use levada_connector_api::{ConfigEnum, ConnectorConfig};
+use std::time::Duration;
+
+/// The unit of a number that has no logical type and goes to a time or timestamp column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum EpochUnit {
+    /// The record is rejected.
+    None,
+    /// Milliseconds.
+    Millis,
+    /// Microseconds.
+    Micros,
+    /// Nanoseconds.
+    Nanos,
+}
+
+/// The keys as they are given.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct Keys {
+    /// The tables, as `namespace.table`. Required unless routing is dynamic.
+    #[config(key = "iceberg.tables", default = "", importance = "high", group = "Tables")]
+    pub tables: Vec<String>,
+    /// Whether each record names its table: by the value of `iceberg.tables.route-field` in lower case, or by
+    /// `iceberg.tables.name-template`.
+    #[config(key = "iceberg.tables.dynamic-enabled", default = "false", group = "Tables")]
+    pub dynamic: bool,
+    /// Dotted path of the field that routes a record. In a Debezium event it is looked up in the envelope, then in the row.
+    /// Without it, every record goes to every table.
+    #[config(key = "iceberg.tables.route-field", default = "", group = "Tables")]
+    pub route_field: String,
+    /// With dynamic routing: the table's name, in which `${topic}` and fields such as `${source.table}` are replaced.
+    /// Specific to Levada.
+    #[config(key = "iceberg.tables.name-template", default = "", group = "Tables")]
+    pub name_template: String,
+    /// The columns that identify a row. By default the table's identifier fields, or else the fields of the record key.
+    #[config(key = "iceberg.tables.default-id-columns", default = "", group = "Tables")]
+    pub id_columns: Vec<String>,
+    /// Partitioning of new tables: a list of `c`, `year(c)`, `month(c)`, `day(c)`, `hour(c)`, `bucket(c,N)` and
+    /// `truncate(c,W)`.
+    #[config(key = "iceberg.tables.default-partition-by", default = "", group = "Tables")]
+    pub partition_by: String,
+    /// The branch to commit to.
+    #[config(key = "iceberg.tables.default-commit-branch", default = "main", group = "Tables")]
+    pub branch: String,
+    /// Whether missing tables and namespaces are created.
+    #[config(key = "iceberg.tables.auto-create-enabled", default = "false", importance = "high", group = "Tables")]
+    pub auto_create: bool,
+    /// Whether columns are added, made optional and widened as records require.
+    #[config(key = "iceberg.tables.evolve-schema-enabled", default = "false", importance = "high", group = "Tables")]
+    pub evolve: bool,
+    /// Whether all columns of a new table are optional, except its id columns.
+    #[config(key = "iceberg.tables.schema-force-optional", default = "false", group = "Tables")]
+    pub force_optional: bool,
+    /// Whether fields match columns regardless of case.
+    #[config(key = "iceberg.tables.schema-case-insensitive", default = "false", group = "Tables")]
+    pub case_insensitive: bool,
+    /// The unit of numbers without a logical type that go to time and timestamp columns: `millis`, `micros` or `nanos`. With
+    /// `none` they are rejected. Specific to Levada.
+    #[config(key = "iceberg.tables.epoch-unit", default = "none", importance = "low", group = "Tables")]
+    pub epoch_unit: EpochUnit,
+    /// The scale of a new column for a decimal that declares none. Specific to Levada.
+    #[config(key = "native.types.decimal.scale", default = "9", min = 0, max = 38, importance = "low", group = "Tables")]
+    pub decimal_scale: i32,
+    /// Whether each row replaces the row with its id, and a null value deletes by the record key.
+    #[config(key = "iceberg.tables.upsert-mode-enabled", default = "false", group = "Changes")]
+    pub upsert: bool,
+    /// Dotted path of a field that holds the operation. A value that starts with `D` deletes the row; any other writes it.
+    #[config(key = "iceberg.tables.cdc-field", default = "", group = "Changes")]
+    pub cdc_field: String,
+    /// Whether Debezium events are applied as upserts and deletes. With `false` they are rows like any other. Specific to Levada.
+    #[config(key = "iceberg.tables.debezium-enabled", default = "true", group = "Changes")]
+    pub debezium: bool,
+    /// Whether a truncate event is applied to a table that several topic partitions feed, although it has no order relative to
+    /// their records. Specific to Levada.
+    #[config(key = "iceberg.tables.unordered-truncate-enabled", default = "false", importance = "low", group = "Changes")]
+    pub unordered_truncate: bool,
+    /// What a change event has in place of an unchanged large value. The column then keeps its value. Specific to Levada.
+    #[config(
+        key = "unavailable.value.placeholder",
+        default = "__debezium_unavailable_value",
+        non_empty,
+        importance = "low",
+        group = "Changes"
+    )]
+    pub placeholder: String,
+    /// How long a record may wait for its commit.
+    #[config(key = "iceberg.control.commit.interval-ms", default = "300000", importance = "high", group = "Commits")]
+    pub commit_interval: Duration,
+    /// How long a commit is retried after conflicts before the task reports it and backs off.
+    #[config(key = "iceberg.control.commit.timeout-ms", default = "30000", max = 240000, group = "Commits")]
+    pub commit_timeout: Duration,
+    /// Memory of each task for the rows of all its tables. A full buffer is committed early. Specific to Levada.
+    #[config(key = "buffer.memory.bytes", default = "100663296", min = 65536, group = "Commits")]
+    pub buffer_bytes: i64,
+    /// Directory of the key index; by default the node's data directory. Specific to Levada.
+    #[config(key = "buffer.spill.directory", default = "", importance = "low", group = "Commits")]
+    pub spill_directory: String,
+    /// Whether small and mostly deleted files are rewritten after a commit. Specific to Levada.
+    #[config(key = "iceberg.maintenance.rewrite-enabled", default = "true", group = "Commits")]
+    pub rewrite: bool,
+    /// Whether old snapshots are expired, and their files deleted, after a commit. Specific to Levada.
+    #[config(key = "iceberg.maintenance.expire-enabled", default = "true", group = "Commits")]
+    pub expire: bool,
+}

@@ -1,0 +1,10 @@
+//! The connector's keys, and the settings that they result in.
+
+mod catalog_keys;
+mod keys;
+mod partition_by;
+mod settings;
+
+pub(crate) use keys::{EpochUnit, Keys};
+pub(crate) use partition_by::PartitionBy;
+pub(crate) use settings::{Routing, Settings, TableSettings, TemplatePart, advice, config_def};

@@ -1,0 +1,230 @@
+//! Reads a configuration into settings, and checks the rules between keys. No network access.
+
+use super::{
+    Keys, PartitionBy,
+    catalog_keys::{self, CATALOG_PREFIX, IGNORED},
+};
+use levada_connector_api::{
+    Config, ConfigDef, ConnectorConfig,
+    config::{ConfigErrors, KeyError, Rule},
+};
+use levada_connector_kit::local_files;
+use levada_iceberg::{
+    catalog::{CatalogConfig, TableIdent},
+    storage::LocalAccess,
+};
+use levada_java::regex::JavaRegex;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+
+const TABLES: &str = "iceberg.tables";
+const TABLE_PREFIX: &str = "iceberg.table.";
+const ROUTE_FIELD: &str = "iceberg.tables.route-field";
+const TEMPLATE: &str = "iceberg.tables.name-template";
+
+/// How records find their tables.
+pub(crate) enum Routing {
+    /// Every record goes to all of these.
+    All(Vec<Arc<str>>),
+    /// A record goes to the tables whose pattern matches the field.
+    Matching { field: String, tables: Vec<(Arc<str>, JavaRegex)> },
+    /// The field, in lower case, names the table.
+    Field(String),
+    /// The parts form the table's name.
+    Template(Vec<TemplatePart>),
+}
+
+/// A part of `iceberg.tables.name-template`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum TemplatePart {
+    Text(String),
+    Topic,
+    Field(String),
+}
+
+/// What can differ between tables.
+#[derive(Clone, Debug)]
+pub(crate) struct TableSettings {
+    pub id_columns: Vec<String>,
+    pub partition_by: Vec<PartitionBy>,
+    pub branch: String,
+}
+
+/// A checked configuration.
+pub(crate) struct Settings {
+    pub keys: Keys,
+    pub routing: Routing,
+    pub catalog: CatalogConfig,
+    pub create_properties: BTreeMap<String, String>,
+    pub write_properties: BTreeMap<String, String>,
+    defaults: TableSettings,
+    overrides: BTreeMap<String, TableSettings>,
+}
+
+fn declared() -> ConfigDef {
+    let mut definition = Keys::config_def();
+    definition.keys.extend(catalog_keys::keys());
+    definition
+}
+
+/// All keys, with the rules that need no network.
+pub(crate) fn config_def() -> ConfigDef {
+    let mut definition = declared();
+    definition.rules.push(Rule::new(|config| Settings::read(config).err().map(|errors| errors.0).unwrap_or_default()));
+    definition
+}
+
+impl Settings {
+    pub(crate) fn read(config: &Config) -> Result<Self, ConfigErrors> {
+        declared().check(config)?;
+        let (keys, mut errors) = (Keys::parse(config)?, Vec::new());
+        let routing = routing(&keys, config, &mut errors);
+        let defaults = TableSettings {
+            id_columns: keys.id_columns.clone(),
+            partition_by: partition_by("iceberg.tables.default-partition-by", &keys.partition_by, &mut errors),
+            branch: if keys.branch.is_empty() { "main".to_owned() } else { keys.branch.clone() },
+        };
+        let mut overrides = BTreeMap::new();
+        for (key, table, name, value) in table_keys(config) {
+            let settings = overrides.entry(table.to_owned()).or_insert_with(|| defaults.clone());
+            match name {
+                "id-columns" => {
+                    let columns = value.split(',').map(str::trim).filter(|column| !column.is_empty());
+                    settings.id_columns = columns.map(str::to_owned).collect();
+                }
+                "partition-by" => settings.partition_by = partition_by(key, value, &mut errors),
+                "commit-branch" if !value.is_empty() => value.clone_into(&mut settings.branch),
+                _ => {}
+            }
+        }
+        let create_properties = below(config, "iceberg.tables.auto-create-props.");
+        if let Some(version) = create_properties.get("format-version").filter(|version| *version != "2") {
+            let key = "iceberg.tables.auto-create-props.format-version";
+            errors.push(KeyError::invalid(key, version, "only format version 2 is supported; remove the key"));
+        }
+        let local = LocalAccess { check: local_files::check, open: local_files::open };
+        let catalog = CatalogConfig::parse(&below(config, CATALOG_PREFIX), local).map_err(|found| errors.extend(found));
+        match catalog {
+            Ok(catalog) if errors.is_empty() => {
+                let write_properties = below(config, "iceberg.tables.write-props.");
+                Ok(Self { keys, routing, catalog, create_properties, write_properties, defaults, overrides })
+            }
+            _ => Err(ConfigErrors(errors)),
+        }
+    }
+
+    pub(crate) fn table(&self, name: &str) -> &TableSettings {
+        self.overrides.get(name).unwrap_or(&self.defaults)
+    }
+
+    pub(crate) fn spill_directory(&self) -> PathBuf {
+        match self.keys.spill_directory.as_str() {
+            "" => levada_connector_kit::spill_directory(),
+            directory => directory.into(),
+        }
+    }
+}
+
+/// Keys that are valid but have no effect.
+pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
+    let Ok(settings) = Settings::read(config) else { return Vec::new() };
+    let (definition, mut found) = (declared(), Vec::new());
+    let mut add = |key: &str, message: String| found.push(KeyError { key: key.to_owned(), message });
+    for key in settings.catalog.ignored_keys() {
+        add(key, format!("{key} has no effect; remove it"));
+    }
+    for key in config.keys().filter(|key| *key != "iceberg.catalog") {
+        let declared = definition.key_or_family(key).map(|declared| declared.name.as_str());
+        if let Some((.., reason)) = IGNORED.iter().find(|(name, ..)| Some(*name) == declared) {
+            add(key, format!("{key}: {reason}"));
+        }
+    }
+    for (key, table, name, _) in table_keys(config) {
+        if !settings.keys.dynamic && !settings.keys.tables.iter().any(|known| known == table) {
+            add(key, format!("{key} has no effect: {table} is not in {TABLES}; use the table's full name"));
+        } else if name == "route-regex" && !matches!(settings.routing, Routing::Matching { .. }) {
+            add(key, format!("{key} has no effect without {TABLES} and {ROUTE_FIELD}"));
+        }
+    }
+    found
+}
+
+/// The keys `iceberg.table.TABLE.NAME`, as key, table, name and value.
+fn table_keys(config: &Config) -> impl Iterator<Item = (&str, &str, &str, &str)> {
+    config.iter().filter_map(|(key, value)| {
+        let (table, name) = key.strip_prefix(TABLE_PREFIX)?.rsplit_once('.')?;
+        Some((key.as_str(), table, name, value.trim()))
+    })
+}
+
+fn below(config: &Config, prefix: &str) -> BTreeMap<String, String> {
+    let entries = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value.trim())));
+    entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn partition_by(key: &str, text: &str, errors: &mut Vec<KeyError>) -> Vec<PartitionBy> {
+    PartitionBy::parse_list(text).unwrap_or_else(|error| {
+        errors.push(KeyError::invalid(key, text, &error.to_string()));
+        Vec::new()
+    })
+}
+
+fn routing(keys: &Keys, config: &Config, errors: &mut Vec<KeyError>) -> Routing {
+    let mut reject = |key: &str, reason: &str| {
+        errors.push(KeyError::invalid(key, config.get(key).map_or("null", String::as_str), reason));
+    };
+    let (field, template) = (&keys.route_field, &keys.name_template);
+    if keys.dynamic {
+        if !keys.tables.is_empty() {
+            reject(TABLES, "it cannot be combined with iceberg.tables.dynamic-enabled=true; remove one of them");
+        }
+        if field.is_empty() == template.is_empty() {
+            reject(ROUTE_FIELD, &format!("dynamic routing needs either this key or {TEMPLATE}"));
+        }
+        if template.is_empty() {
+            return Routing::Field(field.clone());
+        }
+        return Routing::Template(parse_template(template).unwrap_or_else(|| {
+            reject(TEMPLATE, "a variable is empty or not closed; write ${topic}, or a field such as ${source.table}");
+            Vec::new()
+        }));
+    }
+    if !template.is_empty() {
+        reject(TEMPLATE, "it needs iceberg.tables.dynamic-enabled=true");
+    }
+    if keys.tables.is_empty() {
+        reject(TABLES, "name at least one table as namespace.table, or set iceberg.tables.dynamic-enabled=true");
+    }
+    for (index, table) in keys.tables.iter().enumerate() {
+        if let Err(error) = TableIdent::parse(table) {
+            reject(TABLES, &error.to_string());
+        } else if keys.tables[..index].contains(table) {
+            reject(TABLES, &format!("{table} is listed twice"));
+        }
+    }
+    let names = keys.tables.iter().map(|table| Arc::<str>::from(table.as_str()));
+    if field.is_empty() {
+        return Routing::All(names.collect());
+    }
+    let mut tables = Vec::new();
+    for table in names {
+        let key = format!("{TABLE_PREFIX}{table}.route-regex");
+        match config.get(&key).map(|pattern| JavaRegex::new(pattern.trim())) {
+            Some(Ok(pattern)) => tables.push((table, pattern)),
+            Some(Err(error)) => reject(&key, &error.to_string()),
+            None => reject(&key, &format!("with {ROUTE_FIELD}, a table without this key would get no record; set it")),
+        }
+    }
+    Routing::Matching { field: field.clone(), tables }
+}
+
+fn parse_template(mut rest: &str) -> Option<Vec<TemplatePart>> {
+    let mut parts = Vec::new();
+    while let Some((text, variable)) = rest.split_once("${") {
+        let (name, after) = variable.split_once('}').filter(|(name, _)| !name.is_empty())?;
+        parts.push(TemplatePart::Text(text.to_owned()));
+        parts.push(if name == "topic" { TemplatePart::Topic } else { TemplatePart::Field(name.to_owned()) });
+        rest = after;
+    }
+    parts.push(TemplatePart::Text(rest.to_owned()));
+    Some(parts)
+}

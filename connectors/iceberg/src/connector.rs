@@ -1,0 +1,109 @@
+//! The connector: its classes, its tasks, and changes of its offsets.
+
+use crate::{
+    config::{self, Settings},
+    doctor,
+    error::Failure,
+    offsets::{self, Offsets},
+    preview,
+    table::now_ms,
+    task::IcebergTask,
+};
+use levada_connector_api::{
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite, PreviewLimits,
+    Result, SinkConnector, SinkRecord, SinkTask, config::Rule,
+};
+use levada_iceberg::{
+    Table,
+    catalog::{Catalog, CatalogError, TableIdent},
+};
+use std::sync::Arc;
+
+/// Attempts to change the offsets of a table that others commit to.
+const MAX_ATTEMPTS: usize = 10;
+
+/// Apache's and Tabular's classes take the same keys, so they are one connector.
+#[derive(Debug, Default)]
+pub(crate) struct IcebergSink {
+    config: Config,
+}
+
+impl SinkConnector for IcebergSink {
+    fn info(&self) -> ConnectorInfo {
+        // Only validation contacts the catalog.
+        let mut config_def = config::config_def();
+        config_def.rules.push(Rule::new(doctor::errors));
+        config_def.advice.extend([Rule::new(config::advice), Rule::new(doctor::advice)]);
+        let aliases = ["io.tabular.iceberg.connect.IcebergSinkConnector", "IcebergSink", "iceberg-sink", "levada.IcebergSink"];
+        ConnectorInfo {
+            class: "org.apache.iceberg.connect.IcebergSinkConnector".to_owned(),
+            aliases: aliases.map(str::to_owned).into(),
+            kind: ConnectorKind::Sink,
+            version: crate::VERSION.to_owned(),
+            config_def,
+        }
+    }
+
+    fn start(&mut self, _context: ConnectorContext, config: Config) -> Result<()> {
+        Settings::read(&config)?;
+        self.config = config;
+        Ok(())
+    }
+
+    fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
+        Ok(vec![self.config.clone(); max_tasks.max(1)])
+    }
+
+    fn task(&self) -> Box<dyn SinkTask> {
+        Box::new(IcebergTask::default())
+    }
+
+    fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
+        let settings = Settings::read(config)?;
+        let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, config.get("name").map_or("", |name| name.trim()));
+        let tables = if settings.keys.dynamic {
+            catalog.list_tables()?
+        } else {
+            settings.keys.tables.iter().map(|name| TableIdent::parse(name)).collect::<Result<_, _>>()?
+        };
+        for table in tables {
+            alter_table_offsets(&*catalog, &table, &settings, connector, changes).map_err(|failure| failure.of_table(&table))?;
+        }
+        Ok(true)
+    }
+
+    fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
+        Ok(Some(preview::plan(&Settings::read(config)?, records)))
+    }
+}
+
+/// Commits a snapshot without files. A table that has no offsets of this connector is left alone.
+fn alter_table_offsets(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings, connector: &str, changes: &[OffsetChange]) -> Result<(), Failure> {
+    let branch = &settings.table(&ident.to_string()).branch;
+    let key = offsets::key(connector, branch);
+    for _ in 0..MAX_ATTEMPTS {
+        let loaded = match catalog.load_table(ident) {
+            Err(CatalogError::NotFound(_)) => return Ok(()),
+            // The listing includes tables that this connector may not read, and so cannot have written.
+            Err(CatalogError::Rejected(_)) if settings.keys.dynamic => return Ok(()),
+            loaded => loaded?,
+        };
+        let metadata = &loaded.metadata;
+        let mut offsets = match Offsets::read(metadata, branch, &key) {
+            Ok(offsets) if offsets == Offsets::default() => return Ok(()),
+            Ok(offsets) => offsets,
+            Err(_) => Offsets::last_committed(metadata, &key),
+        };
+        offsets.alter(changes);
+        let table = Table::new(Arc::clone(metadata), Arc::clone(&loaded.storage), settings.write_properties.clone())?;
+        let staged = table.stage(branch, &offsets.into_change(metadata, &key), now_ms())?;
+        match catalog.commit(ident, &staged.commit.requirements, &staged.commit.updates) {
+            Ok(_) => return Ok(()),
+            Err(CatalogError::Conflict(_)) => table.discard(staged),
+            // The change can be applied twice.
+            Err(CatalogError::Unknown(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(ConnectorError::retriable("its offsets could not be changed because of concurrent commits; try again").into())
+}

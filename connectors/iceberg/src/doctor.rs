@@ -1,0 +1,103 @@
+//! Asks the catalog what is wrong with a configuration, for validation and `levada doctor`. Nothing is written.
+
+use crate::{config::Settings, row::schema::id_column};
+use levada_connector_api::{Config, config::KeyError};
+use levada_iceberg::{
+    Table,
+    catalog::{CatalogError, LoadedTable, TableIdent},
+    storage::Observer,
+};
+use std::sync::Arc;
+
+const TABLES: &str = "iceberg.tables";
+/// Tables that are examined, so that a validation stays quick.
+const MAX_TABLES: usize = 20;
+
+/// Errors that waiting does not fix.
+pub(crate) fn errors(config: &Config) -> Vec<KeyError> {
+    examine(config).errors
+}
+
+/// What may be transient, or affects only some records.
+pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
+    examine(config).advice
+}
+
+/// Requests are not retried, and are given up after a few seconds.
+struct Impatient;
+
+impl Observer for Impatient {
+    fn cancelled(&self) -> bool {
+        true
+    }
+}
+
+#[derive(Default)]
+struct Findings {
+    errors: Vec<KeyError>,
+    advice: Vec<KeyError>,
+}
+
+impl Findings {
+    fn add(&mut self, is_error: bool, key: &str, message: String) {
+        let list = if is_error { &mut self.errors } else { &mut self.advice };
+        list.push(KeyError { key: key.to_owned(), message });
+    }
+}
+
+fn examine(config: &Config) -> Findings {
+    let mut found = Findings::default();
+    // Other rules report what is wrong with the configuration itself.
+    let Ok(settings) = Settings::read(config) else { return found };
+    let catalog = settings.catalog.open(Arc::new(Impatient)).and_then(|catalog| catalog.check().map(|()| catalog));
+    let catalog = match catalog {
+        Ok(catalog) => catalog,
+        Err(error) => {
+            let key = if config.contains_key("iceberg.catalog.uri") { "iceberg.catalog.uri" } else { "iceberg.catalog.warehouse" };
+            found.add(!error.is_transient(), key, error.to_string());
+            return found;
+        }
+    };
+    for name in settings.keys.tables.iter().take(MAX_TABLES) {
+        match TableIdent::parse(name).and_then(|ident| catalog.load_table(&ident)) {
+            Ok(loaded) => examine_table(name, loaded, &settings, config, &mut found),
+            Err(CatalogError::NotFound(_)) if settings.keys.auto_create => {}
+            Err(CatalogError::NotFound(_)) => {
+                let fix = "create it, or set iceberg.tables.auto-create-enabled=true";
+                found.add(false, TABLES, format!("table {name} does not exist, so the connector waits; {fix}"));
+            }
+            Err(error) => found.add(!error.is_transient(), TABLES, format!("table {name}: {error}")),
+        }
+    }
+    found
+}
+
+fn examine_table(name: &str, loaded: LoadedTable, settings: &Settings, config: &Config, found: &mut Findings) {
+    let LoadedTable { metadata, storage, .. } = loaded;
+    if let Err(error) = Table::new(Arc::clone(&metadata), storage, settings.write_properties.clone()) {
+        return found.add(true, TABLES, format!("table {name}: {error}"));
+    }
+    let (Ok(schema), Ok(spec)) = (metadata.schema(), metadata.default_spec()) else { return };
+    let (keys, table) = (&settings.keys, settings.table(name));
+    let key_of = |own: &str| {
+        let specific = format!("iceberg.table.{name}.{own}");
+        if config.contains_key(&specific) { specific } else { format!("iceberg.tables.default-{own}") }
+    };
+    for reason in table.id_columns.iter().filter_map(|column| id_column(&schema.fields, column, keys).err()) {
+        found.add(!keys.evolve, &key_of("id-columns"), format!("table {name}: {reason}"));
+    }
+    let wanted = table.partition_by.iter().map(|term| &term.transform);
+    if !table.partition_by.is_empty() && !wanted.eq(spec.fields.iter().map(|field| &field.transform)) {
+        let key = key_of("partition-by");
+        found.add(false, &key, format!("table {name} exists with another partitioning; {key} applies only to new tables"));
+    }
+    let is_from_java = |key: &String| key.starts_with("kafka.connect.offsets.");
+    if metadata.head(&table.branch).is_some_and(|head| head.summary.keys().any(is_from_java)) {
+        let message = format!(
+            "table {name} was last written by the Java sink. This connector continues from its consumer group, which is \
+             exact only if the Java sink has committed every file that it announced; leave it idle for two commit \
+             intervals before you stop it. For Tabular's sink, also set consumer.override.group.id=cg-control-NAME"
+        );
+        found.add(false, TABLES, message);
+    }
+}

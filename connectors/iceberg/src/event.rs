@@ -1,0 +1,135 @@
+//! What a record asks for: a plain row, a Debezium event with or without a schema, or a row with an operation field.
+
+use crate::{config::Keys, error::Rejection, row::Datum};
+use levada_connector_api::{SinkRecord, Value};
+use levada_connector_kit::debezium::{is_about_capture, is_envelope};
+
+/// The effect on a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Adds a row.
+    Append,
+    /// Like `Upsert` if the table has id columns, and like `Append` otherwise.
+    Insert,
+    /// Replaces the row with the same id.
+    Upsert,
+    /// Deletes the row with the id.
+    Delete,
+    /// A null value. It deletes by the record key if the table takes changes.
+    Tombstone,
+    /// Deletes all rows.
+    Truncate,
+    /// None: a heartbeat, a transaction marker or a logical message.
+    Skip,
+}
+
+/// An interpreted record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Event<'a> {
+    pub record: &'a SinkRecord,
+    pub action: Action,
+    /// The new row, or what is known of a deleted one.
+    pub row: Datum<'a>,
+    /// The row before an update, if the event has it.
+    pub before: Datum<'a>,
+    pub is_envelope: bool,
+    /// Whether the row may have placeholders for unchanged values.
+    pub may_be_incomplete: bool,
+}
+
+impl<'a> Event<'a> {
+    pub(crate) fn of(record: &'a SinkRecord, keys: &Keys) -> Result<Self, Rejection> {
+        let plain = Self::plain(record);
+        let value = plain.row;
+        if value.value.is_null() {
+            return Ok(Self { action: Action::Tombstone, ..plain });
+        }
+        if !value.is_object() {
+            return Err(Rejection::new(
+                "the value is neither a struct nor a JSON object, so it has no columns; check value.converter, or wrap \
+                 the value with the HoistField transform",
+            ));
+        }
+        if keys.debezium && value.schema.is_some_and(is_about_capture) {
+            return Ok(Self { action: Action::Skip, ..plain });
+        }
+        if keys.debezium && value.schema.map_or_else(|| looks_like_envelope(value), is_envelope) {
+            return Self::envelope(plain);
+        }
+        let action = match keys.cdc_field.as_str() {
+            "" if keys.upsert => Action::Upsert,
+            "" => return Ok(plain),
+            field => match value.path(field).map(|operation| operation.value) {
+                Some(Value::String(text)) if text.trim_start().starts_with(['D', 'd']) => Action::Delete,
+                Some(Value::String(text)) if text.trim_start().starts_with(['U', 'u']) => Action::Upsert,
+                Some(_) if keys.upsert => Action::Upsert,
+                Some(_) => Action::Insert,
+                None => {
+                    let reason = format!("the value has no field `{field}`; correct iceberg.tables.cdc-field");
+                    return Err(Rejection::new(reason));
+                }
+            },
+        };
+        Ok(Self { action, may_be_incomplete: true, ..plain })
+    }
+
+    /// The record's value as a row to append, whatever it is.
+    pub(crate) fn plain(record: &'a SinkRecord) -> Self {
+        let row = Datum::new(&record.value, record.value_schema.as_deref());
+        Self { record, action: Action::Append, row, before: Datum::null(), is_envelope: false, may_be_incomplete: false }
+    }
+
+    fn envelope(plain: Self) -> Result<Self, Rejection> {
+        let part = |name| plain.row.member(name).unwrap_or_else(Datum::null);
+        let Value::String(operation) = part("op").value else {
+            return Err(Rejection::new("the change event has no `op`"));
+        };
+        let (before, after) = (part("before"), part("after"));
+        let (action, row) = match operation.as_str() {
+            "c" | "r" | "u" if !after.is_object() => {
+                return Err(Rejection::new("the change event's `after` is missing or not a struct"));
+            }
+            "c" | "r" => (Action::Insert, after),
+            "u" => (Action::Upsert, after),
+            "d" => (Action::Delete, before),
+            "t" => (Action::Truncate, Datum::null()),
+            "m" => (Action::Skip, Datum::null()),
+            _ => return Err(Rejection::new("the change event's `op` is not one of c, r, u, d, t and m")),
+        };
+        Ok(Self { action, row, before, is_envelope: true, may_be_incomplete: *operation != "r", ..plain })
+    }
+
+    /// The record's key.
+    pub(crate) fn key(&self) -> Datum<'a> {
+        Datum::new(&self.record.key, self.record.key_schema.as_deref())
+    }
+
+    /// The other key of a key change, which Debezium sends as a delete and an insert.
+    pub(crate) fn other_key(&self) -> Option<Datum<'a>> {
+        let name = if self.has_row() { "__debezium.oldkey" } else { "__debezium.newkey" };
+        let header = self.record.headers.iter().find(|header| header.key == name)?;
+        Some(Datum::new(&header.value, header.schema.as_deref()))
+    }
+
+    /// An envelope's position in the source database, or null.
+    pub(crate) fn source(&self) -> &'a Value {
+        Self::plain(self.record).row.member("source").filter(|_| self.is_envelope).unwrap_or_else(Datum::null).value
+    }
+
+    /// A field that is not null, by its dotted path in the value or else in an envelope's row.
+    pub(crate) fn field(&self, path: &str) -> Option<Datum<'a>> {
+        let find = |datum: Datum<'a>| datum.path(path).filter(|found| !found.value.is_null());
+        find(Self::plain(self.record).row).or_else(|| find(self.row))
+    }
+
+    pub(crate) fn has_row(&self) -> bool {
+        matches!(self.action, Action::Append | Action::Insert | Action::Upsert)
+    }
+}
+
+fn looks_like_envelope(value: Datum<'_>) -> bool {
+    let Some(Value::String(operation)) = value.member("op").map(|operation| operation.value) else { return false };
+    value.member("source").is_some_and(Datum::is_object)
+        && (*operation == "t" || ["after", "before", "message"].iter().any(|name| value.member(name).is_some()))
+        && operation.len() == 1
+}

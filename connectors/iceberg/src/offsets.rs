@@ -1,0 +1,181 @@
+//! The offsets that a table stores for a connector (invariant 7). Pure.
+//!
+//! Each commit writes the offsets of all partitions twice. The snapshot's summary says what that snapshot contains, so it
+//! follows a rollback. The table property says what was committed last, so it survives snapshot expiry and reveals a rollback.
+
+use levada_connector_api::{ConnectorError, OffsetChange, TopicPartition};
+use levada_iceberg::{Change, Snapshot, TableMetadata};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What a table has of one topic partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Position {
+    /// The first record that the table ever got.
+    pub first: i64,
+    /// The table has all its records below this offset.
+    pub next: i64,
+    /// After a rollback: the table had the records below this offset, so the group's offset may be too high.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_until: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Topic {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    partitions: BTreeMap<i32, Position>,
+}
+
+/// The stored state of one connector on one branch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Offsets {
+    /// Counts the changes through the REST API, which fence the tasks that ran before.
+    pub epoch: u64,
+    /// Whether Debezium events were applied, so that a tombstone means a delete.
+    pub has_changes: bool,
+    /// The sequence number of the snapshot that wrote this.
+    sequence: i64,
+    topics: BTreeMap<String, Topic>,
+}
+
+/// Why the offsets of a table are not known.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OffsetsError {
+    #[error("the offsets in {key} are not valid: {source}; reset the connector's offsets")]
+    Invalid { key: String, source: serde_json::Error },
+    #[error(
+        "it was rolled back to a snapshot whose offsets have expired, so it is not known which records it has; stop the \
+         connector, and set or reset its offsets"
+    )]
+    Expired,
+}
+
+impl From<OffsetsError> for ConnectorError {
+    fn from(error: OffsetsError) -> Self {
+        Self::fatal(error.to_string())
+    }
+}
+
+/// The name of the summary entry and of the table property.
+pub(crate) fn key(connector: &str, branch: &str) -> String {
+    // A connector's name cannot be confused with the suffix, since a slash in it is doubled.
+    let key = format!("levada.offsets.{}", connector.replace('/', "//"));
+    if branch == "main" { key } else { format!("{key}/{branch}") }
+}
+
+/// The head of a branch and its retained ancestors. A branch that does not exist yet starts from `main`.
+pub(crate) fn history<'a>(metadata: &'a TableMetadata, branch: &'a str) -> impl Iterator<Item = &'a Snapshot> {
+    metadata.ancestors(if metadata.head(branch).is_some() { branch } else { "main" })
+}
+
+impl Offsets {
+    /// What the head of the branch contains.
+    pub(crate) fn read(metadata: &TableMetadata, branch: &str, key: &str) -> Result<Self, OffsetsError> {
+        let parse = |text: &String| {
+            serde_json::from_str::<Self>(text).map_err(|source| OffsetsError::Invalid { key: key.to_owned(), source })
+        };
+        let in_summary = history(metadata, branch).find_map(|snapshot| snapshot.summary.get(key));
+        let in_summary = in_summary.map(parse).transpose()?;
+        let Some(last) = metadata.properties.get(key).map(parse).transpose()? else {
+            return Ok(in_summary.unwrap_or_default());
+        };
+        let current = match (in_summary, history(metadata, branch).last()) {
+            (Some(current), _) => current,
+            (None, None) => Self::default(),
+            // Everything retained is newer. Either the history has expired, or `REPLACE TABLE` has started a new one.
+            (None, Some(oldest)) if oldest.sequence_number > last.sequence => {
+                let is_retained = metadata.snapshots.iter().any(|snapshot| snapshot.summary.contains_key(key));
+                if oldest.parent_snapshot_id.is_some() || !is_retained {
+                    return Ok(last);
+                }
+                Self::default()
+            }
+            (None, Some(oldest)) if oldest.parent_snapshot_id.is_none() => Self::default(),
+            (None, Some(_)) => return Err(OffsetsError::Expired),
+        };
+        Ok(current.noting_losses(&last))
+    }
+
+    /// What was committed last, as the base of a manual change when [`Self::read`] fails.
+    pub(crate) fn last_committed(metadata: &TableMetadata, key: &str) -> Self {
+        metadata.properties.get(key).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Marks the partitions in which `last` was further. The mark is carried along by every task's commits until the
+    /// partition's owner has written the records again.
+    fn noting_losses(mut self, last: &Self) -> Self {
+        self.epoch = self.epoch.max(last.epoch);
+        self.has_changes |= last.has_changes;
+        for (name, had) in &last.topics {
+            let topic = self.topics.entry(name.clone()).or_insert_with(|| Topic { id: had.id.clone(), ..Topic::default() });
+            for (partition, had) in &had.partitions {
+                let empty = Position { first: had.first, next: had.first, lost_until: None };
+                let position = topic.partitions.entry(*partition).or_insert(empty);
+                let reached = position.lost_until.max(had.lost_until).max(Some(had.next));
+                position.lost_until = reached.filter(|reached| *reached > position.next);
+            }
+        }
+        self
+    }
+
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Position> {
+        self.topics.get(&*partition.topic)?.partitions.get(&partition.partition).copied()
+    }
+
+    /// Whether the offsets of `topic` belong to a deleted topic of the same name.
+    pub(crate) fn is_of_former_topic(&self, topic: &str, id: Option<&str>) -> bool {
+        let stored = self.topics.get(topic).and_then(|topic| topic.id.as_deref());
+        stored.zip(id).is_some_and(|(stored, id)| stored != id)
+    }
+
+    /// Whether any other partition has fed the table.
+    pub(crate) fn has_other_than(&self, partition: &TopicPartition) -> bool {
+        let count: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
+        count > usize::from(self.get(partition).is_some())
+    }
+
+    /// Records that the table now has the records from `first` to before `next`.
+    pub(crate) fn advance(&mut self, partition: &TopicPartition, topic_id: Option<&str>, first: i64, next: i64) {
+        let topic = self.topics.entry(partition.topic.to_string()).or_default();
+        topic.id = topic_id.map(str::to_owned).or(topic.id.take());
+        let position = topic.partitions.entry(partition.partition).or_insert(Position { first, next, lost_until: None });
+        position.next = next;
+        position.lost_until = position.lost_until.filter(|reached| *reached > next);
+    }
+
+    /// Applies a request of the REST API. No changes at all mean a reset.
+    pub(crate) fn alter(&mut self, changes: &[OffsetChange]) {
+        self.epoch += 1;
+        if changes.is_empty() {
+            self.topics.clear();
+        }
+        let number = |value: &serde_json::Value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
+        for (partition, offset) in changes {
+            let name = partition.get("kafka_topic").and_then(serde_json::Value::as_str);
+            let index = partition.get("kafka_partition").and_then(number).and_then(|index| i32::try_from(index).ok());
+            let Some((name, index)) = name.zip(index) else { continue };
+            let partitions = &mut self.topics.entry(name.to_owned()).or_default().partitions;
+            let before = partitions.remove(&index);
+            if let Some(next) = offset.as_ref().and_then(|offset| offset.get("kafka_offset")).and_then(number) {
+                let first = before.map_or(next, |before| before.first.min(next));
+                partitions.insert(index, Position { first, next, lost_until: None });
+            }
+        }
+        self.topics.retain(|_, topic| !topic.partitions.is_empty());
+    }
+
+    /// A change without files that stores these offsets on top of `metadata`.
+    pub(crate) fn into_change(mut self, metadata: &TableMetadata, key: &str) -> Change {
+        self.sequence = metadata.last_sequence_number + 1;
+        // Strings and numbers always serialize.
+        let entry = BTreeMap::from([(key.to_owned(), serde_json::to_string(&self).unwrap_or_default())]);
+        Change {
+            snapshot_id: levada_iceberg::new_snapshot_id(),
+            summary: entry.clone(),
+            set_properties: entry,
+            ..Change::default()
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The sink's preview. It does not contact the catalog, so it describes each table as the sink would create it.
+
+use crate::{
+    config::Settings,
+    error::{Failure, Rejection},
+    event::{Action, Event},
+    route::Router,
+    row::{Effect, Mapper, schema},
+};
+use levada_connector_api::{PlannedWrite, SinkRecord};
+use levada_iceberg::catalog::TableIdent;
+use std::fmt::Write as _;
+
+/// Groups the records by table and effect.
+pub(crate) fn plan(settings: &Settings, records: &[SinkRecord]) -> Vec<PlannedWrite> {
+    let mut writes: Vec<PlannedWrite> = Vec::new();
+    let mut has_changes = false;
+    for (index, record) in records.iter().enumerate() {
+        let described = match describe(settings, record, &mut has_changes) {
+            Ok(described) => described,
+            Err(reason) => {
+                writes.push(PlannedWrite::rejected(index, reason.to_string()));
+                continue;
+            }
+        };
+        for (target, detail) in described {
+            match writes.iter_mut().find(|known| known.error.is_none() && known.target == target && known.detail == detail) {
+                Some(known) => known.records.push(index),
+                None => writes.push(PlannedWrite::new(vec![index], target, detail)),
+            }
+        }
+    }
+    writes
+}
+
+/// The tables of a record, each with what happens to it.
+fn describe(settings: &Settings, record: &SinkRecord, has_changes: &mut bool) -> Result<Vec<(String, String)>, Rejection> {
+    let (event, mut router) = (Event::of(record, &settings.keys)?, Router::default());
+    *has_changes |= event.is_envelope;
+    let tables = match router.route(&settings.routing, &event) {
+        Ok(tables) if event.action != Action::Skip => tables,
+        Err(reason) if event.action != Action::Skip && !(event.action == Action::Tombstone && *has_changes) => return Err(reason),
+        _ => return Ok(vec![(String::new(), "-- The record is skipped.".to_owned())]),
+    };
+    let deletes = *has_changes || settings.keys.upsert || !settings.keys.cdc_field.is_empty();
+    let detail = |table: &str| match event.action {
+        Action::Tombstone if !deletes => Ok("-- A null value deletes by the record key if the table has taken Debezium \
+            events. Otherwise it is rejected; see iceberg.tables.upsert-mode-enabled."
+            .to_owned()),
+        Action::Delete | Action::Tombstone => Ok("DELETE the row with the record's id".to_owned()),
+        Action::Truncate => Ok("DELETE all rows".to_owned()),
+        _ => describe_row(settings, table, &event).map_err(|failure| Rejection::new(failure.of_table(table))),
+    };
+    let described = tables.iter().map(|table| {
+        TableIdent::parse(table).map_err(Rejection::new)?;
+        Ok((table.to_string(), detail(table)?))
+    });
+    described.collect()
+}
+
+fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<String, Failure> {
+    let (keys, table, mut text) = (&settings.keys, settings.table(name), String::new());
+    if !keys.auto_create {
+        let action = if event.action == Action::Append { "APPEND" } else { "UPSERT" };
+        return Ok(format!("{action} the row, converted to the table's columns"));
+    }
+    let (schema, spec) = schema::create(event, keys, table)?;
+    let columns = schema.fields.iter().map(|field| {
+        format!("  {} {}{}", field.name, field.kind, if field.required { " NOT NULL" } else { "" })
+    });
+    // Writing to a String cannot fail.
+    let _ = write!(text, "-- If the table does not exist:\nCREATE TABLE {name} (\n{}\n)", columns.collect::<Vec<_>>().join(",\n"));
+    if !spec.fields.is_empty() {
+        let terms = table.partition_by.iter().map(|term| format!("{}({})", term.transform, term.column));
+        let _ = write!(text, " PARTITIONED BY ({})", terms.collect::<Vec<_>>().join(", "));
+    }
+    let mut mapper = Mapper::new(schema, "", &table.id_columns, keys);
+    if mapper.map(event, keys)? == Effect::Append {
+        return Ok(text + ";\nAPPEND the row");
+    }
+    let ids: Vec<_> = mapper.id_fields().into_iter().map(|field| field.name).collect();
+    Ok(format!("{text};\nUPSERT the row by {}", ids.join(", ")))
+}

@@ -1,0 +1,73 @@
+//! Finds the tables of a record.
+
+use crate::{
+    config::{Routing, TemplatePart},
+    error::Rejection,
+    event::{Action, Event},
+};
+use levada_connector_api::Value;
+use std::{borrow::Cow, sync::Arc};
+
+/// Keeps its buffers between records.
+#[derive(Default)]
+pub(crate) struct Router {
+    name: String,
+    tables: Vec<Arc<str>>,
+}
+
+impl Router {
+    /// The names of at least one table.
+    pub(crate) fn route<'a>(&'a mut self, routing: &'a Routing, event: &Event<'_>) -> Result<&'a [Arc<str>], Rejection> {
+        self.name.clear();
+        match routing {
+            Routing::All(tables) => return Ok(tables),
+            Routing::Matching { field, tables } => {
+                let value = text(event, field)?;
+                self.tables.clear();
+                for (table, pattern) in tables {
+                    if pattern.matches(&value).map_err(Rejection::new)? {
+                        self.tables.push(Arc::clone(table));
+                    }
+                }
+                if self.tables.is_empty() {
+                    return Err(Rejection::new(format!(
+                        "field `{field}` matches no iceberg.table.NAME.route-regex; extend a pattern, or drop such \
+                         records with the Filter transform"
+                    )));
+                }
+                return Ok(&self.tables);
+            }
+            Routing::Field(field) => self.name.extend(text(event, field)?.chars().flat_map(char::to_lowercase)),
+            Routing::Template(parts) => {
+                for part in parts {
+                    match part {
+                        TemplatePart::Text(text) => self.name.push_str(text),
+                        TemplatePart::Topic => self.name.push_str(&event.record.topic),
+                        TemplatePart::Field(field) => self.name.push_str(&text(event, field)?),
+                    }
+                }
+            }
+        }
+        if self.tables.first().is_none_or(|last| **last != *self.name) {
+            self.tables = vec![Arc::from(self.name.as_str())];
+        }
+        Ok(&self.tables)
+    }
+}
+
+fn text<'a>(event: &Event<'a>, field: &str) -> Result<Cow<'a, str>, Rejection> {
+    let Some(found) = event.field(field) else {
+        return Err(Rejection::new(if event.action == Action::Tombstone {
+            format!(
+                "a null value has no field `{field}` to route it by; route by topic with iceberg.tables.name-template, \
+                 or drop such records with the Filter transform and the RecordIsTombstone predicate"
+            )
+        } else {
+            format!("the record has no route: field `{field}` is missing or null; check iceberg.tables.route-field")
+        }));
+    };
+    Ok(match found.value {
+        Value::String(text) => Cow::Borrowed(text.as_str()),
+        other => Cow::Owned(other.to_text(found.schema)),
+    })
+}

@@ -1,0 +1,252 @@
+//! Turns events into rows and keys of one table.
+
+use super::{
+    Datum, Key, KeyHasher, MoveId,
+    columns::{ColumnError, Columns, Conversion, IsUnavailable, UnknownFields},
+    datum::{find_column, is_same_name},
+    scalar::{self, Logical, Misfit},
+    schema::id_column,
+};
+use crate::{
+    config::Keys,
+    error::Rejection,
+    event::{Action, Event},
+};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use levada_connector_api::Value;
+use levada_connector_kit::debezium::{Placeholder, unsent};
+use levada_iceberg::{Field, Schema};
+use std::sync::Arc;
+
+const SET_ID_COLUMNS: &str = "set iceberg.tables.default-id-columns or iceberg.table.NAME.id-columns";
+
+/// What an event does to the table. A new row is in [`Mapper::row`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Append,
+    Upsert {
+        key: Key,
+        /// The id that the row had before this update, if it differs. That row is deleted.
+        replaces: Option<Key>,
+        /// The ids of the columns that keep their values.
+        unavailable: Vec<i32>,
+        /// Set if the row had another key before.
+        move_id: Option<MoveId>,
+    },
+    Delete {
+        key: Key,
+        /// Set if the row continues under another key.
+        move_id: Option<MoveId>,
+    },
+    Truncate,
+}
+
+/// The conversion to one table.
+#[derive(Debug)]
+pub(crate) struct Mapper {
+    schema: Arc<Schema>,
+    columns: Columns,
+    configured_ids: Vec<String>,
+    /// The indexes of the id columns. Empty until an event needs them; after that they denote the same fields for good.
+    id_columns: Vec<usize>,
+    hasher: KeyHasher,
+    placeholder: Placeholder,
+    /// The placeholder of a binary column in JSON without a schema.
+    placeholder_base64: Value,
+    row: Vec<Value>,
+    unknown: Option<UnknownFields>,
+}
+
+impl Mapper {
+    /// `table_uuid` only matters if keys are compared.
+    pub(crate) fn new(schema: Schema, table_uuid: &str, configured_ids: &[String], keys: &Keys) -> Self {
+        let placeholder = Placeholder::new(&keys.placeholder);
+        Self {
+            columns: Columns::new(&schema.fields),
+            schema: Arc::new(schema),
+            configured_ids: configured_ids.to_vec(),
+            id_columns: Vec::new(),
+            hasher: KeyHasher::new(table_uuid),
+            placeholder_base64: Value::string(BASE64_STANDARD.encode(&placeholder.bytes)),
+            placeholder,
+            row: Vec::new(),
+            unknown: None,
+        }
+    }
+
+    /// Switches to another schema of the same table; `false` if that lacks an id column.
+    pub(crate) fn set_schema(&mut self, schema: &Schema) -> bool {
+        let position = |old: &Field| schema.fields.iter().position(|new| new.id == old.id);
+        let Some(id_columns) = self.id_fields().iter().map(position).collect() else { return false };
+        (self.id_columns, self.columns) = (id_columns, Columns::new(&schema.fields));
+        self.schema = Arc::new(schema.clone());
+        true
+    }
+
+    pub(crate) fn schema(&self) -> &Arc<Schema> {
+        &self.schema
+    }
+
+    /// The row of the last event.
+    pub(crate) fn row(&self) -> &[Value] {
+        &self.row
+    }
+
+    /// The fields of the last event that have a value but no column.
+    pub(crate) fn unknown_fields(&self) -> Option<&UnknownFields> {
+        self.unknown.as_ref()
+    }
+
+    pub(crate) fn id_fields(&self) -> Vec<Field> {
+        self.id_columns.iter().map(|index| self.schema.fields[*index].clone()).collect()
+    }
+
+    pub(crate) fn hasher(&self) -> KeyHasher {
+        self.hasher.clone()
+    }
+
+    /// The key of a row of the current schema.
+    pub(crate) fn key_of_row(&mut self, row: &[Value]) -> Key {
+        self.hasher.key(self.id_columns.iter().filter_map(|index| row.get(*index)))
+    }
+
+    pub(crate) fn map(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Effect, Rejection> {
+        self.unknown = None;
+        let is_keyed = match event.action {
+            Action::Truncate => return Ok(Effect::Truncate),
+            Action::Append | Action::Skip => false,
+            _ => self.find_id_columns(event, keys)?,
+        };
+        if !is_keyed && !matches!(event.action, Action::Append | Action::Insert) {
+            return Err(Rejection::new(format!(
+                "an update or delete needs id columns, but the table has no identifier fields and the record key has no \
+                 fields; {SET_ID_COLUMNS}"
+            )));
+        }
+        if !event.has_row() {
+            let key = self.deleted_key(event, keys)?;
+            let move_id = self.other_key(event, keys).map(|new| self.hasher.move_id(key, new, event.source()));
+            return Ok(Effect::Delete { key, move_id });
+        }
+        let unavailable = self.convert(event, is_keyed && event.may_be_incomplete, keys)?;
+        if !is_keyed {
+            return Ok(Effect::Append);
+        }
+        if let Some(index) = self.id_columns.iter().find(|index| self.row[**index].is_null()) {
+            let name = &self.schema.fields[*index].name;
+            return Err(Rejection::new(format!("id column `{name}` is missing or null")));
+        }
+        let key = self.hasher.key(self.id_columns.iter().map(|index| &self.row[*index]));
+        // A change of the record key arrives as a delete event, but other id columns can change in an update.
+        let mut replaces = None;
+        if event.before.is_object() && !self.has_id_columns(event.key(), keys) {
+            replaces = self.key_of_object(event.before, keys)?.filter(|before| *before != key);
+        }
+        let old = replaces.or_else(|| self.other_key(event, keys));
+        let move_id = old.map(|old| self.hasher.move_id(old, key, event.source()));
+        Ok(Effect::Upsert { key, replaces, unavailable, move_id })
+    }
+
+    fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
+        self.key_of_object(event.other_key()?, keys).ok()?
+    }
+
+    fn convert(&mut self, event: &Event<'_>, may_be_incomplete: bool, keys: &Keys) -> Result<Vec<i32>, Rejection> {
+        let listed = if may_be_incomplete { unsent(event.record) } else { Vec::new() };
+        let is_schemaless = event.row.schema.is_none();
+        let (placeholder, base64) = (&self.placeholder, &self.placeholder_base64);
+        let is_unavailable = |name: &str, value: &Value| {
+            placeholder.is(value) || (is_schemaless && value == base64) || listed.contains(&name)
+        };
+        let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
+        let mut conversion = Conversion { keys, unknown: None };
+        let result = self.columns.convert(&self.schema.fields, event.row, is_unavailable, &mut conversion, &mut self.row);
+        self.unknown = conversion.unknown;
+        Ok(result?)
+    }
+
+    /// Whether the table has id columns: by configuration, by its identifier fields, or by the record key.
+    fn find_id_columns(&mut self, event: &Event<'_>, keys: &Keys) -> Result<bool, Rejection> {
+        let (fields, key) = (&self.schema.fields, event.key());
+        if self.id_columns.is_empty() {
+            let by_name = |name: &str| id_column(fields, name, keys);
+            let by_id = |id: &i32| {
+                let nested = || Rejection::new(format!("nested identifier fields are not supported; {SET_ID_COLUMNS}"));
+                fields.iter().position(|field| field.id == *id).ok_or_else(nested)
+            };
+            self.id_columns = if !self.configured_ids.is_empty() {
+                self.configured_ids.iter().map(|name| by_name(name)).collect::<Result<_, _>>()?
+            } else if !self.schema.identifier_field_ids.is_empty() {
+                self.schema.identifier_field_ids.iter().map(by_id).collect::<Result<_, _>>()?
+            } else if key.is_object() {
+                key.members().map(|(name, _)| by_name(name)).collect::<Result<_, _>>()?
+            } else {
+                Vec::new()
+            };
+        }
+        // If the source's primary key has gained a column, distinct rows would replace each other.
+        if event.is_envelope && self.configured_ids.is_empty() && key.is_object() {
+            let is_id = |name: &str| {
+                self.id_columns.iter().any(|index| is_same_name(name, &fields[*index].name, keys.case_insensitive))
+            };
+            let is_other = |name: &str| !is_id(name) && event.row.member(name).is_some();
+            if let Some((name, _)) = key.members().find(|(name, _)| is_other(name)) {
+                return Err(Rejection::new(format!(
+                    "the record key has the field `{name}`, which is not one of the table's id columns; {SET_ID_COLUMNS}"
+                )));
+            }
+        }
+        Ok(!self.id_columns.is_empty())
+    }
+
+    fn deleted_key(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Key, Rejection> {
+        let record_key = event.key();
+        // In `before`, columns outside the replica identity have default values, so the record key is more reliable.
+        let candidates = if event.is_envelope { [record_key, event.row] } else { [event.row, record_key] };
+        for candidate in candidates {
+            if let Some(key) = self.key_of_object(candidate, keys)? {
+                return Ok(key);
+            }
+        }
+        if let [index] = self.id_columns[..]
+            && !record_key.value.is_null()
+            && !record_key.is_object()
+        {
+            let value = id_value(record_key, &self.schema.fields[index], keys)?;
+            return Ok(self.hasher.key([&value]));
+        }
+        let names: Vec<_> = self.id_fields().into_iter().map(|field| field.name).collect();
+        Err(Rejection::new(format!(
+            "the delete has no values for the id columns {}; put them into the record key, or set the source table's \
+             REPLICA IDENTITY to FULL",
+            names.join(", ")
+        )))
+    }
+
+    fn id_member<'a>(&self, object: Datum<'a>, index: usize, keys: &Keys) -> Option<Datum<'a>> {
+        let fields = &self.schema.fields;
+        let inexact = || object.members().find(|(name, _)| find_column(fields, name, true) == Some(index));
+        let member = object.member(&fields[index].name);
+        let member = member.or_else(|| if keys.case_insensitive { inexact().map(|(_, member)| member) } else { None });
+        member.filter(|member| !member.value.is_null())
+    }
+
+    fn has_id_columns(&self, object: Datum<'_>, keys: &Keys) -> bool {
+        self.id_columns.iter().all(|index| self.id_member(object, *index, keys).is_some())
+    }
+
+    /// `None` if the object lacks an id column.
+    fn key_of_object(&mut self, object: Datum<'_>, keys: &Keys) -> Result<Option<Key>, Rejection> {
+        let mut values = Vec::with_capacity(self.id_columns.len());
+        for &index in &self.id_columns {
+            let Some(member) = self.id_member(object, index, keys) else { return Ok(None) };
+            values.push(id_value(member, &self.schema.fields[index], keys)?);
+        }
+        Ok(Some(self.hasher.key(&values)))
+    }
+}
+
+fn id_value(datum: Datum<'_>, field: &Field, keys: &Keys) -> Result<Value, Rejection> {
+    let converted = scalar::convert(datum.value, datum.schema, Logical::of(datum.schema), &field.kind, keys.epoch_unit);
+    converted.map_err(|reason: Misfit| ColumnError::new(reason, field).into())
+}

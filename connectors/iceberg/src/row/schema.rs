@@ -1,0 +1,269 @@
+//! Derives the schema and partitioning of a new table, and evolves the schema of an existing one.
+
+use super::{
+    datum::{Datum, find_column},
+    scalar::{self, Logical},
+};
+use crate::{
+    config::{Keys, TableSettings},
+    error::{Failure, Rejection},
+    event::{Action, Event},
+};
+use levada_connector_api::{self as connect, ConnectorError, SchemaType, Value};
+use levada_connector_kit::native::DecimalField;
+use levada_formats::{Clock, NativeType};
+use levada_iceberg::{Field, PartitionSpec, Schema, Type};
+
+/// Deeper values are rejected (invariant 9).
+const MAX_DEPTH: u32 = 32;
+/// Records that add more fields are rejected. They usually use data as field names.
+const MAX_FIELDS: usize = 10_000;
+/// The precision of new decimal columns, which is Iceberg's maximum.
+const DIGITS: u32 = 38;
+
+/// The schema and partitioning of a table whose first row is that of `event`.
+pub(crate) fn create(event: &Event<'_>, keys: &Keys, table: &TableSettings) -> Result<(Schema, PartitionSpec), Failure> {
+    let mut builder = Builder { keys, last_id: 0, keeps_required: !keys.force_optional, identifiers: &[] };
+    let mut fields = Vec::new();
+    builder.extend_struct(&mut fields, event.row, 0)?;
+    if fields.is_empty() {
+        return Err(Rejection::new("the record has no field with a value to create the table from").into());
+    }
+    let mut names: Vec<&str> = table.id_columns.iter().map(String::as_str).collect();
+    if names.is_empty() && event.action != Action::Append {
+        names.extend(event.key().members().map(|(name, _)| name));
+    }
+    let mut identifiers = Vec::new();
+    for name in &names {
+        let column = id_column(&fields, name, keys)?;
+        fields[column].required = true;
+        if !matches!(fields[column].kind, Type::Float | Type::Double) && !identifiers.contains(&fields[column].id) {
+            identifiers.push(fields[column].id);
+        }
+    }
+    // Iceberg forbids floats as identifier fields, and a part of the id columns would identify the wrong rows.
+    if identifiers.len() < names.len() {
+        identifiers.clear();
+    }
+    let schema = Schema::new(fields, identifiers);
+    schema.validate().map_err(Rejection::new)?;
+    let invalid = |reason: String| {
+        ConnectorError::config(format!(
+            "it cannot be created: {reason}; correct iceberg.tables.default-partition-by or iceberg.table.NAME.partition-by"
+        ))
+    };
+    let mut terms = Vec::new();
+    for term in &table.partition_by {
+        let source = find_path(&schema.fields, &term.column, keys.case_insensitive);
+        let source = source.ok_or_else(|| invalid(format!("the record has no field `{}`", term.column)))?;
+        terms.push((source.id, term.transform.clone()));
+    }
+    let spec = PartitionSpec::new(&schema, &terms).map_err(|error| invalid(error.to_string()))?;
+    Ok((schema, spec))
+}
+
+/// The schema that `row` needs; `None` if `schema` needs no change or no change helps.
+pub(crate) fn evolve(schema: &Schema, last_id: i32, row: Datum<'_>, keys: &Keys) -> Result<Option<Schema>, Rejection> {
+    let identifiers = &schema.identifier_field_ids;
+    let mut fields = schema.fields.clone();
+    Builder { keys, last_id, keeps_required: false, identifiers }.extend_struct(&mut fields, row, 0)?;
+    if fields == schema.fields {
+        return Ok(None);
+    }
+    let evolved = Schema::new(fields, identifiers.clone());
+    evolved.validate().map_err(Rejection::new)?;
+    Ok(Some(evolved))
+}
+
+/// The index of an id column.
+pub(crate) fn id_column(fields: &[Field], name: &str, keys: &Keys) -> Result<usize, Rejection> {
+    let column = find_column(fields, name, keys.case_insensitive).filter(|index| fields[*index].kind.is_primitive());
+    column.ok_or_else(|| {
+        Rejection::new(format!(
+            "id column `{name}` is not a top-level column of a primitive type; set iceberg.tables.default-id-columns or \
+             iceberg.table.NAME.id-columns"
+        ))
+    })
+}
+
+fn find_path<'a>(fields: &'a [Field], path: &str, ignore_case: bool) -> Option<&'a Field> {
+    if let Some(index) = find_column(fields, path, ignore_case) {
+        return Some(&fields[index]);
+    }
+    let (first, rest) = path.split_once('.')?;
+    match &fields[find_column(fields, first, ignore_case)?].kind {
+        Type::Struct(inner) => find_path(inner, rest, ignore_case),
+        _ => None,
+    }
+}
+
+struct Builder<'a> {
+    keys: &'a Keys,
+    last_id: i32,
+    /// Whether a required field gets a required column. A column that is added later cannot be required.
+    keeps_required: bool,
+    /// These stay required.
+    identifiers: &'a [i32],
+}
+
+impl Builder<'_> {
+    fn extend_struct(&mut self, fields: &mut Vec<Field>, datum: Datum<'_>, depth: u32) -> Result<(), Rejection> {
+        let mut is_present = vec![false; fields.len()];
+        for (name, member) in datum.members() {
+            if let Some(index) = find_column(fields, name, self.keys.case_insensitive) {
+                is_present[index] = true;
+                self.extend(&mut fields[index], member, depth + 1)?;
+            } else if let Some(field) = self.new_field(name, member, depth + 1)? {
+                if fields.len() >= MAX_FIELDS {
+                    let reason = format!("the table would have more than {MAX_FIELDS} columns; use a map column");
+                    return Err(Rejection::new(reason));
+                }
+                is_present.push(true);
+                fields.push(field);
+            }
+        }
+        fields.iter_mut().zip(is_present).filter(|(_, is_present)| !is_present).for_each(|(field, _)| self.relax(field));
+        Ok(())
+    }
+
+    fn relax(&self, field: &mut Field) {
+        field.required &= self.holds_identifier(field);
+    }
+
+    fn holds_identifier(&self, field: &Field) -> bool {
+        self.identifiers.contains(&field.id)
+            || matches!(&field.kind, Type::Struct(inner) if inner.iter().any(|field| self.holds_identifier(field)))
+    }
+
+    fn extend(&mut self, field: &mut Field, datum: Datum<'_>, depth: u32) -> Result<(), Rejection> {
+        if datum.schema.map_or(datum.value.is_null(), |schema| schema.optional) {
+            self.relax(field);
+        }
+        let declared = datum.schema.map(|schema| schema.kind);
+        match &mut field.kind {
+            Type::Struct(fields) if datum.is_object() || declared == Some(SchemaType::Struct) => {
+                self.extend_struct(fields, datum, depth)?;
+            }
+            Type::List(inner) | Type::Map(_, inner) => {
+                for item in items(datum) {
+                    self.extend(inner, item, depth + 1)?;
+                }
+            }
+            kind => {
+                let (wider, wider_source) = match *kind {
+                    Type::Int => (Type::Long, Some(SchemaType::Int64)),
+                    Type::Float => (Type::Double, Some(SchemaType::Float64)),
+                    Type::Decimal { scale, .. } => (Type::Decimal { precision: DIGITS, scale }, None),
+                    _ => return Ok(()),
+                };
+                let logical = Logical::of(datum.schema);
+                let fits = |kind: &Type| scalar::convert(datum.value, datum.schema, logical, kind, self.keys.epoch_unit).is_ok();
+                if (declared.is_some() && declared == wider_source) || (!fits(kind) && fits(&wider)) {
+                    *kind = wider;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the type cannot be determined, as for a null without a schema.
+    fn new_field(&mut self, name: &str, datum: Datum<'_>, depth: u32) -> Result<Option<Field>, Rejection> {
+        if depth > MAX_DEPTH {
+            return Err(Rejection::new(format!("the value is nested deeper than {MAX_DEPTH} levels")));
+        }
+        let Some(kind) = self.new_type(datum, depth)? else { return Ok(None) };
+        self.last_id += 1;
+        let required = self.keeps_required && datum.schema.is_some_and(|schema| !schema.optional);
+        Ok(Some(Field::new(self.last_id, name.to_owned(), required, kind)))
+    }
+
+    fn new_type(&mut self, datum: Datum<'_>, depth: u32) -> Result<Option<Type>, Rejection> {
+        if let Some(kind) = datum.schema.and_then(|schema| self.logical_type(schema)) {
+            return Ok(Some(kind));
+        }
+        let kind = match (datum.schema, datum.value) {
+            (Some(schema), _) => schema.kind,
+            (None, Value::Null) => return Ok(None),
+            (None, Value::Boolean(_)) => SchemaType::Boolean,
+            (None, Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_)) => SchemaType::Int64,
+            (None, Value::Float32(_) | Value::Float64(_)) => SchemaType::Float64,
+            (None, Value::String(_)) => SchemaType::String,
+            (None, Value::Bytes(_)) => SchemaType::Bytes,
+            (None, Value::Array(_)) => SchemaType::Array,
+            (None, Value::Map(_) | Value::Struct(_)) if datum.is_object() => SchemaType::Struct,
+            (None, Value::Map(_) | Value::Struct(_)) => SchemaType::String,
+        };
+        Ok(match kind {
+            SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 => Some(Type::Int),
+            SchemaType::Int64 => Some(Type::Long),
+            SchemaType::Float32 => Some(Type::Float),
+            SchemaType::Float64 => Some(Type::Double),
+            SchemaType::Boolean => Some(Type::Boolean),
+            SchemaType::String => Some(Type::String),
+            SchemaType::Bytes => Some(Type::Binary),
+            SchemaType::Array => self.new_inner("element", datum, depth)?.map(Type::List),
+            SchemaType::Map => {
+                let text = connect::Schema::new(SchemaType::String);
+                let key = datum.schema.and_then(|schema| schema.key_schema.as_deref()).unwrap_or(&text);
+                let key = self.new_field("key", Datum::of_type(key), depth + 1)?;
+                let key = key.map(|key| Box::new(Field { required: true, ..key }));
+                key.zip(self.new_inner("value", datum, depth)?).map(|(key, value)| Type::Map(key, value))
+            }
+            SchemaType::Struct => {
+                let mut fields = Vec::new();
+                self.extend_struct(&mut fields, datum, depth)?;
+                // Parquet has no empty groups.
+                (!fields.is_empty()).then_some(Type::Struct(fields))
+            }
+        })
+    }
+
+    /// The elements of a list or the values of a map. Without a schema, the type covers all of them.
+    fn new_inner(&mut self, name: &str, datum: Datum<'_>, depth: u32) -> Result<Option<Box<Field>>, Rejection> {
+        let mut inner: Option<Field> = None;
+        for item in items(datum) {
+            match &mut inner {
+                None => inner = self.new_field(name, item, depth + 1)?,
+                Some(field) if field.kind == Type::Long && matches!(item.value, Value::Float64(_)) => {
+                    field.kind = Type::Double;
+                }
+                Some(field) => self.extend(field, item, depth + 1)?,
+            }
+        }
+        Ok(inner.map(Box::new))
+    }
+
+    fn logical_type(&self, schema: &connect::Schema) -> Option<Type> {
+        let decimal = |scale: i32| match scale.max(0) as u32 {
+            scale @ 0..=DIGITS => Type::Decimal { precision: DIGITS, scale },
+            _ => Type::String,
+        };
+        match Logical::of(Some(schema)) {
+            Logical::Time(field) => Some(match field.native {
+                NativeType::Time(..) => Type::Time,
+                NativeType::Timestamp(_, Clock::Utc) => Type::Timestamptz,
+                NativeType::Timestamp(_, Clock::Local) => Type::Timestamp,
+                NativeType::Date | NativeType::Uuid => Type::Date,
+            }),
+            Logical::Decimal(DecimalField::Fixed(scale)) => Some(decimal(scale)),
+            Logical::Decimal(DecimalField::Variable) => Some(decimal(self.keys.decimal_scale)),
+            Logical::Plain | Logical::Schemaless => {
+                let is_uuid = matches!(schema.name.as_deref(), Some("uuid" | "io.debezium.data.Uuid"))
+                    || schema.parameters.get("levada.avro.logical.type").is_some_and(|name| name == "uuid");
+                (is_uuid && schema.kind == SchemaType::String).then_some(Type::Uuid)
+            }
+        }
+    }
+}
+
+/// The elements of an array or the values of an object, after a null that carries their schema if there is one.
+fn items(datum: Datum<'_>) -> Vec<Datum<'_>> {
+    let schema = datum.inner_schema();
+    let mut items: Vec<_> = schema.map(Datum::of_type).into_iter().collect();
+    match datum.value {
+        Value::Array(values) => items.extend(values.iter().map(|value| Datum::new(value, schema))),
+        Value::Map(entries) => items.extend(entries.iter().map(|(_, value)| Datum::new(value, schema))),
+        _ => items.extend(datum.members().map(|(_, member)| member)),
+    }
+    items
+}

@@ -1,0 +1,155 @@
+//! The uncommitted operations of one table, in the order of their records. Pure state.
+
+use crate::{
+    assignment::Slot,
+    row::{Key, MoveId, codec, project},
+};
+use levada_connector_api::{Bytes, ConnectorError, Header, SinkRecord, Str, Value};
+use levada_formats::ValueSize;
+use levada_iceberg::Schema;
+use std::{sync::Arc, time::Instant};
+
+/// The size from which a chunk of encoded rows is sealed.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Memory of an operation, including what its commit needs for sorting.
+const OPERATION_BYTES: usize = 96;
+/// What the commit of a keyed operation needs in addition, for its lookup, plan and index entry.
+const KEY_BYTES: usize = 96;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Append,
+    Upsert,
+    Delete,
+    Truncate,
+    /// Went to the error handling during a commit. Only its offset counts.
+    Rejected,
+}
+
+/// What a row lacks.
+#[derive(Debug)]
+pub(super) struct Incomplete {
+    /// Field ids.
+    pub columns: Vec<i32>,
+    pub buffered_at: Instant,
+    /// For the dead letter queue, should no row have these values.
+    pub record: SinkRecord,
+}
+
+#[derive(Debug)]
+pub(super) struct Operation {
+    pub kind: Kind,
+    pub key: Key,
+    pub slot: Slot,
+    pub offset: i64,
+    /// Set in the delete and the insert of a key change.
+    pub move_id: Option<MoveId>,
+    pub incomplete: Option<Box<Incomplete>>,
+    /// The chunk of its row, and the row's start in it.
+    row: (u32, u32),
+}
+
+impl Operation {
+    pub(super) fn new(kind: Kind, key: Key, move_id: Option<MoveId>, slot: Slot, offset: i64) -> Self {
+        Self { kind, key, slot, offset, move_id, incomplete: None, row: (u32::MAX, 0) }
+    }
+}
+
+/// Rows are encoded, so that they take little memory and do not keep the consumer's buffers alive.
+#[derive(Debug, Default)]
+pub(super) struct Buffer {
+    pub operations: Vec<Operation>,
+    chunks: Vec<(Bytes, Arc<Schema>)>,
+    open: Option<(Vec<u8>, Arc<Schema>)>,
+    memory_bytes: usize,
+}
+
+impl Buffer {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Adds an operation without a row.
+    pub(super) fn push(&mut self, operation: Operation) {
+        self.memory_bytes += OPERATION_BYTES + if operation.kind == Kind::Append { 0 } else { KEY_BYTES };
+        if let Some(incomplete) = &operation.incomplete {
+            let size = ValueSize::of(&incomplete.record.key) + ValueSize::of(&incomplete.record.value);
+            self.memory_bytes += size_of::<Incomplete>() + size.memory();
+        }
+        self.operations.push(operation);
+    }
+
+    pub(super) fn push_row(&mut self, mut operation: Operation, row: &[Value], schema: &Arc<Schema>) {
+        if self.open.as_ref().is_some_and(|(bytes, own)| bytes.len() >= CHUNK_BYTES || !Arc::ptr_eq(own, schema)) {
+            self.seal();
+        }
+        let (bytes, _) = self.open.get_or_insert_with(|| (Vec::new(), Arc::clone(schema)));
+        let start = bytes.len();
+        codec::encode(row, bytes);
+        self.memory_bytes += bytes.len() - start;
+        operation.row = (self.chunks.len() as u32, start as u32);
+        self.push(operation);
+    }
+
+    /// Makes all rows readable.
+    pub(super) fn seal(&mut self) {
+        self.chunks.extend(self.open.take().map(|(bytes, schema)| (bytes.into_boxed_slice().into(), schema)));
+    }
+
+    /// Memory is only released with the last operation.
+    pub(super) fn retain(&mut self, keep: impl FnMut(&Operation) -> bool) {
+        self.operations.retain(keep);
+        if self.operations.is_empty() {
+            *self = Self::default();
+        }
+    }
+
+    /// Drops the first `count` operations of a sealed buffer, and releases their memory.
+    pub(super) fn remove_first(&mut self, count: usize) {
+        let Self { operations, chunks, .. } = std::mem::take(self);
+        for operation in operations.into_iter().skip(count) {
+            let chunk = chunks.get(operation.row.0 as usize).filter(|_| matches!(operation.kind, Kind::Append | Kind::Upsert));
+            match chunk.and_then(|(bytes, schema)| Some((codec::decode(bytes, operation.row.1 as usize)?, schema))) {
+                Some((row, schema)) => self.push_row(operation, &row, schema),
+                None => self.push(operation),
+            }
+        }
+    }
+
+    /// The sealed row of an operation, with the columns of `schema`.
+    pub(super) fn row(&self, index: u32, schema: &Arc<Schema>) -> Result<Vec<Value>, ConnectorError> {
+        let read = || {
+            let (chunk, start) = self.operations.get(index as usize)?.row;
+            let (bytes, own) = self.chunks.get(chunk as usize)?;
+            let row = codec::decode(bytes, start as usize)?;
+            Some(if Arc::ptr_eq(own, schema) { row } else { project(&row, &own.fields, &schema.fields) })
+        };
+        read().ok_or_else(|| ConnectorError::fatal("a buffered row is damaged"))
+    }
+}
+
+/// A copy that shares no buffer with the original.
+pub(super) fn detached(record: &SinkRecord) -> SinkRecord {
+    let header = |header: &Header| Header {
+        key: Str::from(header.key.as_str()),
+        schema: header.schema.clone(),
+        value: copy(&header.value),
+    };
+    SinkRecord {
+        key: copy(&record.key),
+        value: copy(&record.value),
+        headers: record.headers.iter().map(header).collect(),
+        ..record.clone()
+    }
+}
+
+fn copy(value: &Value) -> Value {
+    match value {
+        Value::String(text) => Value::string(text.as_str()),
+        Value::Bytes(bytes) => Value::Bytes(Bytes::copy_from_slice(bytes)),
+        Value::Array(items) => Value::Array(items.iter().map(copy).collect()),
+        Value::Map(entries) => Value::Map(entries.iter().map(|(key, value)| (copy(key), copy(value))).collect()),
+        Value::Struct(value) => Value::structure(Arc::clone(&value.schema), value.values.iter().map(copy).collect()),
+        other => other.clone(),
+    }
+}

@@ -1,0 +1,295 @@
+//! Commits the buffer of a table together with its offsets (invariant 7), through conflicts and unknown outcomes.
+
+use super::{
+    Services,
+    buffer::Kind,
+    moves::{self, Note},
+    now_ms,
+    plan::{self, Found, Plan, Rows, Source},
+    target::{Target, loaded},
+    write::{OldValues, RowWriter, Written},
+};
+use crate::{
+    assignment::Assignment,
+    error::Failure,
+    index::{Location, Lookup},
+    row::MoveId,
+    offsets::history,
+};
+use levada_backoff::Backoff;
+use levada_connector_api::{ConnectorError, Done, Progress};
+use levada_iceberg::{Change, DataFile, Error, Maintenance, catalog::CatalogError};
+use roaring::RoaringTreemap;
+use std::{
+    collections::{BTreeMap, btree_map},
+    hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+/// Retries after conflicts that are made even if they exceed the commit timeout, unless the table sets its own number.
+const MIN_RETRIES: u32 = 4;
+/// After this long, building the index pauses, so that the call stays within `task.call.timeout.ms`.
+const MAX_INDEXING: Duration = Duration::from_secs(60);
+/// The input of one rewrite, which runs on the task's thread.
+const MAX_REWRITE_BYTES: u64 = 64 << 20;
+
+/// The files that earlier attempts have written. The next one reuses those that its plan still needs.
+#[derive(Default)]
+struct Draft {
+    /// The rows that `data` was written for, and a hash of the records that their indexes denote.
+    rows: Option<(u64, Rows)>,
+    data: Vec<Written>,
+    deletes: BTreeMap<u32, (RoaringTreemap, DataFile)>,
+    /// Files that no later attempt will name.
+    obsolete: Vec<DataFile>,
+    /// Whether a commit that may have been applied has named any of these files. None is deleted then.
+    is_exposed: bool,
+}
+
+/// How an attempt ended.
+enum Outcome {
+    Committed,
+    /// All operations wait for the deletes of key changes.
+    Waiting,
+    Retry(String),
+}
+
+impl Target {
+    /// Empties the buffer, except for what waits for the delete of a key change. Returns whether this call created a snapshot.
+    pub(super) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
+        self.buffer.seal();
+        let mut draft = Draft::default();
+        let result = self.attempt_until_timeout(&mut draft, services, assignment);
+        if let Some(table) = self.table.as_ref().filter(|_| !draft.is_exposed) {
+            draft.obsolete.extend(draft.data.iter().flat_map(Written::files).cloned());
+            draft.obsolete.extend(draft.deletes.into_values().map(|(_, file)| file));
+            table.delete_files(&draft.obsolete);
+        }
+        result
+    }
+
+    fn attempt_until_timeout(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
+        let (started, mut retries) = (Instant::now(), 0);
+        loop {
+            self.reload(services, assignment)?;
+            if self.buffer.operations.is_empty() {
+                return Ok(false);
+            }
+            let reason = match self.attempt(draft, services, assignment)? {
+                Outcome::Committed => return Ok(true),
+                Outcome::Waiting => return Ok(false),
+                Outcome::Retry(reason) => reason,
+            };
+            let configured = loaded(self.table.as_ref())?.metadata().properties.get("commit.retry.num-retries");
+            let min_retries = configured.and_then(|text| text.parse().ok()).unwrap_or(MIN_RETRIES).min(100);
+            let is_late = started.elapsed() >= services.settings.keys.commit_timeout || services.context.cancelled();
+            if is_late && retries >= min_retries {
+                let message = format!("the commit failed {} times, last with: {reason}", retries + 1);
+                return Err(ConnectorError::retriable(message).into());
+            }
+            tracing::debug!(table = %self.ident, reason, "retrying a commit");
+            if retries > 0 {
+                let random = f64::from(RandomState::new().hash_one(retries) as u32) / f64::from(u32::MAX);
+                thread::sleep(CONFLICT_BACKOFF.delay_with_full_jitter(retries - 1, random));
+            }
+            retries += 1;
+        }
+    }
+
+    fn attempt(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<Outcome, Failure> {
+        let is_keyed = self.assign_keys_to_appends()?;
+        let (ready, found) = self.find_rows(services)?;
+        if ready == 0 {
+            return Ok(Outcome::Waiting);
+        }
+        let mut plan = plan::plan(&self.buffer.operations[..ready], &found);
+        drop(found);
+        self.reject_unresolved(&plan.unresolved, services)?;
+        let (remove_all, departures) = (plan.truncates, std::mem::take(&mut plan.departures));
+        self.write_files(plan, ready, is_keyed, draft, services)?;
+        // No offset may pass a record that is not safe in the dead letter queue.
+        services.context.flush_reports()?;
+        let table = loaded(self.table.as_ref())?;
+        let files = draft.data.iter().flat_map(Written::files).chain(draft.deletes.values().map(|(_, file)| file));
+        let mut change = Change { added: files.cloned().collect(), remove_all, ..self.offsets_change(ready, assignment)? };
+        if !departures.is_empty() {
+            change.summary.insert(moves::SUMMARY_KEY.to_owned(), Note::format(&self.notes(&departures, draft)));
+        }
+        let staged = match table.stage(&self.branch, &change, now_ms()) {
+            Err(Error::Conflict(reason)) => return Ok(Outcome::Retry(reason)),
+            staged => staged?,
+        };
+        let committed = match services.catalog.commit(&self.ident, &staged.commit.requirements, &staged.commit.updates) {
+            Ok(committed) => committed,
+            // It may still be applied later, but only in place of the next attempt: both require the same head.
+            Err(CatalogError::Unknown(reason)) => {
+                draft.is_exposed = true;
+                return Ok(Outcome::Retry(reason));
+            }
+            Err(error) => {
+                table.discard(staged);
+                // The next load reports a dropped table.
+                let is_retried = matches!(error, CatalogError::Conflict(_) | CatalogError::NotFound(_));
+                return if is_retried { Ok(Outcome::Retry(error.to_string())) } else { Err(error.into()) };
+            }
+        };
+        self.buffer.remove_first(ready);
+        let (data, deletes) = (std::mem::take(&mut draft.data), std::mem::take(&mut draft.deletes));
+        for (number, (positions, file)) in &deletes {
+            self.index.add_deletes(*number, file, positions);
+        }
+        if is_keyed && let Err(error) = self.index.add_written(data.iter().map(|written| (&written.file, &written.keys[..]))) {
+            tracing::warn!(table = %self.ident, %error, "could not extend the key index; the next commit rebuilds it");
+        }
+        self.refresh(committed, services, assignment)?;
+        Ok(Outcome::Committed)
+    }
+
+    /// Whether the buffer has upserts or deletes. Rows that were appended then get keys too, so that those can replace them.
+    fn assign_keys_to_appends(&mut self) -> Result<bool, Failure> {
+        let is_keyed = self.buffer.operations.iter().any(plan::is_keyed);
+        for index in (0..self.buffer.operations.len()).filter(|_| is_keyed) {
+            if self.buffer.operations[index].kind == Kind::Append {
+                let row = self.buffer.row(index as u32, self.mapper.schema())?;
+                self.buffer.operations[index].key = self.mapper.key_of_row(&row);
+            }
+        }
+        Ok(is_keyed)
+    }
+
+    /// Moves the operations that can be committed to the front. Returns their number, and the rows that they need.
+    fn find_rows(&mut self, services: &Services) -> Result<(usize, Found), Failure> {
+        if !self.buffer.operations.iter().any(plan::is_keyed) {
+            return Ok((self.buffer.operations.len(), Found::default()));
+        }
+        let table = loaded(self.table.as_ref())?;
+        let live = table.live_files(&self.branch)?;
+        self.index.retain(&live)?;
+        let (mut found, mut missing) = (Found::default(), moves::missing(&self.buffer.operations));
+        for snapshot in history(table.metadata(), &self.branch) {
+            let Some(text) = snapshot.summary.get(moves::SUMMARY_KEY).filter(|_| !missing.is_empty()) else { continue };
+            let notes: Vec<_> = Note::parse(text).filter(|note| missing.remove(&note.id)).collect();
+            let files = if notes.is_empty() { Vec::new() } else { table.live_files_at(snapshot.snapshot_id)?.data };
+            for live in files.iter().filter(|live| notes.iter().any(|note| note.is_in(&live.file.path))) {
+                let file = self.index.number_until_retain(Arc::clone(&live.file));
+                let notes = notes.iter().filter(|note| note.is_in(&live.file.path));
+                found.moved.extend(notes.map(|note| (note.id, Location { file, position: note.position })));
+            }
+        }
+        // The delete's task may need a commit interval to read it, and another to commit it. After that the plan rejects the insert.
+        let settings = &services.settings.keys;
+        let limit = settings.commit_interval.saturating_mul(2).saturating_add(settings.commit_timeout);
+        let overdue = self.buffer.operations.iter().filter(|operation| {
+            operation.incomplete.as_ref().is_some_and(|incomplete| incomplete.buffered_at.elapsed() >= limit)
+        });
+        let overdue = overdue.filter_map(moves::awaited).filter(|id| missing.contains(id));
+        let settled = found.moved.keys().copied().chain(overdue).collect();
+        let ready = moves::order(&mut self.buffer.operations, settled);
+        let (keys, started) = (plan::keys_to_find(&self.buffer.operations[..ready]), Instant::now());
+        if keys.is_empty() {
+            return Ok((ready, found));
+        }
+        let progress = |done, total| {
+            let rows = Some(Done { done, total: Some(total) });
+            services.context.set_progress(Progress { phase: "indexing".to_owned(), rows, ..Progress::default() });
+            let limit = if services.context.cancelled() { Duration::from_secs(2) } else { MAX_INDEXING };
+            if done > 0 && started.elapsed() >= limit {
+                let left: u64 = total - done;
+                return Err(ConnectorError::retriable(format!("its key index is being built; {left} rows are left")));
+            }
+            Ok(())
+        };
+        let mut lookup = Lookup { table, id_fields: self.mapper.id_fields(), hasher: self.mapper.hasher(), progress: &progress };
+        found.live = self.index.find(&live, &keys, &mut lookup)?;
+        Ok((ready, found))
+    }
+
+    fn notes(&self, departures: &[(MoveId, Source)], draft: &Draft) -> Vec<Note> {
+        let note = |(id, source): &(MoveId, Source)| match *source {
+            Source::Committed(row) => Some(Note::new(*id, &self.index.file(row.file).ok()?.path, row.position)),
+            Source::Buffered(operation) => draft.data.iter().find_map(|written| {
+                let (_, position) = written.departed.iter().find(|(index, _)| *index == operation)?;
+                Some(Note::new(*id, &written.file.path, *position))
+            }),
+        };
+        departures.iter().filter_map(note).collect()
+    }
+
+    fn reject_unresolved(&mut self, unresolved: &[u32], services: &Services) -> Result<(), Failure> {
+        for &index in unresolved {
+            let operation = &mut self.buffer.operations[index as usize];
+            let Some(incomplete) = &operation.incomplete else { continue };
+            let fields = self.mapper.schema().fields.iter().filter(|field| incomplete.columns.contains(&field.id));
+            let (names, record) = (fields.map(|field| field.name.as_str()).collect::<Vec<_>>().join(", "), &incomplete.record);
+            let error = ConnectorError::data(format!(
+                "the record at offset {} of partition {}-{} omits the unchanged value of {names}, and the table has no \
+                 previous version of that row; take a snapshot of the source table, set its REPLICA IDENTITY to FULL, \
+                 or use Debezium's ReselectColumnsPostProcessor",
+                record.offset,
+                record.original_topic(),
+                record.partition
+            ));
+            services.context.report(record, error)?;
+            operation.kind = Kind::Rejected;
+        }
+        Ok(())
+    }
+
+    fn write_files(&self, plan: Plan, ready: usize, keeps_keys: bool, draft: &mut Draft, services: &Services) -> Result<(), Failure> {
+        let (table, schema) = (loaded(self.table.as_ref())?, self.mapper.schema());
+        let mut records = DefaultHasher::new();
+        for operation in &self.buffer.operations[..ready] {
+            (operation.slot, operation.offset).hash(&mut records);
+        }
+        let wanted = (records.finish(), plan.rows);
+        if draft.rows.as_ref() != Some(&wanted) {
+            draft.rows = None;
+            draft.obsolete.extend(std::mem::take(&mut draft.data).iter().flat_map(Written::files).cloned());
+            let rows = &wanted.1;
+            let old_values = OldValues::read(rows, schema, table, &self.index, &services.settings.spill_directory())?;
+            RowWriter { table, schema, buffer: &self.buffer, rows, old_values, keeps_keys }.write(&mut draft.data)?;
+            draft.rows = Some(wanted);
+        }
+        let changed = draft.deletes.extract_if(.., |number, (positions, _)| plan.deletes.get(number) != Some(&*positions));
+        draft.obsolete.extend(changed.map(|(_, (_, file))| file));
+        for (number, positions) in plan.deletes {
+            if let btree_map::Entry::Vacant(entry) = draft.deletes.entry(number) {
+                let file = table.write_position_deletes(self.index.file(number)?, &positions)?;
+                entry.insert((positions, file));
+            }
+        }
+        Ok(())
+    }
+
+    /// The stored offsets, advanced past the first `ready` operations.
+    fn offsets_change(&self, ready: usize, assignment: &Assignment) -> Result<Change, Failure> {
+        let mut offsets = self.offsets.clone();
+        for run in self.buffer.operations[..ready].chunk_by(|a, b| a.slot == b.slot) {
+            let (first, last) = (&run[0], &run[run.len() - 1]);
+            let owned = assignment.get(first.slot).ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
+            offsets.advance(&owned.partition, owned.topic_id.as_deref(), first.offset, last.offset + 1);
+        }
+        Ok(offsets.into_change(loaded(self.table.as_ref())?.metadata(), &self.offsets_key))
+    }
+
+    /// Runs one bounded step of compaction and expiry. The index follows at the next lookup.
+    pub(super) fn maintain(&mut self, services: &Services) -> Result<(), Failure> {
+        let keys = &services.settings.keys;
+        let Some(table) = self.table.as_mut().filter(|_| keys.rewrite || keys.expire) else { return Ok(()) };
+        let options = Maintenance {
+            branch: &self.branch,
+            now_ms: now_ms(),
+            // Another task may commit meanwhile, so a copy of the offsets could be stale. Readers walk to the parent.
+            summary: BTreeMap::new(),
+            rewrite: keys.rewrite,
+            expire: keys.expire,
+            max_rewrite_bytes: MAX_REWRITE_BYTES,
+            cancelled: &|| services.context.cancelled(),
+        };
+        table.maintain(&*services.catalog, &self.ident, &options)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,360 @@
+//! Takes the events of one table: loads, creates or evolves the table as needed, and buffers what they ask for.
+
+use super::{
+    Services,
+    buffer::{Incomplete, Kind, Operation, detached},
+    target::{Target, loaded},
+};
+use crate::{
+    assignment::{Assignment, Slot},
+    config::{Keys, Routing, TableSettings},
+    error::{Failure, Rejection},
+    event::{Action, Event},
+    row::{Effect, Key, Mapper, schema},
+};
+use levada_connector_api::{self as connect, ConnectorError, ErrorKind, Problem, SinkRecord};
+use levada_iceberg::{
+    Commit,
+    catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
+    check_row, default_properties,
+};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// How long a table counts as missing without asking the catalog again.
+const MISSING_FOR: Duration = Duration::from_secs(1);
+/// Attempts to change the schema while others change it too.
+const MAX_EVOLUTIONS: usize = 10;
+/// Record schemas that are remembered as needing no evolution.
+const MAX_CHECKED_SCHEMAS: usize = 16;
+
+/// The ways in which records have recently not fitted the table, although its schema was current.
+struct Mismatches {
+    signatures: Vec<u64>,
+    since: Instant,
+}
+
+impl Mismatches {
+    /// Whether it is worth loading the table. That happens at most 32 times in five seconds.
+    fn is_new(&mut self, signature: u64) -> bool {
+        if self.since.elapsed() >= Duration::from_secs(5) {
+            *self = Self { signatures: Vec::new(), since: Instant::now() };
+        }
+        self.signatures.len() < 32 && !self.signatures.contains(&signature)
+    }
+}
+
+/// One table of a task, which need not exist yet.
+pub(crate) struct TableSink {
+    ident: TableIdent,
+    settings: TableSettings,
+    target: Option<Target>,
+    /// Whether the table must be loaded before the next record.
+    is_stale: bool,
+    missing_since: Option<Instant>,
+    /// Whether this task has routed a Debezium event here.
+    has_changes: bool,
+    checked_schemas: Vec<Arc<connect::Schema>>,
+    mismatches: Mismatches,
+    /// What people should know about this table, by subject.
+    findings: BTreeMap<&'static str, Problem>,
+    /// Records that this task has committed, or found committed by another.
+    pub committed_records: u64,
+}
+
+impl TableSink {
+    pub(crate) fn new(name: &str, services: &Services) -> Result<Self, Rejection> {
+        Ok(Self {
+            ident: TableIdent::parse(name).map_err(Rejection::new)?,
+            settings: services.settings.table(name).clone(),
+            target: None,
+            is_stale: true,
+            missing_since: None,
+            has_changes: false,
+            checked_schemas: Vec::new(),
+            mismatches: Mismatches { signatures: Vec::new(), since: Instant::now() },
+            findings: BTreeMap::new(),
+            committed_records: 0,
+        })
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.target.is_some()
+    }
+
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.target.as_ref().map_or(0, |target| target.buffer.memory_bytes())
+    }
+
+    pub(crate) fn buffered_records(&self) -> usize {
+        self.target.as_ref().map_or(0, |target| target.buffer.operations.len())
+    }
+
+    /// The partition and offset of each buffered record.
+    pub(crate) fn buffered_offsets(&self) -> impl Iterator<Item = (Slot, i64)> {
+        self.target.iter().flat_map(|target| &target.buffer.operations).map(|operation| (operation.slot, operation.offset))
+    }
+
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &Problem> {
+        self.findings.values()
+    }
+
+    /// The table's next offset in an owned partition, as of the last load.
+    pub(crate) fn committed_offset(&self, slot: Slot) -> Option<i64> {
+        self.target.as_ref()?.cursors.get(&slot)?.committed
+    }
+
+    /// Partitions were added, whose offsets only a load can tell.
+    pub(crate) fn mark_stale(&mut self) {
+        (self.is_stale, self.missing_since) = (true, None);
+    }
+
+    /// Forgets a partition, with its buffered records.
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        if let Some(target) = &mut self.target {
+            target.cursors.remove(&slot);
+            target.buffer.retain(|operation| operation.slot != slot);
+        }
+    }
+
+    /// Frees the metadata and cached manifests. The key index stays.
+    pub(crate) fn release_metadata(&mut self) {
+        if let Some(target) = &mut self.target {
+            target.table = None;
+        }
+    }
+
+    /// Loads the table if it exists and is not up to date.
+    pub(crate) fn load(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        match &mut self.target {
+            _ if !self.is_stale => {}
+            Some(target) => {
+                target.reload(services, assignment)?;
+                self.is_stale = false;
+            }
+            None if self.missing_since.is_some_and(|since| since.elapsed() < MISSING_FOR) => {}
+            None => match services.catalog.load_table(&self.ident) {
+                Ok(loaded) => self.adopt(loaded, services, assignment)?,
+                Err(CatalogError::NotFound(_)) => self.missing_since = Some(Instant::now()),
+                Err(error) => return Err(error.into()),
+            },
+        }
+        Ok(())
+    }
+
+    fn adopt(&mut self, loaded: LoadedTable, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let target = Target::new(self.ident.clone(), &self.settings, &loaded, services)?;
+        self.target.insert(target).refresh(loaded, services, assignment)?;
+        self.is_stale = false;
+        Ok(())
+    }
+
+    /// Buffers what an event asks for, unless the table has that record already.
+    pub(crate) fn accept(&mut self, event: &Event<'_>, slot: Slot, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let keys = &services.settings.keys;
+        self.load(services, assignment)?;
+        if self.target.is_none() {
+            if !keys.auto_create {
+                let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
+                return Err(if keys.dynamic { Rejection::new(reason).into() } else { ConnectorError::retriable(reason).into() });
+            }
+            if event.has_row() {
+                self.create(event, services, assignment)?;
+            }
+        }
+        let target = self.target.as_ref();
+        let offset = event.record.offset;
+        if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
+            return Ok(());
+        }
+        let is_stored_whole = event.is_envelope && target.is_some_and(|target| target.stores_envelopes);
+        let event = &if is_stored_whole { Event::plain(event.record) } else { *event };
+        self.has_changes |= event.is_envelope;
+        if event.action == Action::Tombstone && !self.deletes_by_tombstone(event.record, keys)? {
+            return Ok(());
+        }
+        // Without a table there is nothing to delete.
+        let Some(mut target) = self.target.take() else { return Ok(()) };
+        let result = self.buffer(&mut target, event, slot, services, assignment);
+        self.target = Some(target);
+        result
+    }
+
+    /// `false` if there is certainly nothing to delete. A tombstone in a table that is only appended to is an error.
+    fn deletes_by_tombstone(&self, record: &SinkRecord, keys: &Keys) -> Result<bool, Rejection> {
+        let target = self.target.as_ref();
+        let has_changes = self.has_changes || target.is_some_and(|target| target.offsets.has_changes);
+        if has_changes || keys.upsert || !keys.cdc_field.is_empty() {
+            return Ok(true);
+        }
+        // A compacted topic of Debezium events can begin with a tombstone.
+        let name = record.key_schema.as_ref().and_then(|schema| schema.name.as_deref());
+        if keys.debezium && target.is_none() && name.is_some_and(|name| name.ends_with(".Key")) {
+            return Ok(false);
+        }
+        Err(Rejection::new(
+            "the value is null, so there is no row to append; set iceberg.tables.upsert-mode-enabled=true to delete by \
+             the record key, or drop such records with the Filter transform and the RecordIsTombstone predicate",
+        ))
+    }
+
+    fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let settings = &services.settings;
+        let (schema, spec) = schema::create(event, &settings.keys, &self.settings)?;
+        // A record that is rejected must not define the table.
+        Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
+        let mut properties = settings.create_properties.clone();
+        default_properties(&mut properties);
+        let new = NewTable { schema, spec, properties };
+        // Who may create tables need not be allowed to create namespaces.
+        let namespace = services.catalog.create_namespace(&self.ident.namespace);
+        let loaded = match (services.catalog.create_table(&self.ident, &new), namespace) {
+            (Ok(loaded), _) => loaded,
+            (Err(CatalogError::Conflict(_)), _) => services.catalog.load_table(&self.ident)?,
+            (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
+        };
+        let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
+        if has_skipped && loaded.metadata.snapshots.is_empty() && matches!(settings.routing, Routing::All(_)) {
+            let text = format!(
+                "table {} was created after the connector had begun to read, so it lacks earlier records; to write \
+                 them, stop the connector and run `levada offsets reset`",
+                self.ident
+            );
+            self.findings.insert("created", Problem::note(text));
+        }
+        self.adopt(loaded, services, assignment)
+    }
+
+    fn buffer(&mut self, target: &mut Target, event: &Event<'_>, slot: Slot, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let (keys, record) = (&services.settings.keys, event.record);
+        let mut effect = target.mapper.map(event, keys);
+        let unknown = target.mapper.unknown_fields().map(|unknown| unknown.signature);
+        let mismatch = effect.as_ref().err().map(|reason| xxh3_64(reason.to_string().as_bytes())).or(unknown);
+        if let Some(mismatch) = mismatch.filter(|mismatch| self.mismatches.is_new(*mismatch)) {
+            // Someone may have changed the table for this record.
+            target.reload(services, assignment)?;
+            self.mismatches.signatures.push(mismatch);
+            effect = target.mapper.map(event, keys);
+        }
+        if keys.evolve && event.has_row() {
+            // A new record schema can need a change although this record fits, as when a new field is null.
+            let is_new = |schema: &&Arc<connect::Schema>| !self.checked_schemas.iter().any(|known| Arc::ptr_eq(known, schema));
+            let new_schema = record.value_schema.as_ref().filter(is_new);
+            if new_schema.is_some() || effect.is_err() || target.mapper.unknown_fields().is_some() {
+                self.evolve(target, event, services, assignment)?;
+                effect = target.mapper.map(event, keys);
+            }
+            if let Some(schema) = new_schema {
+                self.checked_schemas.truncate(MAX_CHECKED_SCHEMAS - 1);
+                self.checked_schemas.insert(0, Arc::clone(schema));
+            }
+        }
+        let effect = effect?;
+        if let Some(field) = target.mapper.unknown_fields().map(|unknown| &unknown.first) {
+            self.findings.entry("unknown field").or_insert_with(|| {
+                Problem::note(format!(
+                    "table {} has no column for field `{field}`, whose values are not written; add the column, or set \
+                     iceberg.tables.evolve-schema-enabled=true",
+                    self.ident
+                ))
+            });
+        }
+        let (row, schema) = (target.mapper.row(), target.mapper.schema());
+        if event.has_row() && !matches!(&effect, Effect::Upsert { unavailable, .. } if !unavailable.is_empty()) {
+            check_row(&schema.fields, row).map_err(Rejection::new)?;
+        }
+        if let Some(partitioner) = target.partitioner.as_ref().filter(|_| event.has_row()) {
+            partitioner.partition(row).map_err(Rejection::new)?;
+        }
+        let operation = |kind, key, move_id| Operation::new(kind, key, move_id, slot, record.offset);
+        match effect {
+            Effect::Append => target.buffer.push_row(operation(Kind::Append, Key::default(), None), row, schema),
+            Effect::Upsert { key, replaces, unavailable, move_id } => {
+                if let Some(replaced) = replaces {
+                    target.buffer.push(operation(Kind::Delete, replaced, move_id));
+                }
+                let mut upsert = operation(Kind::Upsert, key, move_id);
+                if !unavailable.is_empty() {
+                    let (buffered_at, record) = (Instant::now(), detached(record));
+                    upsert.incomplete = Some(Box::new(Incomplete { columns: unavailable, buffered_at, record }));
+                }
+                target.buffer.push_row(upsert, row, schema);
+            }
+            Effect::Delete { key, move_id } => target.buffer.push(operation(Kind::Delete, key, move_id)),
+            Effect::Truncate if !keys.unordered_truncate && has_other_sources(target, slot, assignment) => {
+                return Err(Failure::Record(Rejection::new(
+                    "a truncate event has no order relative to the records of the table's other topic partitions, so it \
+                     could delete later rows; use one partition, set the source's skipped.operations=t, or set \
+                     iceberg.tables.unordered-truncate-enabled=true",
+                )));
+            }
+            Effect::Truncate => target.buffer.push(operation(Kind::Truncate, Key::default(), None)),
+        }
+        target.offsets.has_changes |= self.has_changes;
+        if let Some(cursor) = target.cursors.get_mut(&slot) {
+            cursor.next = record.offset + 1;
+        }
+        Ok(())
+    }
+
+    /// Changes the table's schema if that lets it hold the event's row.
+    fn evolve(&self, target: &mut Target, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let keys = &services.settings.keys;
+        let needed = |target: &Target, last_id| -> Result<_, Rejection> {
+            let Some(evolved) = schema::evolve(target.mapper.schema(), last_id, event.row, keys)? else { return Ok(None) };
+            // A record that is rejected anyway must not change the table.
+            Mapper::new(evolved.clone(), "", &self.settings.id_columns, keys).map(event, keys)?;
+            Ok(Some(evolved))
+        };
+        if needed(target, target.mapper.schema().highest_field_id())?.is_none() {
+            return Ok(());
+        }
+        for _ in 0..MAX_EVOLUTIONS {
+            target.reload(services, assignment)?;
+            let metadata = loaded(target.table.as_ref())?.metadata();
+            let Some(evolved) = needed(target, metadata.last_column_id)? else { return Ok(()) };
+            let commit = Commit::set_schema(metadata, evolved).map_err(Rejection::new)?;
+            match services.catalog.commit(&self.ident, &commit.requirements, &commit.updates) {
+                Ok(committed) => return target.refresh(committed, services, assignment),
+                Err(CatalogError::Conflict(_) | CatalogError::Unknown(_) | CatalogError::NotFound(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(ConnectorError::retriable("its schema could not be changed because of concurrent changes").into())
+    }
+
+    /// Commits the buffer. Returns whether this call created a snapshot.
+    pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
+        let before = self.buffered_records();
+        let Some(target) = self.target.as_mut().filter(|_| before > 0) else { return Ok(false) };
+        let result = target.commit(services, assignment);
+        self.committed_records += (before - self.buffered_records()) as u64;
+        result
+    }
+
+    /// A failure loses nothing, so it is only reported.
+    pub(crate) fn maintain(&mut self, services: &Services) {
+        let result = self.target.as_mut().map_or(Ok(()), |target| target.maintain(services));
+        self.findings.remove("maintenance");
+        if let Err(error) = result.map_err(|failure| failure.of_table(&self.ident))
+            && error.kind != ErrorKind::Cancelled
+        {
+            tracing::warn!(connector = services.context.connector(), %error, "table maintenance failed");
+            let text = format!("compaction or snapshot expiry failed, and is tried again after the next commit: {error}");
+            self.findings.insert("maintenance", Problem::note(text));
+        }
+    }
+}
+
+/// Whether another partition has fed the table, or belongs to the same topic.
+fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bool {
+    let Some(own) = assignment.get(slot).map(|owned| &owned.partition) else { return false };
+    own.partition > 0
+        || target.offsets.has_other_than(own)
+        || target.buffer.operations.iter().any(|operation| operation.slot != slot)
+        || assignment.iter().any(|(other, owned)| other != slot && owned.partition.topic == own.topic)
+}

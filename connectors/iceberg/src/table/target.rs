@@ -1,0 +1,155 @@
+//! A table that exists: what the task knows of it, and how each load is reconciled with the buffer.
+
+use super::{Services, buffer::Buffer};
+use crate::{
+    assignment::{Assignment, Slot},
+    config::TableSettings,
+    error::{Failure, restart},
+    index::KeyIndex,
+    offsets::{self, Offsets},
+    row::Mapper,
+};
+use levada_connector_api::{ConnectorError, TopicPartition};
+use levada_iceberg::{
+    Partitioner, Table,
+    catalog::{CatalogError, LoadedTable, TableIdent},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// How far the table is in one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cursor {
+    /// The stored offset at the last load, if there was one.
+    pub committed: Option<i64>,
+    /// Records below this offset are committed or buffered.
+    pub next: i64,
+}
+
+pub(super) struct Target {
+    pub ident: TableIdent,
+    pub branch: String,
+    pub offsets_key: String,
+    uuid: String,
+    /// The metadata of the last load, unless it was released to save memory.
+    pub table: Option<Table>,
+    pub offsets: Offsets,
+    /// The epoch of the offsets when the task first saw the table.
+    epoch: Option<u64>,
+    pub cursors: BTreeMap<Slot, Cursor>,
+    pub mapper: Mapper,
+    /// `None` if the table is not partitioned.
+    pub partitioner: Option<Partitioner>,
+    /// Whether the table's columns are those of a Debezium envelope, so that events are stored as they are.
+    pub stores_envelopes: bool,
+    pub buffer: Buffer,
+    pub index: KeyIndex,
+}
+
+impl Target {
+    /// [`Self::refresh`] must follow.
+    pub(super) fn new(ident: TableIdent, settings: &TableSettings, loaded: &LoadedTable, services: &Services) -> Result<Self, Failure> {
+        loaded.metadata.check_version()?;
+        Ok(Self {
+            ident,
+            branch: settings.branch.clone(),
+            offsets_key: offsets::key(services.context.connector(), &settings.branch),
+            uuid: loaded.metadata.table_uuid.clone(),
+            table: None,
+            offsets: Offsets::default(),
+            epoch: None,
+            cursors: BTreeMap::new(),
+            mapper: Mapper::new(loaded.metadata.schema()?.clone(), &loaded.metadata.table_uuid, &settings.id_columns, &services.settings.keys),
+            partitioner: None,
+            stores_envelopes: false,
+            buffer: Buffer::default(),
+            index: KeyIndex::new(Arc::clone(&services.pages)),
+        })
+    }
+
+    /// Loads the table again.
+    pub(super) fn reload(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        match services.catalog.load_table(&self.ident) {
+            Ok(loaded) => self.refresh(loaded, services, assignment),
+            Err(CatalogError::NotFound(_)) => Err(gone("dropped or renamed")),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Adopts newer metadata, and drops the buffered records that the table now has.
+    pub(super) fn refresh(&mut self, loaded: LoadedTable, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let LoadedTable { metadata, storage, .. } = loaded;
+        if metadata.table_uuid != self.uuid {
+            return Err(gone("replaced by another table of the same name"));
+        }
+        let (shared, properties) = (Arc::clone(&metadata), &services.settings.write_properties);
+        match &mut self.table {
+            Some(table) => table.refresh(shared, storage)?,
+            absent => *absent = Some(Table::new(shared, storage, properties.clone())?),
+        }
+        let (schema, spec) = (metadata.schema()?, metadata.default_spec()?);
+        if schema != &**self.mapper.schema() && !self.mapper.set_schema(schema) {
+            return Err(restart("one of its id columns was dropped".to_owned()).into());
+        }
+        self.partitioner = if spec.fields.is_empty() { None } else { Some(Partitioner::new(schema, spec)?) };
+        self.stores_envelopes = ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
+        let offsets = Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?;
+        self.check_offsets(&offsets, assignment, services.context.connector())?;
+        for (slot, owned) in assignment.iter() {
+            let committed = offsets.get(&owned.partition).map(|position| position.next);
+            let cursor = self.cursors.entry(slot).or_insert(Cursor { committed, next: 0 });
+            *cursor = Cursor { committed, next: cursor.next.max(committed.unwrap_or(0)) };
+        }
+        let cursors = &self.cursors;
+        self.buffer.retain(|operation| cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset)));
+        let has_changes = std::mem::replace(&mut self.offsets, offsets).has_changes;
+        self.offsets.has_changes |= has_changes;
+        Ok(())
+    }
+
+    /// Checks that no record lies between the stored offsets and the first that this task has or will get.
+    fn check_offsets(&mut self, offsets: &Offsets, assignment: &Assignment, connector: &str) -> Result<(), Failure> {
+        if *self.epoch.get_or_insert(offsets.epoch) != offsets.epoch {
+            return Err(restart("its offsets were changed while this task was running".to_owned()).into());
+        }
+        let mut rewinds = Vec::new();
+        for (slot, owned) in assignment.iter() {
+            let TopicPartition { topic, partition } = &owned.partition;
+            if offsets.is_of_former_topic(topic, owned.topic_id.as_deref()) {
+                return Err(Failure::Task(ConnectorError::fatal(format!(
+                    "its offsets belong to another topic named {topic}, which was deleted or is on another cluster. To \
+                     read the current topic, stop the connector (PUT /connectors/{connector}/stop), delete its offsets \
+                     (DELETE /connectors/{connector}/offsets) and resume it"
+                ))));
+            }
+            let seen = self.cursors.get(&slot).and_then(|cursor| cursor.committed);
+            match offsets.get(&owned.partition) {
+                Some(stored) => {
+                    let begins_at = seen.or(owned.start.filter(|_| stored.lost_until.is_some()));
+                    rewinds.extend((Some(stored.next) < begins_at).then_some((slot, stored.next)));
+                }
+                None if seen.is_some() => {
+                    return Err(Failure::Task(ConnectorError::fatal(format!(
+                        "it has lost its offset for partition {topic}-{partition}, as after a restore from a backup. A \
+                         restart resumes from the consumer group's offset; to write earlier records again, run `levada \
+                         offsets set` or `levada offsets reset` first"
+                    ))));
+                }
+                None => {}
+            }
+        }
+        if rewinds.is_empty() { Ok(()) } else { Err(Failure::Rewind(rewinds)) }
+    }
+}
+
+/// The table of the last load.
+pub(super) fn loaded(table: Option<&Table>) -> Result<&Table, ConnectorError> {
+    table.ok_or_else(|| ConnectorError::retriable("its metadata is not loaded"))
+}
+
+/// No automatic restart: the task would resume from the group's offsets, and nobody would notice the missing rows.
+fn gone(how: &str) -> Failure {
+    Failure::Task(ConnectorError::fatal(format!(
+        "it was {how} while the connector was writing to it. A restart continues with the uncommitted records; to write \
+         all records again, stop the connector and run `levada offsets reset` first"
+    )))
+}

@@ -1,0 +1,161 @@
+//! Writes the rows of a plan into data files, one partition and one file at a time.
+
+use super::{
+    buffer::Buffer,
+    plan::{Rows, Source},
+};
+use crate::{
+    error::Failure,
+    index::{KeyIndex, Location},
+    row::{Key, codec},
+};
+use levada_connector_api::{ConnectorError, Value};
+use levada_connector_kit::nameless_file;
+use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table};
+use std::{
+    collections::{BTreeSet, HashMap},
+    fs::File,
+    io::{BufWriter, IntoInnerError, Write},
+    os::unix::fs::FileExt,
+    path::Path,
+    sync::Arc,
+};
+
+/// A new data file, with the key of each row if the commit has keyed operations.
+#[derive(Debug)]
+pub(super) struct Written {
+    pub file: DataFile,
+    pub keys: Vec<Key>,
+    /// The operation and position of each departed row, and the file that deletes them.
+    pub departed: Vec<(u32, u32)>,
+    pub departed_deletes: Option<DataFile>,
+}
+
+impl Written {
+    pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        std::iter::once(&self.file).chain(&self.departed_deletes)
+    }
+}
+
+/// The unchanged values of committed rows. They are large by nature, so they wait in a spill file.
+pub(super) struct OldValues {
+    /// The columns that were read.
+    fields: Vec<Field>,
+    file: Option<File>,
+    /// The start and length of each row in the file.
+    places: HashMap<Location, (u64, usize)>,
+}
+
+impl OldValues {
+    /// Reads each data file once, in the order of its rows.
+    pub(super) fn read(rows: &Rows, schema: &Schema, table: &Table, index: &KeyIndex, directory: &Path) -> Result<Self, Failure> {
+        let (mut columns, mut locations) = (BTreeSet::new(), BTreeSet::new());
+        for (column, source) in rows.fills.values().flatten() {
+            if let Source::Committed(location) = source {
+                columns.insert(*column);
+                locations.insert(*location);
+            }
+        }
+        let fields = schema.fields.iter().filter(|field| columns.contains(&field.id)).cloned().collect();
+        let mut old = Self { fields, file: None, places: HashMap::new() };
+        if old.fields.is_empty() {
+            return Ok(old);
+        }
+        let mut spill = BufWriter::new(nameless_file(directory, "iceberg-values")?);
+        let (mut start, mut bytes) = (0, Vec::new());
+        for of_file in Vec::from_iter(locations).chunk_by(|a, b| a.file == b.file) {
+            let file = index.file(of_file[0].file)?;
+            let mut reader = table.read(file, &old.fields)?;
+            for location in of_file {
+                reader.skip_to(location.position.into())?;
+                let Some((_, values)) = reader.next_row()? else {
+                    return Err(ConnectorError::fatal(format!("data file {} has lost rows", file.path)).into());
+                };
+                bytes.clear();
+                codec::encode(&values, &mut bytes);
+                spill.write_all(&bytes)?;
+                old.places.insert(*location, (start, bytes.len()));
+                start += bytes.len() as u64;
+            }
+        }
+        old.file = Some(spill.into_inner().map_err(IntoInnerError::into_error)?);
+        Ok(old)
+    }
+
+    fn value(&self, location: Location, column: i32) -> Result<Value, Failure> {
+        let damaged = || ConnectorError::retriable("the spill file of unchanged values is damaged");
+        let (file, (start, length)) = self.file.as_ref().zip(self.places.get(&location)).ok_or_else(damaged)?;
+        let mut bytes = vec![0; *length];
+        file.read_exact_at(&mut bytes, *start)?;
+        let row = codec::decode(&bytes.into(), 0).ok_or_else(damaged)?;
+        let found = self.fields.iter().zip(row).find(|(field, _)| field.id == column);
+        Ok(found.ok_or_else(damaged)?.1)
+    }
+}
+
+/// Everything that the rows are made from.
+pub(super) struct RowWriter<'a> {
+    pub table: &'a Table,
+    pub schema: &'a Arc<Schema>,
+    pub buffer: &'a Buffer,
+    pub rows: &'a Rows,
+    pub old_values: OldValues,
+    pub keeps_keys: bool,
+}
+
+impl RowWriter<'_> {
+    /// Adds each file to `written` as soon as it exists, so that the caller can delete it after a failure.
+    pub(super) fn write(&self, written: &mut Vec<Written>) -> Result<(), Failure> {
+        let spec = self.table.metadata().default_spec()?;
+        let partitioner = Partitioner::new(self.schema, spec)?;
+        if spec.fields.is_empty() {
+            return self.write_partition(spec.spec_id, &Partition::default(), &self.rows.operations, written);
+        }
+        let mut partitions = HashMap::<Partition, Vec<u32>>::new();
+        for &index in &self.rows.operations {
+            partitions.entry(partitioner.partition(&self.row(index)?)?).or_default().push(index);
+        }
+        partitions.iter().try_for_each(|(partition, rows)| self.write_partition(spec.spec_id, partition, rows, written))
+    }
+
+    fn write_partition(&self, spec_id: i32, partition: &Partition, rows: &[u32], written: &mut Vec<Written>) -> Result<(), Failure> {
+        let target_bytes = self.table.target_file_bytes();
+        let mut rows = rows.iter().peekable();
+        while rows.peek().is_some() {
+            let mut writer = self.table.data_writer(self.schema, spec_id, partition.clone())?;
+            let (mut keys, mut departed) = (Vec::new(), Vec::new());
+            for &index in rows.by_ref() {
+                let position = writer.write(&self.row(index)?)?;
+                if self.rows.departed.contains(&index) {
+                    departed.push((index, position as u32));
+                }
+                if self.keeps_keys {
+                    keys.push(self.buffer.operations[index as usize].key);
+                }
+                if writer.size_bytes() >= target_bytes {
+                    break;
+                }
+            }
+            written.push(Written { file: writer.finish()?, keys, departed, departed_deletes: None });
+            if let Some(last) = written.last_mut().filter(|last| !last.departed.is_empty()) {
+                let positions = last.departed.iter().map(|(_, position)| u64::from(*position)).collect();
+                last.departed_deletes = Some(self.table.write_position_deletes(&last.file, &positions)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// The complete row of an operation.
+    fn row(&self, index: u32) -> Result<Vec<Value>, Failure> {
+        let mut row = self.buffer.row(index, self.schema)?;
+        for (id, source) in self.rows.fills.get(&index).into_iter().flatten() {
+            // The column may have been dropped since.
+            let Some(column) = self.schema.fields.iter().position(|field| field.id == *id) else { continue };
+            row[column] = match *source {
+                Source::Buffered(other) => self.buffer.row(other, self.schema)?.swap_remove(column),
+                Source::Committed(location) => self.old_values.value(location, *id)?,
+            };
+        }
+        Ok(row)
+    }
+}
