@@ -76,7 +76,9 @@ impl Assignment {
 
     pub(crate) fn find(&mut self, topic: &Arc<str>, partition: i32) -> Option<Slot> {
         let is_it = |owned: &Option<Owned>| {
-            owned.as_ref().is_some_and(|owned| owned.partition.partition == partition && owned.partition.topic == *topic)
+            owned
+                .as_ref()
+                .is_some_and(|owned| owned.partition.partition == partition && owned.partition.topic == *topic)
         };
         if !self.slots.get(self.recent).is_some_and(is_it) {
             self.recent = self.slots.iter().position(is_it)?;

@@ -34,7 +34,8 @@ impl SinkConnector for IcebergSink {
         let mut config_def = config::config_def();
         config_def.rules.push(Rule::new(doctor::errors));
         config_def.advice.extend([Rule::new(config::advice), Rule::new(doctor::advice)]);
-        let aliases = ["io.tabular.iceberg.connect.IcebergSinkConnector", "IcebergSink", "iceberg-sink", "levada.IcebergSink"];
+        let aliases =
+            ["io.tabular.iceberg.connect.IcebergSinkConnector", "IcebergSink", "iceberg-sink", "levada.IcebergSink"];
         ConnectorInfo {
             class: "org.apache.iceberg.connect.IcebergSinkConnector".to_owned(),
             aliases: aliases.map(str::to_owned).into(),
@@ -60,14 +61,16 @@ impl SinkConnector for IcebergSink {
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         let settings = Settings::read(config)?;
-        let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, config.get("name").map_or("", |name| name.trim()));
+        let (catalog, connector) =
+            (settings.catalog.open(Arc::new(()))?, config.get("name").map_or("", |name| name.trim()));
         let tables = if settings.keys.dynamic {
             catalog.list_tables()?
         } else {
             settings.keys.tables.iter().map(|name| TableIdent::parse(name)).collect::<Result<_, _>>()?
         };
         for table in tables {
-            alter_table_offsets(&*catalog, &table, &settings, connector, changes).map_err(|failure| failure.of_table(&table))?;
+            alter_table_offsets(&*catalog, &table, &settings, connector, changes)
+                .map_err(|failure| failure.of_table(&table))?;
         }
         Ok(true)
     }
@@ -78,7 +81,13 @@ impl SinkConnector for IcebergSink {
 }
 
 /// Commits a snapshot without files. A table that has no offsets of this connector is left alone.
-fn alter_table_offsets(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings, connector: &str, changes: &[OffsetChange]) -> Result<(), Failure> {
+fn alter_table_offsets(
+    catalog: &dyn Catalog,
+    ident: &TableIdent,
+    settings: &Settings,
+    connector: &str,
+    changes: &[OffsetChange],
+) -> Result<(), Failure> {
     let branch = &settings.table(&ident.to_string()).branch;
     let key = offsets::key(connector, branch);
     for _ in 0..MAX_ATTEMPTS {

@@ -53,7 +53,11 @@ fn examine(config: &Config) -> Findings {
     let catalog = match catalog {
         Ok(catalog) => catalog,
         Err(error) => {
-            let key = if config.contains_key("iceberg.catalog.uri") { "iceberg.catalog.uri" } else { "iceberg.catalog.warehouse" };
+            let key = if config.contains_key("iceberg.catalog.uri") {
+                "iceberg.catalog.uri"
+            } else {
+                "iceberg.catalog.warehouse"
+            };
             found.add(!error.is_transient(), key, error.to_string());
             return found;
         }
@@ -89,7 +93,11 @@ fn examine_table(name: &str, loaded: LoadedTable, settings: &Settings, config: &
     let wanted = table.partition_by.iter().map(|term| &term.transform);
     if !table.partition_by.is_empty() && !wanted.eq(spec.fields.iter().map(|field| &field.transform)) {
         let key = key_of("partition-by");
-        found.add(false, &key, format!("table {name} exists with another partitioning; {key} applies only to new tables"));
+        found.add(
+            false,
+            &key,
+            format!("table {name} exists with another partitioning; {key} applies only to new tables"),
+        );
     }
     let is_from_java = |key: &String| key.starts_with("kafka.connect.offsets.");
     if metadata.head(&table.branch).is_some_and(|head| head.summary.keys().any(is_from_java)) {

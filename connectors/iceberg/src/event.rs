@@ -76,7 +76,14 @@ impl<'a> Event<'a> {
     /// The record's value as a row to append, whatever it is.
     pub(crate) fn plain(record: &'a SinkRecord) -> Self {
         let row = Datum::new(&record.value, record.value_schema.as_deref());
-        Self { record, action: Action::Append, row, before: Datum::null(), is_envelope: false, may_be_incomplete: false }
+        Self {
+            record,
+            action: Action::Append,
+            row,
+            before: Datum::null(),
+            is_envelope: false,
+            may_be_incomplete: false,
+        }
     }
 
     fn envelope(plain: Self) -> Result<Self, Rejection> {

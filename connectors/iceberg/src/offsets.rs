@@ -109,7 +109,8 @@ impl Offsets {
         self.epoch = self.epoch.max(last.epoch);
         self.has_changes |= last.has_changes;
         for (name, had) in &last.topics {
-            let topic = self.topics.entry(name.clone()).or_insert_with(|| Topic { id: had.id.clone(), ..Topic::default() });
+            let topic =
+                self.topics.entry(name.clone()).or_insert_with(|| Topic { id: had.id.clone(), ..Topic::default() });
             for (partition, had) in &had.partitions {
                 let empty = Position { first: had.first, next: had.first, lost_until: None };
                 let position = topic.partitions.entry(*partition).or_insert(empty);
@@ -140,7 +141,8 @@ impl Offsets {
     pub(crate) fn advance(&mut self, partition: &TopicPartition, topic_id: Option<&str>, first: i64, next: i64) {
         let topic = self.topics.entry(partition.topic.to_string()).or_default();
         topic.id = topic_id.map(str::to_owned).or(topic.id.take());
-        let position = topic.partitions.entry(partition.partition).or_insert(Position { first, next, lost_until: None });
+        let position =
+            topic.partitions.entry(partition.partition).or_insert(Position { first, next, lost_until: None });
         position.next = next;
         position.lost_until = position.lost_until.filter(|reached| *reached > next);
     }

@@ -24,7 +24,10 @@ pub(crate) fn plan(settings: &Settings, records: &[SinkRecord]) -> Vec<PlannedWr
             }
         };
         for (target, detail) in described {
-            match writes.iter_mut().find(|known| known.error.is_none() && known.target == target && known.detail == detail) {
+            match writes
+                .iter_mut()
+                .find(|known| known.error.is_none() && known.target == target && known.detail == detail)
+            {
                 Some(known) => known.records.push(index),
                 None => writes.push(PlannedWrite::new(vec![index], target, detail)),
             }
@@ -34,19 +37,27 @@ pub(crate) fn plan(settings: &Settings, records: &[SinkRecord]) -> Vec<PlannedWr
 }
 
 /// The tables of a record, each with what happens to it.
-fn describe(settings: &Settings, record: &SinkRecord, has_changes: &mut bool) -> Result<Vec<(String, String)>, Rejection> {
+fn describe(
+    settings: &Settings,
+    record: &SinkRecord,
+    has_changes: &mut bool,
+) -> Result<Vec<(String, String)>, Rejection> {
     let (event, mut router) = (Event::of(record, &settings.keys)?, Router::default());
     *has_changes |= event.is_envelope;
     let tables = match router.route(&settings.routing, &event) {
         Ok(tables) if event.action != Action::Skip => tables,
-        Err(reason) if event.action != Action::Skip && !(event.action == Action::Tombstone && *has_changes) => return Err(reason),
+        Err(reason) if event.action != Action::Skip && !(event.action == Action::Tombstone && *has_changes) => {
+            return Err(reason);
+        }
         _ => return Ok(vec![(String::new(), "-- The record is skipped.".to_owned())]),
     };
     let deletes = *has_changes || settings.keys.upsert || !settings.keys.cdc_field.is_empty();
     let detail = |table: &str| match event.action {
-        Action::Tombstone if !deletes => Ok("-- A null value deletes by the record key if the table has taken Debezium \
+        Action::Tombstone if !deletes => {
+            Ok("-- A null value deletes by the record key if the table has taken Debezium \
             events. Otherwise it is rejected; see iceberg.tables.upsert-mode-enabled."
-            .to_owned()),
+                .to_owned())
+        }
         Action::Delete | Action::Tombstone => Ok("DELETE the row with the record's id".to_owned()),
         Action::Truncate => Ok("DELETE all rows".to_owned()),
         _ => describe_row(settings, table, &event).map_err(|failure| Rejection::new(failure.of_table(table))),
@@ -65,11 +76,16 @@ fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<St
         return Ok(format!("{action} the row, converted to the table's columns"));
     }
     let (schema, spec) = schema::create(event, keys, table)?;
-    let columns = schema.fields.iter().map(|field| {
-        format!("  {} {}{}", field.name, field.kind, if field.required { " NOT NULL" } else { "" })
-    });
+    let columns = schema
+        .fields
+        .iter()
+        .map(|field| format!("  {} {}{}", field.name, field.kind, if field.required { " NOT NULL" } else { "" }));
     // Writing to a String cannot fail.
-    let _ = write!(text, "-- If the table does not exist:\nCREATE TABLE {name} (\n{}\n)", columns.collect::<Vec<_>>().join(",\n"));
+    let _ = write!(
+        text,
+        "-- If the table does not exist:\nCREATE TABLE {name} (\n{}\n)",
+        columns.collect::<Vec<_>>().join(",\n")
+    );
     if !spec.fields.is_empty() {
         let terms = table.partition_by.iter().map(|term| format!("{}({})", term.transform, term.column));
         let _ = write!(text, " PARTITIONED BY ({})", terms.collect::<Vec<_>>().join(", "));

@@ -17,7 +17,11 @@ pub(crate) struct Router {
 
 impl Router {
     /// The names of at least one table.
-    pub(crate) fn route<'a>(&'a mut self, routing: &'a Routing, event: &Event<'_>) -> Result<&'a [Arc<str>], Rejection> {
+    pub(crate) fn route<'a>(
+        &'a mut self,
+        routing: &'a Routing,
+        event: &Event<'_>,
+    ) -> Result<&'a [Arc<str>], Rejection> {
         self.name.clear();
         match routing {
             Routing::All(tables) => return Ok(tables),

@@ -76,7 +76,9 @@ impl SinkTask for IcebergTask {
         let problems = Arc::new(Problems::new(move |problems| reporter.set_problems(problems)));
         let catalog = match self.catalog.take() {
             Some(catalog) => catalog,
-            None => settings.catalog.open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
+            None => settings
+                .catalog
+                .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
         let services = Services { settings, catalog, context, pages };
@@ -214,7 +216,9 @@ impl Running {
             match table.load(&self.services, &self.assignment) {
                 Ok(()) => {}
                 Err(Failure::Rewind(offsets)) => {
-                    self.services.context.warn(&format!("table {name} was rolled back; the records that it lost are written again"));
+                    self.services
+                        .context
+                        .warn(&format!("table {name} was rolled back; the records that it lost are written again"));
                     for (slot, offset) in offsets.into_iter().filter(|(slot, _)| slots.contains(slot)) {
                         seeks.entry(slot).and_modify(|least| *least = offset.min(*least)).or_insert(offset);
                     }
@@ -286,7 +290,8 @@ impl Running {
         let action = event.as_ref().ok().map(|event| (event.action, event.is_envelope));
         let repeats_delete = matches!(action, Some((Action::Tombstone, _)))
             && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.key);
-        let may_repeat_delete = matches!(action, Some((Action::Tombstone, _))) && owned.previous == Previous::Delete(None);
+        let may_repeat_delete =
+            matches!(action, Some((Action::Tombstone, _))) && owned.previous == Previous::Delete(None);
         let rejection = match event {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
             // A tombstone that can be applied does no harm after its delete, and one that cannot is then redundant.
@@ -464,8 +469,12 @@ impl Running {
     /// The last `pre_commit` of a rebalance looks like any other, so the tables are committed here. The next owner reads those
     /// records again and skips them. It also writes whatever cannot be committed now.
     fn close(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<()> {
-        let has_buffered = self.assignment.iter().any(|(_, owned)| owned.first_buffered.is_some() && partitions.contains(&owned.partition));
-        let result = if has_buffered && !lost && self.schedule.retry.is_none() { self.try_commit_tables(false) } else { Ok(()) };
+        let has_buffered = self
+            .assignment
+            .iter()
+            .any(|(_, owned)| owned.first_buffered.is_some() && partitions.contains(&owned.partition));
+        let result =
+            if has_buffered && !lost && self.schedule.retry.is_none() { self.try_commit_tables(false) } else { Ok(()) };
         for partition in partitions {
             self.forget(partition);
         }
@@ -479,7 +488,11 @@ impl Running {
         self.problems.set("tables", self.tables.values().flat_map(TableSink::findings).cloned().collect());
         let item = |(name, table): (&Arc<str>, &TableSink)| {
             let (done, buffered) = (table.committed_records, table.buffered_records() as u64);
-            ItemProgress { name: name.to_string(), rows: Done { done, total: Some(done + buffered) }, finished: buffered == 0 }
+            ItemProgress {
+                name: name.to_string(),
+                rows: Done { done, total: Some(done + buffered) },
+                finished: buffered == 0,
+            }
         };
         let items: Vec<_> = self.tables.iter().filter(|(_, table)| table.exists()).map(item).collect();
         let gauges = [
@@ -488,7 +501,8 @@ impl Running {
             ("iceberg_key_index_bytes", self.services.pages.size_bytes()),
             ("iceberg_commits", self.snapshots),
         ];
-        let gauge = |(name, value): (&str, u64)| Gauge { name: name.to_owned(), labels: Vec::new(), value: value as i64 };
+        let gauge =
+            |(name, value): (&str, u64)| Gauge { name: name.to_owned(), labels: Vec::new(), value: value as i64 };
         self.services.context.set_progress(Progress {
             phase: "streaming".to_owned(),
             rows: Some(Done { done: items.iter().map(|item| item.rows.done).sum(), total: None }),

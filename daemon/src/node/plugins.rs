@@ -109,6 +109,8 @@ pub(crate) fn builtin(registry: &mut Registry) {
     #[cfg(feature = "http")]
     let (sources, sinks) =
         (sources.chain(levada_connector_http::sources()), sinks.chain(levada_connector_http::sinks()));
+    #[cfg(feature = "iceberg")]
+    let sinks = sinks.chain(levada_connector_iceberg::sinks());
     #[cfg(feature = "postgres")]
     let sources =
         sources.chain([(|| Box::new(levada_connector_postgres::PostgresSource::default())) as jdbc::NewSource]);

@@ -61,7 +61,14 @@ pub(crate) struct Keys {
     #[config(key = "iceberg.tables.epoch-unit", default = "none", importance = "low", group = "Tables")]
     pub epoch_unit: EpochUnit,
     /// The scale of a new column for a decimal that declares none. Specific to Levada.
-    #[config(key = "native.types.decimal.scale", default = "9", min = 0, max = 38, importance = "low", group = "Tables")]
+    #[config(
+        key = "native.types.decimal.scale",
+        default = "9",
+        min = 0,
+        max = 38,
+        importance = "low",
+        group = "Tables"
+    )]
     pub decimal_scale: i32,
     /// Whether each row replaces the row with its id, and a null value deletes by the record key.
     #[config(key = "iceberg.tables.upsert-mode-enabled", default = "false", group = "Changes")]
@@ -74,7 +81,12 @@ pub(crate) struct Keys {
     pub debezium: bool,
     /// Whether a truncate event is applied to a table that several topic partitions feed, although it has no order relative to
     /// their records. Specific to Levada.
-    #[config(key = "iceberg.tables.unordered-truncate-enabled", default = "false", importance = "low", group = "Changes")]
+    #[config(
+        key = "iceberg.tables.unordered-truncate-enabled",
+        default = "false",
+        importance = "low",
+        group = "Changes"
+    )]
     pub unordered_truncate: bool,
     /// What a change event has in place of an unchanged large value. The column then keeps its value. Specific to Levada.
     #[config(

@@ -66,7 +66,8 @@ mod tests {
         let terms: Vec<_> = terms.iter().map(|term| (term.column.as_str(), term.transform.clone())).collect();
         use Transform::{Bucket, Day, Hour, Identity, Truncate};
         assert_eq!(terms, [("a", Identity), ("b.c", Day), ("d", Bucket(16)), ("e", Truncate(4)), ("f", Hour)]);
-        for invalid in ["a,", "week(a)", "bucket(a)", "bucket(4,a)", "bucket(a,0)", "day(a,1)", "day(a", "day()", "a)"] {
+        for invalid in ["a,", "week(a)", "bucket(a)", "bucket(4,a)", "bucket(a,0)", "day(a,1)", "day(a", "day()", "a)"]
+        {
             assert!(PartitionBy::parse_list(invalid).is_err(), "{invalid}");
         }
     }

@@ -11,6 +11,7 @@ use levada_connector_api::{
 use levada_connector_kit::local_files;
 use levada_iceberg::{
     catalog::{CatalogConfig, TableIdent},
+    check_properties,
     storage::LocalAccess,
 };
 use levada_java::regex::JavaRegex;
@@ -19,6 +20,8 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 const TABLES: &str = "iceberg.tables";
 const TABLE_PREFIX: &str = "iceberg.table.";
 const ROUTE_FIELD: &str = "iceberg.tables.route-field";
+const CREATE_PROPERTIES: &str = "iceberg.tables.auto-create-props.";
+const WRITE_PROPERTIES: &str = "iceberg.tables.write-props.";
 const TEMPLATE: &str = "iceberg.tables.name-template";
 
 /// How records find their tables.
@@ -96,7 +99,15 @@ impl Settings {
                 _ => {}
             }
         }
-        let create_properties = below(config, "iceberg.tables.auto-create-props.");
+        let create_properties = below(config, CREATE_PROPERTIES);
+        let write_properties = below(config, WRITE_PROPERTIES);
+        for (prefix, properties) in [(CREATE_PROPERTIES, &create_properties), (WRITE_PROPERTIES, &write_properties)] {
+            for (name, value) in properties {
+                if let Err(error) = check_properties(&BTreeMap::from([(name.clone(), value.clone())])) {
+                    errors.push(KeyError::invalid(&format!("{prefix}{name}"), value, &error.to_string()));
+                }
+            }
+        }
         if let Some(version) = create_properties.get("format-version").filter(|version| *version != "2") {
             let key = "iceberg.tables.auto-create-props.format-version";
             errors.push(KeyError::invalid(key, version, "only format version 2 is supported; remove the key"));
@@ -105,7 +116,6 @@ impl Settings {
         let catalog = CatalogConfig::parse(&below(config, CATALOG_PREFIX), local).map_err(|found| errors.extend(found));
         match catalog {
             Ok(catalog) if errors.is_empty() => {
-                let write_properties = below(config, "iceberg.tables.write-props.");
                 Ok(Self { keys, routing, catalog, create_properties, write_properties, defaults, overrides })
             }
             _ => Err(ConfigErrors(errors)),

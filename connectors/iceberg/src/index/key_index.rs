@@ -1,9 +1,6 @@
 //! Keeps the runs in step with a table's data files, and finds the live rows of keys.
 
-use super::{
-    Entry, Location, Pages,
-    runs::Runs,
-};
+use super::{Entry, Location, Pages, runs::Runs};
 use crate::{
     error::Failure,
     row::{Key, KeyHasher},
@@ -50,7 +47,13 @@ pub(crate) struct KeyIndex {
 
 impl KeyIndex {
     pub(crate) fn new(pages: Arc<Pages>) -> Self {
-        Self { runs: Runs::new(pages), pending: Vec::new(), files: BTreeMap::new(), numbers: HashMap::new(), next_number: 0 }
+        Self {
+            runs: Runs::new(pages),
+            pending: Vec::new(),
+            files: BTreeMap::new(),
+            numbers: HashMap::new(),
+            next_number: 0,
+        }
     }
 
     /// The data file of a location that a lookup has returned since the last [`Self::retain`].
@@ -73,12 +76,18 @@ impl KeyIndex {
 
     /// The rows of `live` that have one of `keys`, which are sorted and distinct. The result is sorted by key. Where a key has
     /// several rows, the newest is last.
-    pub(crate) fn find(&mut self, live: &LiveFiles, keys: &[Key], lookup: &mut Lookup<'_>) -> Result<Vec<Entry>, Failure> {
+    pub(crate) fn find(
+        &mut self,
+        live: &LiveFiles,
+        keys: &[Key],
+        lookup: &mut Lookup<'_>,
+    ) -> Result<Vec<Entry>, Failure> {
         let read = self.read_new_files(live, lookup);
         self.flush()?;
         read?;
         let number_of = |live: &LiveFile| self.numbers.get(&live.file.path).copied();
-        let live: BTreeMap<u32, &LiveFile> = live.data.iter().filter_map(|live| Some((number_of(live)?, live))).collect();
+        let live: BTreeMap<u32, &LiveFile> =
+            live.data.iter().filter_map(|live| Some((number_of(live)?, live))).collect();
         for (number, indexed) in &mut self.files {
             if let Some(live) = live.get(number) {
                 indexed.follow_deletes(live, lookup.table)?;
@@ -101,7 +110,9 @@ impl KeyIndex {
     pub(crate) fn add_written<'a>(&mut self, files: impl Iterator<Item = (&'a DataFile, &'a [Key])>) -> io::Result<()> {
         for (file, keys) in files {
             let file = self.register(Arc::new(file.clone()));
-            self.pending.extend((0..).zip(keys).map(|(position, key)| Entry { key: *key, location: Location { file, position } }));
+            self.pending.extend(
+                (0..).zip(keys).map(|(position, key)| Entry { key: *key, location: Location { file, position } }),
+            );
         }
         self.flush()
     }
@@ -128,7 +139,8 @@ impl KeyIndex {
     }
 
     fn read_new_files(&mut self, live: &LiveFiles, lookup: &mut Lookup<'_>) -> Result<(), Failure> {
-        let new: Vec<_> = live.data.iter().map(|live| &live.file).filter(|file| !self.numbers.contains_key(&file.path)).collect();
+        let new: Vec<_> =
+            live.data.iter().map(|live| &live.file).filter(|file| !self.numbers.contains_key(&file.path)).collect();
         let (mut done, total) = (0, new.iter().map(|file| file.record_count).sum());
         for file in new {
             (lookup.progress)(done, total)?;
@@ -147,7 +159,10 @@ impl KeyIndex {
         let mut reader = lookup.table.read(file, &lookup.id_fields)?;
         while let Some((position, values)) = reader.next_row()? {
             let position = u32::try_from(position).map_err(|_| {
-                ConnectorError::fatal(format!("data file {} has more than 2^32 rows; rewrite it into smaller files", file.path))
+                ConnectorError::fatal(format!(
+                    "data file {} has more than 2^32 rows; rewrite it into smaller files",
+                    file.path
+                ))
             })?;
             self.pending.push(Entry { key: lookup.hasher.key(&values), location: Location { file: number, position } });
             if self.pending.len() >= MAX_PENDING {

@@ -30,7 +30,10 @@ impl Entry {
 
     fn read(bytes: &[u8; ENTRY_BYTES]) -> Self {
         let word = |index: usize| u64::from_ne_bytes(bytes.as_chunks::<8>().0[index]);
-        Self { key: Key(word(0), word(1)), location: Location { file: (word(2) >> 32) as u32, position: word(2) as u32 } }
+        Self {
+            key: Key(word(0), word(1)),
+            location: Location { file: (word(2) >> 32) as u32, position: word(2) as u32 },
+        }
     }
 }
 
@@ -76,11 +79,17 @@ impl Runs {
     /// Replaces the runs from `first` on by one that also has the sorted `entries`.
     fn merge(&mut self, first: usize, entries: Vec<Entry>, is_known: &dyn Fn(u32) -> bool) -> io::Result<()> {
         let mut cursors = vec![Cursor { run: None, next_page: 0, entries, at: 0 }];
-        cursors.extend(self.runs[first..].iter().map(|run| Cursor { run: Some(run), next_page: 0, entries: Vec::new(), at: 0 }));
+        cursors.extend(self.runs[first..].iter().map(|run| Cursor {
+            run: Some(run),
+            next_page: 0,
+            entries: Vec::new(),
+            at: 0,
+        }));
         let mut heads = cursors.iter_mut().map(Cursor::advance).collect::<io::Result<Vec<_>>>()?;
         let mut merged = Run { store: Arc::clone(&self.pages), pages: Vec::new(), len: 0 };
         let mut page = Vec::with_capacity(PAGE_BYTES);
-        while let Some((entry, index)) = heads.iter().zip(0..).filter_map(|(head, index)| Some(((*head)?, index))).min() {
+        while let Some((entry, index)) = heads.iter().zip(0..).filter_map(|(head, index)| Some(((*head)?, index))).min()
+        {
             heads[index] = cursors[index].advance()?;
             if is_known(entry.location.file) {
                 entry.write(&mut page);
@@ -103,7 +112,8 @@ impl Runs {
             for (index, page) in run.pages.iter().enumerate() {
                 keys = &keys[keys.partition_point(|key| *key < page.first)..];
                 // The entries of one key can continue on the next page.
-                let end = run.pages.get(index + 1).map_or(keys.len(), |next| keys.partition_point(|key| *key <= next.first));
+                let end =
+                    run.pages.get(index + 1).map_or(keys.len(), |next| keys.partition_point(|key| *key <= next.first));
                 if end == 0 {
                     continue;
                 }

@@ -133,9 +133,8 @@ impl Columns {
                 row[column] = self.nodes[column].convert(field, member, logical, conversion)?;
             }
         }
-        let is_missing = |(field, value): &(&Field, &Value)| {
-            field.required && value.is_null() && !unavailable.contains(&field.id)
-        };
+        let is_missing =
+            |(field, value): &(&Field, &Value)| field.required && value.is_null() && !unavailable.contains(&field.id);
         match fields.iter().zip(row.iter()).find(is_missing) {
             Some((field, _)) => Err(ColumnError::new(Misfit::Required, field)),
             None => Ok(unavailable),
@@ -190,7 +189,8 @@ impl Node {
             }
             (Self::List(node), Type::List(element), Value::Array(items)) => {
                 let (schema, logical) = (datum.inner_schema(), Logical::of(datum.inner_schema()));
-                let items = items.iter().map(|item| node.convert(element, Datum::new(item, schema), logical, conversion));
+                let items =
+                    items.iter().map(|item| node.convert(element, Datum::new(item, schema), logical, conversion));
                 items.collect::<Result<_, _>>().map(Value::Array)
             }
             (Self::Map(nodes), Type::Map(key_field, value_field), Value::Map(_) | Value::Struct(_)) => {
@@ -201,7 +201,10 @@ impl Node {
                 };
                 let entries: Result<Vec<_>, ColumnError> = if let Value::Map(entries) = datum.value {
                     let schemas = (datum.schema.and_then(|schema| schema.key_schema.as_deref()), datum.inner_schema());
-                    entries.iter().map(|(key, value)| entry(Datum::new(key, schemas.0), Datum::new(value, schemas.1))).collect()
+                    entries
+                        .iter()
+                        .map(|(key, value)| entry(Datum::new(key, schemas.0), Datum::new(value, schemas.1)))
+                        .collect()
                 } else {
                     datum.members().map(|(name, value)| entry(Datum::new(&Value::string(name), None), value)).collect()
                 };

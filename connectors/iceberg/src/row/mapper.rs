@@ -160,7 +160,8 @@ impl Mapper {
         };
         let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
         let mut conversion = Conversion { keys, unknown: None };
-        let result = self.columns.convert(&self.schema.fields, event.row, is_unavailable, &mut conversion, &mut self.row);
+        let result =
+            self.columns.convert(&self.schema.fields, event.row, is_unavailable, &mut conversion, &mut self.row);
         self.unknown = conversion.unknown;
         Ok(result?)
     }

@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn schemaless_values_convert_exactly_or_not_at_all() {
-        let (money, text) = (Type::Decimal { precision: 5, scale: 2 }, Value::string::<&str>);
+        let (money, text) = (Type::Decimal { precision: 5, scale: 2 }, |text: &str| Value::string(text));
         let cases = [
             (Type::Int, Int64(7), Ok(Int32(7))),
             (Type::Int, Int64(1 << 31), Err(Misfit::Inexact)),

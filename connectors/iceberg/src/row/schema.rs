@@ -22,7 +22,11 @@ const MAX_FIELDS: usize = 10_000;
 const DIGITS: u32 = 38;
 
 /// The schema and partitioning of a table whose first row is that of `event`.
-pub(crate) fn create(event: &Event<'_>, keys: &Keys, table: &TableSettings) -> Result<(Schema, PartitionSpec), Failure> {
+pub(crate) fn create(
+    event: &Event<'_>,
+    keys: &Keys,
+    table: &TableSettings,
+) -> Result<(Schema, PartitionSpec), Failure> {
     let mut builder = Builder { keys, last_id: 0, keeps_required: !keys.force_optional, identifiers: &[] };
     let mut fields = Vec::new();
     builder.extend_struct(&mut fields, event.row, 0)?;
@@ -122,7 +126,11 @@ impl Builder<'_> {
                 fields.push(field);
             }
         }
-        fields.iter_mut().zip(is_present).filter(|(_, is_present)| !is_present).for_each(|(field, _)| self.relax(field));
+        fields
+            .iter_mut()
+            .zip(is_present)
+            .filter(|(_, is_present)| !is_present)
+            .for_each(|(field, _)| self.relax(field));
         Ok(())
     }
 
@@ -157,7 +165,9 @@ impl Builder<'_> {
                     _ => return Ok(()),
                 };
                 let logical = Logical::of(datum.schema);
-                let fits = |kind: &Type| scalar::convert(datum.value, datum.schema, logical, kind, self.keys.epoch_unit).is_ok();
+                let fits = |kind: &Type| {
+                    scalar::convert(datum.value, datum.schema, logical, kind, self.keys.epoch_unit).is_ok()
+                };
                 if (declared.is_some() && declared == wider_source) || (!fits(kind) && fits(&wider)) {
                     *kind = wider;
                 }

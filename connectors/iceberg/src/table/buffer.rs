@@ -108,7 +108,8 @@ impl Buffer {
     pub(super) fn remove_first(&mut self, count: usize) {
         let Self { operations, chunks, .. } = std::mem::take(self);
         for operation in operations.into_iter().skip(count) {
-            let chunk = chunks.get(operation.row.0 as usize).filter(|_| matches!(operation.kind, Kind::Append | Kind::Upsert));
+            let chunk =
+                chunks.get(operation.row.0 as usize).filter(|_| matches!(operation.kind, Kind::Append | Kind::Upsert));
             match chunk.and_then(|(bytes, schema)| Some((codec::decode(bytes, operation.row.1 as usize)?, schema))) {
                 Some((row, schema)) => self.push_row(operation, &row, schema),
                 None => self.push(operation),

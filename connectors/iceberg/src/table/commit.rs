@@ -13,8 +13,8 @@ use crate::{
     assignment::Assignment,
     error::Failure,
     index::{Location, Lookup},
-    row::MoveId,
     offsets::history,
+    row::MoveId,
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, Done, Progress};
@@ -71,7 +71,12 @@ impl Target {
         result
     }
 
-    fn attempt_until_timeout(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
+    fn attempt_until_timeout(
+        &mut self,
+        draft: &mut Draft,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<bool, Failure> {
         let (started, mut retries) = (Instant::now(), 0);
         loop {
             self.reload(services, assignment)?;
@@ -114,7 +119,8 @@ impl Target {
         services.context.flush_reports()?;
         let table = loaded(self.table.as_ref())?;
         let files = draft.data.iter().flat_map(Written::files).chain(draft.deletes.values().map(|(_, file)| file));
-        let mut change = Change { added: files.cloned().collect(), remove_all, ..self.offsets_change(ready, assignment)? };
+        let mut change =
+            Change { added: files.cloned().collect(), remove_all, ..self.offsets_change(ready, assignment)? };
         if !departures.is_empty() {
             change.summary.insert(moves::SUMMARY_KEY.to_owned(), Note::format(&self.notes(&departures, draft)));
         }
@@ -122,7 +128,8 @@ impl Target {
             Err(Error::Conflict(reason)) => return Ok(Outcome::Retry(reason)),
             staged => staged?,
         };
-        let committed = match services.catalog.commit(&self.ident, &staged.commit.requirements, &staged.commit.updates) {
+        let committed = match services.catalog.commit(&self.ident, &staged.commit.requirements, &staged.commit.updates)
+        {
             Ok(committed) => committed,
             // It may still be applied later, but only in place of the next attempt: both require the same head.
             Err(CatalogError::Unknown(reason)) => {
@@ -141,7 +148,9 @@ impl Target {
         for (number, (positions, file)) in &deletes {
             self.index.add_deletes(*number, file, positions);
         }
-        if is_keyed && let Err(error) = self.index.add_written(data.iter().map(|written| (&written.file, &written.keys[..]))) {
+        if is_keyed
+            && let Err(error) = self.index.add_written(data.iter().map(|written| (&written.file, &written.keys[..])))
+        {
             tracing::warn!(table = %self.ident, %error, "could not extend the key index; the next commit rebuilds it");
         }
         self.refresh(committed, services, assignment)?;
@@ -202,7 +211,8 @@ impl Target {
             }
             Ok(())
         };
-        let mut lookup = Lookup { table, id_fields: self.mapper.id_fields(), hasher: self.mapper.hasher(), progress: &progress };
+        let mut lookup =
+            Lookup { table, id_fields: self.mapper.id_fields(), hasher: self.mapper.hasher(), progress: &progress };
         found.live = self.index.find(&live, &keys, &mut lookup)?;
         Ok((ready, found))
     }
@@ -223,7 +233,8 @@ impl Target {
             let operation = &mut self.buffer.operations[index as usize];
             let Some(incomplete) = &operation.incomplete else { continue };
             let fields = self.mapper.schema().fields.iter().filter(|field| incomplete.columns.contains(&field.id));
-            let (names, record) = (fields.map(|field| field.name.as_str()).collect::<Vec<_>>().join(", "), &incomplete.record);
+            let (names, record) =
+                (fields.map(|field| field.name.as_str()).collect::<Vec<_>>().join(", "), &incomplete.record);
             let error = ConnectorError::data(format!(
                 "the record at offset {} of partition {}-{} omits the unchanged value of {names}, and the table has no \
                  previous version of that row; take a snapshot of the source table, set its REPLICA IDENTITY to FULL, \
@@ -238,7 +249,14 @@ impl Target {
         Ok(())
     }
 
-    fn write_files(&self, plan: Plan, ready: usize, keeps_keys: bool, draft: &mut Draft, services: &Services) -> Result<(), Failure> {
+    fn write_files(
+        &self,
+        plan: Plan,
+        ready: usize,
+        keeps_keys: bool,
+        draft: &mut Draft,
+        services: &Services,
+    ) -> Result<(), Failure> {
         let (table, schema) = (loaded(self.table.as_ref())?, self.mapper.schema());
         let mut records = DefaultHasher::new();
         for operation in &self.buffer.operations[..ready] {
@@ -253,7 +271,8 @@ impl Target {
             RowWriter { table, schema, buffer: &self.buffer, rows, old_values, keeps_keys }.write(&mut draft.data)?;
             draft.rows = Some(wanted);
         }
-        let changed = draft.deletes.extract_if(.., |number, (positions, _)| plan.deletes.get(number) != Some(&*positions));
+        let changed =
+            draft.deletes.extract_if(.., |number, (positions, _)| plan.deletes.get(number) != Some(&*positions));
         draft.obsolete.extend(changed.map(|(_, (_, file))| file));
         for (number, positions) in plan.deletes {
             if let btree_map::Entry::Vacant(entry) = draft.deletes.entry(number) {
@@ -269,7 +288,9 @@ impl Target {
         let mut offsets = self.offsets.clone();
         for run in self.buffer.operations[..ready].chunk_by(|a, b| a.slot == b.slot) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
-            let owned = assignment.get(first.slot).ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
+            let owned = assignment
+                .get(first.slot)
+                .ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
             offsets.advance(&owned.partition, owned.topic_id.as_deref(), first.offset, last.offset + 1);
         }
         Ok(offsets.into_change(loaded(self.table.as_ref())?.metadata(), &self.offsets_key))

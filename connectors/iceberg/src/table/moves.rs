@@ -54,7 +54,9 @@ pub(super) fn awaited(operation: &Operation) -> Option<MoveId> {
 /// The moves whose deletes are needed and not among `operations`.
 pub(super) fn missing(operations: &[Operation]) -> HashSet<MoveId> {
     let mut missing: HashSet<_> = operations.iter().filter_map(awaited).collect();
-    for id in operations.iter().filter(|operation| operation.kind == Kind::Delete).filter_map(|operation| operation.move_id) {
+    for id in
+        operations.iter().filter(|operation| operation.kind == Kind::Delete).filter_map(|operation| operation.move_id)
+    {
         missing.remove(&id);
     }
     missing
@@ -72,7 +74,8 @@ pub(super) fn order(operations: &mut Vec<Operation>, mut settled: HashSet<MoveId
         loop {
             let before = settled.len();
             for queue in waiting.values_mut() {
-                while let Some(ready) = queue.pop_front_if(|next| awaited(next).is_none_or(|id| settled.contains(&id))) {
+                while let Some(ready) = queue.pop_front_if(|next| awaited(next).is_none_or(|id| settled.contains(&id)))
+                {
                     settled.extend(ready.move_id.filter(|_| ready.kind == Kind::Delete));
                     operations.push(ready);
                 }

@@ -68,7 +68,8 @@ pub(super) fn keys_to_find(operations: &[Operation]) -> Vec<Key> {
     if operations.iter().any(|operation| operation.kind == Kind::Truncate) {
         return Vec::new();
     }
-    let mut keys: Vec<_> = operations.iter().filter(|operation| is_keyed(operation)).map(|operation| operation.key).collect();
+    let mut keys: Vec<_> =
+        operations.iter().filter(|operation| is_keyed(operation)).map(|operation| operation.key).collect();
     keys.sort_unstable();
     keys.dedup();
     keys
@@ -92,7 +93,8 @@ pub(super) fn plan(operations: &[Operation], found: &Found) -> Plan {
             id => arrivals.extend(id),
         }
         if let Some(incomplete) = &operation.incomplete {
-            let moved = |id| departures.get(&id).copied().or_else(|| found.moved.get(&id).copied().map(Source::Committed));
+            let moved =
+                |id| departures.get(&id).copied().or_else(|| found.moved.get(&id).copied().map(Source::Committed));
             let Some(previous) = operation.move_id.map_or_else(current, moved) else {
                 plan.unresolved.push(index);
                 continue;
@@ -108,7 +110,8 @@ pub(super) fn plan(operations: &[Operation], found: &Found) -> Plan {
         last.insert(operation.key, index);
     }
     plan.departures = departures.into_iter().filter(|(id, _)| !arrivals.contains(id)).take(MAX_NOTES).collect();
-    let buffered = |(_, source): &(MoveId, Source)| if let Source::Buffered(index) = source { Some(*index) } else { None };
+    let buffered =
+        |(_, source): &(MoveId, Source)| if let Source::Buffered(index) = source { Some(*index) } else { None };
     plan.rows.departed = plan.departures.iter().filter_map(buffered).collect();
     let is_written = |(index, operation): &(u32, &Operation)| match operation.kind {
         Kind::Append => last.get(&operation.key).is_none_or(|last| last < index),
@@ -118,7 +121,8 @@ pub(super) fn plan(operations: &[Operation], found: &Found) -> Plan {
     plan.rows.operations = effective().filter(is_written).map(|(index, _)| index).collect();
     plan.rows.fills.retain(|index, _| plan.rows.operations.binary_search(index).is_ok());
     // Bitmaps are fastest in ascending order.
-    let mut replaced: Vec<_> = found.live.iter().filter(|entry| last.contains_key(&entry.key)).map(|entry| entry.location).collect();
+    let mut replaced: Vec<_> =
+        found.live.iter().filter(|entry| last.contains_key(&entry.key)).map(|entry| entry.location).collect();
     replaced.sort_unstable();
     for Location { file, position } in replaced {
         plan.deletes.entry(file).or_default().insert(position.into());

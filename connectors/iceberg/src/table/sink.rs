@@ -96,7 +96,10 @@ impl TableSink {
 
     /// The partition and offset of each buffered record.
     pub(crate) fn buffered_offsets(&self) -> impl Iterator<Item = (Slot, i64)> {
-        self.target.iter().flat_map(|target| &target.buffer.operations).map(|operation| (operation.slot, operation.offset))
+        self.target
+            .iter()
+            .flat_map(|target| &target.buffer.operations)
+            .map(|operation| (operation.slot, operation.offset))
     }
 
     pub(crate) fn findings(&self) -> impl Iterator<Item = &Problem> {
@@ -154,13 +157,23 @@ impl TableSink {
     }
 
     /// Buffers what an event asks for, unless the table has that record already.
-    pub(crate) fn accept(&mut self, event: &Event<'_>, slot: Slot, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    pub(crate) fn accept(
+        &mut self,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let keys = &services.settings.keys;
         self.load(services, assignment)?;
         if self.target.is_none() {
             if !keys.auto_create {
                 let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
-                return Err(if keys.dynamic { Rejection::new(reason).into() } else { ConnectorError::retriable(reason).into() });
+                return Err(if keys.dynamic {
+                    Rejection::new(reason).into()
+                } else {
+                    ConnectorError::retriable(reason).into()
+                });
             }
             if event.has_row() {
                 self.create(event, services, assignment)?;
@@ -229,7 +242,14 @@ impl TableSink {
         self.adopt(loaded, services, assignment)
     }
 
-    fn buffer(&mut self, target: &mut Target, event: &Event<'_>, slot: Slot, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    fn buffer(
+        &mut self,
+        target: &mut Target,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let (keys, record) = (&services.settings.keys, event.record);
         let mut effect = target.mapper.map(event, keys);
         let unknown = target.mapper.unknown_fields().map(|unknown| unknown.signature);
@@ -242,7 +262,8 @@ impl TableSink {
         }
         if keys.evolve && event.has_row() {
             // A new record schema can need a change although this record fits, as when a new field is null.
-            let is_new = |schema: &&Arc<connect::Schema>| !self.checked_schemas.iter().any(|known| Arc::ptr_eq(known, schema));
+            let is_new =
+                |schema: &&Arc<connect::Schema>| !self.checked_schemas.iter().any(|known| Arc::ptr_eq(known, schema));
             let new_schema = record.value_schema.as_ref().filter(is_new);
             if new_schema.is_some() || effect.is_err() || target.mapper.unknown_fields().is_some() {
                 self.evolve(target, event, services, assignment)?;
@@ -302,10 +323,18 @@ impl TableSink {
     }
 
     /// Changes the table's schema if that lets it hold the event's row.
-    fn evolve(&self, target: &mut Target, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    fn evolve(
+        &self,
+        target: &mut Target,
+        event: &Event<'_>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let keys = &services.settings.keys;
         let needed = |target: &Target, last_id| -> Result<_, Rejection> {
-            let Some(evolved) = schema::evolve(target.mapper.schema(), last_id, event.row, keys)? else { return Ok(None) };
+            let Some(evolved) = schema::evolve(target.mapper.schema(), last_id, event.row, keys)? else {
+                return Ok(None);
+            };
             // A record that is rejected anyway must not change the table.
             Mapper::new(evolved.clone(), "", &self.settings.id_columns, keys).map(event, keys)?;
             Ok(Some(evolved))
@@ -344,7 +373,8 @@ impl TableSink {
             && error.kind != ErrorKind::Cancelled
         {
             tracing::warn!(connector = services.context.connector(), %error, "table maintenance failed");
-            let text = format!("compaction or snapshot expiry failed, and is tried again after the next commit: {error}");
+            let text =
+                format!("compaction or snapshot expiry failed, and is tried again after the next commit: {error}");
             self.findings.insert("maintenance", Problem::note(text));
         }
     }

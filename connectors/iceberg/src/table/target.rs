@@ -47,7 +47,12 @@ pub(super) struct Target {
 
 impl Target {
     /// [`Self::refresh`] must follow.
-    pub(super) fn new(ident: TableIdent, settings: &TableSettings, loaded: &LoadedTable, services: &Services) -> Result<Self, Failure> {
+    pub(super) fn new(
+        ident: TableIdent,
+        settings: &TableSettings,
+        loaded: &LoadedTable,
+        services: &Services,
+    ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
         Ok(Self {
             ident,
@@ -58,7 +63,12 @@ impl Target {
             offsets: Offsets::default(),
             epoch: None,
             cursors: BTreeMap::new(),
-            mapper: Mapper::new(loaded.metadata.schema()?.clone(), &loaded.metadata.table_uuid, &settings.id_columns, &services.settings.keys),
+            mapper: Mapper::new(
+                loaded.metadata.schema()?.clone(),
+                &loaded.metadata.table_uuid,
+                &settings.id_columns,
+                &services.settings.keys,
+            ),
             partitioner: None,
             stores_envelopes: false,
             buffer: Buffer::default(),
@@ -76,7 +86,12 @@ impl Target {
     }
 
     /// Adopts newer metadata, and drops the buffered records that the table now has.
-    pub(super) fn refresh(&mut self, loaded: LoadedTable, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    pub(super) fn refresh(
+        &mut self,
+        loaded: LoadedTable,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let LoadedTable { metadata, storage, .. } = loaded;
         if metadata.table_uuid != self.uuid {
             return Err(gone("replaced by another table of the same name"));
@@ -91,7 +106,8 @@ impl Target {
             return Err(restart("one of its id columns was dropped".to_owned()).into());
         }
         self.partitioner = if spec.fields.is_empty() { None } else { Some(Partitioner::new(schema, spec)?) };
-        self.stores_envelopes = ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
+        self.stores_envelopes =
+            ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
         let offsets = Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?;
         self.check_offsets(&offsets, assignment, services.context.connector())?;
         for (slot, owned) in assignment.iter() {
@@ -100,7 +116,9 @@ impl Target {
             *cursor = Cursor { committed, next: cursor.next.max(committed.unwrap_or(0)) };
         }
         let cursors = &self.cursors;
-        self.buffer.retain(|operation| cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset)));
+        self.buffer.retain(|operation| {
+            cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset))
+        });
         let has_changes = std::mem::replace(&mut self.offsets, offsets).has_changes;
         self.offsets.has_changes |= has_changes;
         Ok(())

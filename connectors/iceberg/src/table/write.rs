@@ -48,7 +48,13 @@ pub(super) struct OldValues {
 
 impl OldValues {
     /// Reads each data file once, in the order of its rows.
-    pub(super) fn read(rows: &Rows, schema: &Schema, table: &Table, index: &KeyIndex, directory: &Path) -> Result<Self, Failure> {
+    pub(super) fn read(
+        rows: &Rows,
+        schema: &Schema,
+        table: &Table,
+        index: &KeyIndex,
+        directory: &Path,
+    ) -> Result<Self, Failure> {
         let (mut columns, mut locations) = (BTreeSet::new(), BTreeSet::new());
         for (column, source) in rows.fills.values().flatten() {
             if let Source::Committed(location) = source {
@@ -118,7 +124,13 @@ impl RowWriter<'_> {
         partitions.iter().try_for_each(|(partition, rows)| self.write_partition(spec.spec_id, partition, rows, written))
     }
 
-    fn write_partition(&self, spec_id: i32, partition: &Partition, rows: &[u32], written: &mut Vec<Written>) -> Result<(), Failure> {
+    fn write_partition(
+        &self,
+        spec_id: i32,
+        partition: &Partition,
+        rows: &[u32],
+        written: &mut Vec<Written>,
+    ) -> Result<(), Failure> {
         let target_bytes = self.table.target_file_bytes();
         let mut rows = rows.iter().peekable();
         while rows.peek().is_some() {

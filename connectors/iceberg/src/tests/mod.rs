@@ -1,1 +1,10 @@
-//! Tests of the whole task.
+//! Tests of the whole connector, on a Hadoop catalog in a temporary directory.
+
+mod changes;
+mod configuration;
+mod exactly_once;
+mod faults;
+mod fixture;
+mod model;
+mod readme;
+mod schemas;

@@ -28,6 +28,8 @@ const JOBS = [
     choices: { "format.class": SOURCE_FORMATS } },
   { id: "s3-sink", system: "S3", job: "Objects", about: "Writes Parquet, Avro, JSON or CSV objects to a bucket.",
     classes: { "io.confluent.connect.s3.S3SinkConnector": "Confluent", "io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector": "Aiven" }, choices: STORAGE_CHOICES },
+  { id: "iceberg-sink", system: "Iceberg", job: "Tables", about: "Appends to Apache Iceberg tables, or mirrors a database into them.",
+    classes: { "org.apache.iceberg.connect.IcebergSinkConnector": "Apache Iceberg" } },
   { id: "http-source", system: "HTTP", job: "Poll an API", about: "Polls a JSON API and follows its pagination.",
     classes: { HttpSource: "Levada", "io.confluent.connect.http.HttpSourceConnector": "Confluent", "com.github.castorm.kafka.connect.http.HttpSourceConnector": "Castorm" } },
   { id: "webhook", system: "HTTP", job: "Webhook", about: "Receives requests and verifies their signatures.", classes: { WebhookSource: "Levada" } },

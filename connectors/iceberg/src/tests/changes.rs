@@ -1,0 +1,167 @@
+//! Upserts and deletes, from Debezium's events and with Tabular's keys.
+
+use super::{
+    faults::Fault,
+    fixture::{TABLE, UNCHANGED, Warehouse, change, key_change, partition, plain, put, tombstone, value, write},
+};
+use levada_connector_api::{Header, SinkRecord, testkit::GroupOffsets};
+use levada_iceberg::Type;
+use serde_json::{Value as Json, json};
+
+fn event(operation: &str, key: Json, before: Json, after: Json) -> SinkRecord {
+    plain(key, json!({ "before": before, "after": after, "source": { "table": "T" }, "op": operation }))
+}
+
+#[test]
+fn events_are_applied_across_commits_partitions_and_restarts() {
+    let (warehouse, keys) = (Warehouse::new(), [("iceberg.tables.default-partition-by", "region")]);
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
+    let inserts = (1..=3).map(|id| change("r", id, "eu", &format!("long {id}"), 0));
+    write(&mut run, [tombstone(9)].into_iter().chain(inserts).chain([change("u", 3, "eu", UNCHANGED, 0)]).collect());
+    assert_eq!(warehouse.columns(TABLE), ["id int!", "region string!", "text string!"]);
+    assert_eq!(warehouse.table(TABLE).unwrap().metadata().schema().unwrap().identifier_field_ids, [1]);
+    let consumed = run.consumed.clone();
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
+    run.consumed = consumed;
+    write(&mut run, vec![tombstone(2), change("u", 1, "us", UNCHANGED, 0)]);
+    assert_eq!(warehouse.rows(TABLE), ["1|us|long 1", "3|eu|long 3"]);
+    write(&mut run, vec![change("c", 4, "eu", "lost", 0), change("t", 0, "", "", 0), change("c", 1, "eu", "new", 0)]);
+    assert_eq!(warehouse.rows(TABLE), ["1|eu|new"]);
+}
+
+#[test]
+fn a_compaction_during_a_commit_moves_the_deletes() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    write(&mut run, (1..=4).map(|id| change("c", id, "eu", &format!("v{id}"), 0)).collect());
+    let rival = warehouse.clone();
+    warehouse.catalog.inject(Fault::Race(Box::new(move || rival.compact(TABLE))));
+    write(&mut run, vec![change("u", 1, "us", UNCHANGED, 0), change("d", 2, "", "", 0)]);
+    assert_eq!(warehouse.rows(TABLE), ["1|us|v1", "3|eu|v3", "4|eu|v4"]);
+}
+
+#[test]
+fn maintenance_keeps_the_table_small_and_the_index_right() {
+    let warehouse = Warehouse::new();
+    let keys = [("iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms", "1")];
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
+    for round in 0..60 {
+        write(&mut run, vec![change("c", 100 + round, "eu", "kept", 0), change("c", 1, "eu", &round.to_string(), 0)]);
+    }
+    let rows = warehouse.rows(TABLE);
+    assert!(rows.len() == 61 && rows.contains(&"1|eu|59".to_owned()), "{rows:?}");
+    let files = warehouse.table(TABLE).unwrap().live_files("main").unwrap().data.len();
+    assert!(files < 30 && warehouse.snapshots(TABLE).len() < 30 && run.context.problems().is_empty(), "{files} files");
+}
+
+#[test]
+fn a_key_change_takes_its_unchanged_values_from_the_row_as_it_was_deleted() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let (mut first, mut second) = (warehouse.start(&[], &group), warehouse.task(&[]));
+    second.open(&[partition(1)], &[partition(1)], &group).unwrap();
+    write(&mut first, vec![change("c", 1, "eu", "too old", 0)]);
+    let [delete, tombstone, insert] = key_change(1, 2, "us", UNCHANGED, 7);
+    let records = [change("c", 5, "eu", "before", 0), insert].map(|record| SinkRecord { partition: 1, ..record });
+    put(&mut second, records.into()).unwrap();
+    second.commit(&mut group).unwrap();
+    assert_eq!((warehouse.rows(TABLE).len(), group[&partition(1)].0), (2, 1), "the insert waits for its delete");
+    write(&mut first, vec![change("u", 1, "eu", "right", 6), delete, tombstone, change("c", 1, "eu", "too new", 8)]);
+    warehouse.compact(TABLE);
+    second.commit(&mut group).unwrap();
+    assert_eq!(warehouse.rows(TABLE), ["1|eu|too new", "2|us|right", "5|eu|before"]);
+}
+
+#[test]
+fn a_placeholder_without_a_previous_row_is_never_stored() {
+    for is_tolerant in [false, true] {
+        let warehouse = Warehouse::new();
+        let mut run = warehouse.start(&[("iceberg.control.commit.timeout-ms", "0")], &GroupOffsets::new());
+        if is_tolerant {
+            run.context.tolerate_errors();
+        }
+        let [.., moved] = key_change(2, 3, "eu", UNCHANGED, 0);
+        put(&mut run, vec![change("u", 1, "eu", UNCHANGED, 0), change("c", 2, "eu", "x", 0), moved]).unwrap();
+        match run.pre_commit() {
+            Err(error) => assert!(!is_tolerant && error.message.contains("REPLICA IDENTITY"), "{error}"),
+            Ok(offsets) => {
+                assert_eq!((offsets[0].1, run.context.reported().len()), (3, 2));
+                assert_eq!(run.context.reported()[0].0.value, change("u", 1, "eu", UNCHANGED, 0).value);
+                assert_eq!(warehouse.rows(TABLE), ["2|eu|x"]);
+            }
+        }
+    }
+}
+
+#[test]
+fn schemaless_events_fill_an_existing_table() {
+    let warehouse = Warehouse::new();
+    let columns = [("id", true, Type::Int), ("data", false, Type::Binary), ("n", true, Type::Double)];
+    warehouse.create(TABLE, &columns, &[]);
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    let row = |id, data: &str, n: Json| json!({ "id": id, "data": data, "n": n });
+    write(
+        &mut run,
+        (1..=2).map(|id| event("c", json!({ "id": id }), json!(null), row(id, "YQ==", json!(5)))).collect(),
+    );
+    let mut update =
+        event("u", json!({ "id": 1 }), json!(null), row(1, "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==", json!(null)));
+    update.headers.push(Header { key: "__levada.unavailable".into(), schema: None, value: value(&json!(["n"])) });
+    write(&mut run, vec![update, plain(json!({ "id": 2 }), json!(null))]);
+    assert_eq!(warehouse.rows(TABLE), ["1|[61]|5.0"]);
+}
+
+#[test]
+fn configured_id_columns_can_change_in_an_update() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[("iceberg.tables.default-id-columns", "code")], &GroupOffsets::new());
+    let row = |code: &str, text: &str| json!({ "code": code, "text": text });
+    write(&mut run, ["a", "x"].map(|code| event("c", json!({ "id": 1 }), json!(null), row(code, "long"))).into());
+    let update = event("u", json!({ "id": 1 }), row("a", UNCHANGED), row("b", UNCHANGED));
+    let delete = event("d", json!({ "id": 2 }), row("x", ""), json!(null));
+    write(&mut run, vec![update, delete, plain(json!({ "id": 2 }), json!(null))]);
+    assert_eq!(warehouse.rows(TABLE), ["b|long"]);
+}
+
+#[test]
+fn tabulars_keys_upsert_and_delete() {
+    let warehouse = Warehouse::new();
+    let id = ("iceberg.tables.default-id-columns", "id");
+    let mut run = warehouse.start(&[id, ("iceberg.tables.upsert-mode-enabled", "true")], &GroupOffsets::new());
+    write(
+        &mut run,
+        [(1, "a"), (2, "b"), (1, "c")].map(|(id, v)| plain(json!(null), json!({ "id": id, "v": v }))).into(),
+    );
+    write(&mut run, vec![plain(json!("2"), json!(null))]);
+    assert_eq!(warehouse.rows(TABLE), ["1|c"]);
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[id, ("iceberg.tables.cdc-field", "_cdc.op")], &GroupOffsets::new());
+    let rows = [(1, "I"), (2, "I"), (1, "update"), (2, "D")];
+    write(&mut run, rows.map(|(id, op)| plain(json!(null), json!({ "id": id, "_cdc": { "op": op } }))).into());
+    assert_eq!(warehouse.rows(TABLE), ["1|(update)"]);
+}
+
+#[test]
+fn changes_that_cannot_be_applied_are_reported() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    run.context.tolerate_errors();
+    let row = json!({ "id": 1, "tenant": 2 });
+    write(&mut run, vec![plain(json!(null), row.clone()), tombstone(1)]);
+    write(
+        &mut run,
+        vec![event("u", json!(null), json!(null), row.clone()), event("x", json!(null), json!(null), row.clone())],
+    );
+    write(
+        &mut run,
+        vec![event("u", json!({ "id": 1 }), json!(null), row.clone()), event("u", row.clone(), json!(null), row)],
+    );
+    run.open(&[partition(1)], &[], &GroupOffsets::new()).unwrap();
+    write(&mut run, vec![change("t", 0, "", "", 0)]);
+    let reported = run.context.reported();
+    let fixes = ["upsert-mode-enabled", "needs id columns", "`op`", "`tenant`", "unordered-truncate-enabled"];
+    assert_eq!(reported.len(), fixes.len(), "{reported:?}");
+    for ((_, message), fix) in reported.iter().zip(fixes) {
+        assert!(message.contains(fix), "{message}");
+    }
+    assert_eq!(warehouse.rows(TABLE), ["1|2"]);
+}

@@ -1,0 +1,199 @@
+//! When commits happen, and what becomes of the offsets when tables, topics and owners change.
+
+use super::{
+    faults::Fault,
+    fixture::{TABLE, TOPIC, Warehouse, ident, partition, plain, put, value, write},
+};
+use crate::connector::IcebergSink;
+use levada_connector_api::{
+    ErrorKind, OffsetChange, Severity, SinkConnector, SinkRecord,
+    testkit::{GroupOffsets, SinkCase, SinkRun, accept_sink, config, record},
+};
+use levada_iceberg::{TableUpdate, Type, catalog::Catalog};
+use serde_json::json;
+use std::ops::Range;
+
+const HOURLY: &[(&str, &str)] = &[("iceberg.control.commit.interval-ms", "3600000")];
+const DYNAMIC: &[(&str, &str)] = &[
+    ("iceberg.tables", ""),
+    ("iceberg.tables.dynamic-enabled", "true"),
+    ("iceberg.tables.name-template", "db.${topic}"),
+];
+
+fn numbers(offsets: Range<i64>) -> Vec<SinkRecord> {
+    offsets.map(|offset| record(TOPIC, 0, offset, value(&json!({ "n": offset })))).collect()
+}
+
+fn deliver(run: &mut SinkRun, offsets: Range<i64>, group: &mut GroupOffsets) {
+    run.put(&numbers(offsets)).unwrap();
+    run.commit(group).unwrap();
+}
+
+fn offset(group: &GroupOffsets) -> i64 {
+    group[&partition(0)].0
+}
+
+#[test]
+fn passes_the_acceptance_suite() {
+    let warehouse = Warehouse::new();
+    // The suite's puts have 3, 2, 4 and 3 records of each partition. The names sort in that order.
+    let name = |partition: i32, offset: i64| {
+        format!("{}-{partition}-{offset:02}", [3, 5, 9].partition_point(|end| *end <= offset))
+    };
+    accept_sink(&SinkCase {
+        new: &|| Box::new(IcebergSink::default()),
+        config: warehouse.config(&[]),
+        broken: config([("iceberg.control.commit.interval-ms", "soon"), ("buffer.memory.bytes", "1")]),
+        wrong: &["iceberg.control.commit.interval-ms", "buffer.memory.bytes"],
+        record: &|partition, offset| {
+            record(TOPIC, partition, offset, value(&json!({ "name": name(partition, offset) })))
+        },
+        read: &|| warehouse.rows(TABLE),
+        shown: &|record| name(record.partition, record.offset),
+        exactly_once: true,
+    });
+}
+
+#[test]
+fn commits_wait_for_the_interval_a_full_buffer_a_rebalance_or_a_stop() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(&[HOURLY[0], ("buffer.memory.bytes", "65536")], &group);
+    deliver(&mut run, 0..1000, &mut group);
+    assert_eq!((warehouse.rows(TABLE).len(), offset(&group)), (0, 0));
+    deliver(&mut run, 1000..1001, &mut group);
+    assert_eq!((warehouse.rows(TABLE).len(), offset(&group)), (1000, 1000));
+    run.task.close(&[partition(0)], false).unwrap();
+    assert_eq!(warehouse.rows(TABLE).len(), 1001);
+    run.open(&[partition(0)], &[partition(0)], &group).unwrap();
+    deliver(&mut run, 1000..1003, &mut group);
+    run.task.close(&[partition(0)], true).unwrap();
+    assert_eq!(warehouse.rows(TABLE).len(), 1001, "a lost partition is not written");
+    let mut run = warehouse.start(HOURLY, &group);
+    deliver(&mut run, 1001..1003, &mut group);
+    run.context.cancel();
+    run.commit(&mut group).unwrap();
+    assert_eq!((warehouse.rows(TABLE).len(), offset(&group)), (1003, 1003));
+    assert!(run.pre_commit().unwrap().is_empty() && warehouse.snapshots(TABLE).len() == 3, "idle");
+}
+
+#[test]
+fn an_unavailable_catalog_is_reported_and_holds_back_the_group() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(&[], &group);
+    warehouse.catalog.inject(Fault::Unavailable);
+    deliver(&mut run, 0..2, &mut group);
+    let problems = run.context.problems();
+    assert!(problems[0].severity == Severity::Stalled && problems[0].text.contains("db.t: the catalog is down"));
+    assert_eq!(offset(&group), 0);
+    run.commit(&mut group).unwrap();
+    assert_eq!((warehouse.rows(TABLE).len(), offset(&group), run.context.problems().len()), (2, 2, 0));
+    assert_eq!(run.context.progress().unwrap().rows.unwrap().done, 2);
+}
+
+#[test]
+fn offsets_outlive_foreign_snapshots_and_expiry() {
+    let warehouse = Warehouse::new();
+    deliver(&mut warehouse.start(&[], &GroupOffsets::new()), 0..3, &mut GroupOffsets::new());
+    warehouse.compact(TABLE);
+    warehouse.update(TABLE, TableUpdate::RemoveSnapshots { snapshot_ids: warehouse.snapshots(TABLE).split_off(1) });
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    assert_eq!(run.context.seeks(), [(partition(0), 3)]);
+    deliver(&mut run, 1..4, &mut GroupOffsets::new());
+    assert_eq!(warehouse.rows(TABLE), ["0", "1", "2", "3"]);
+}
+
+#[test]
+fn a_rollback_is_written_again_also_with_dynamic_routing() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(DYNAMIC, &group);
+    deliver(&mut run, 0..2, &mut group);
+    deliver(&mut run, 2..4, &mut group);
+    warehouse.roll_back(TABLE, warehouse.snapshots(TABLE)[1]);
+    let mut run = warehouse.start(DYNAMIC, &group);
+    run.put(&numbers(4..5)).unwrap();
+    assert!(run.commit(&mut group).unwrap_err().message.contains("rolled back"));
+    assert_eq!(offset(&group), 2);
+    deliver(&mut warehouse.start(DYNAMIC, &group), 2..5, &mut group);
+    assert_eq!(warehouse.rows(TABLE), ["0", "1", "2", "3", "4"]);
+}
+
+#[test]
+fn a_dropped_or_replaced_table_fails_the_task() {
+    for (is_replaced, message) in [(false, "dropped"), (true, "replaced")] {
+        let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+        let mut run = warehouse.start(&[], &group);
+        deliver(&mut run, 0..2, &mut group);
+        warehouse.catalog.drop_table(&ident(TABLE)).unwrap();
+        if is_replaced {
+            warehouse.create(TABLE, &[("n", false, Type::Long)], &[]);
+        }
+        run.put(&numbers(2..3)).unwrap();
+        let error = run.commit(&mut group).unwrap_err();
+        assert!(error.kind == ErrorKind::Fatal && error.source.is_none() && error.message.contains(message), "{error}");
+        // As after a take-over from Java, a table without offsets continues from the group's.
+        let mut run = warehouse.start(&[], &group);
+        deliver(&mut run, 2..3, &mut group);
+        assert!(warehouse.rows(TABLE) == ["2"] && run.context.seeks().is_empty());
+        assert_eq!(
+            run.context.problems().iter().any(|problem| problem.text.contains("lacks earlier records")),
+            !is_replaced
+        );
+    }
+}
+
+#[test]
+fn a_recreated_topic_needs_a_reset_which_fences_running_tasks() {
+    let warehouse = Warehouse::new();
+    let start = |id| {
+        let mut run = warehouse.task(&[]);
+        run.context.set_topic_id(id);
+        run.open(&[partition(0)], &[partition(0)], &GroupOffsets::new()).map(|()| run)
+    };
+    let mut old = start("old").unwrap();
+    deliver(&mut old, 0..2, &mut GroupOffsets::new());
+    assert!(old.put(&numbers(0..1)).unwrap_err().message.contains("recreated"));
+    assert!(start("new").err().unwrap().message.contains("DELETE /connectors/test/offsets"));
+    IcebergSink::default().alter_offsets(&warehouse.config(&[]), &[]).unwrap();
+    old.put(&numbers(2..3)).unwrap();
+    assert!(old.pre_commit().unwrap_err().message.contains("offsets were changed"));
+    deliver(&mut start("new").unwrap(), 0..1, &mut GroupOffsets::new());
+    assert_eq!(warehouse.rows(TABLE), ["0", "0", "1"]);
+}
+
+#[test]
+fn altered_offsets_reach_dynamic_tables_and_no_others() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    warehouse.create("db.other", &[("n", false, Type::Long)], &[]);
+    deliver(&mut warehouse.start(DYNAMIC, &group), 0..3, &mut group);
+    let object = |json: serde_json::Value| json.as_object().unwrap().clone();
+    let change: OffsetChange =
+        (object(json!({ "kafka_topic": TOPIC, "kafka_partition": 0 })), Some(object(json!({ "kafka_offset": 2 }))));
+    IcebergSink::default().alter_offsets(&warehouse.config(DYNAMIC), &[change]).unwrap();
+    deliver(&mut warehouse.start(DYNAMIC, &GroupOffsets::new()), 0..3, &mut group);
+    assert_eq!(warehouse.rows(TABLE), ["0", "1", "2", "2"]);
+    assert!(warehouse.snapshots("db.other").is_empty());
+}
+
+#[test]
+fn no_offset_passes_a_dead_letter_record_that_is_not_safe() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    run.context.tolerate_errors();
+    run.context.lose_reports(true);
+    put(&mut run, vec![plain(json!(null), json!("no object")), plain(json!(null), json!({ "n": 1 }))]).unwrap();
+    assert!(run.pre_commit().is_err() && warehouse.snapshots(TABLE).is_empty());
+}
+
+#[test]
+fn a_branch_has_its_own_rows_and_offsets() {
+    let warehouse = Warehouse::new();
+    write(&mut warehouse.start(&[], &GroupOffsets::new()), numbers(0..1));
+    for _ in 0..2 {
+        write(
+            &mut warehouse.start(&[("iceberg.table.db.t.commit-branch", "audit")], &GroupOffsets::new()),
+            numbers(5..7),
+        );
+    }
+    assert_eq!(warehouse.rows(TABLE), ["0"]);
+    assert_eq!(warehouse.rows_of_branch(TABLE, "audit"), ["0", "5", "6"]);
+}

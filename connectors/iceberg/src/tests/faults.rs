@@ -1,0 +1,99 @@
+//! A catalog that fails on demand, in each way that a real one can.
+
+use levada_iceberg::{
+    TableRequirement, TableUpdate,
+    catalog::{Catalog, CatalogError, HadoopCatalog, LoadedTable, NewTable, TableIdent},
+};
+use parking_lot::Mutex;
+use std::{collections::VecDeque, fmt, path::Path};
+
+/// What happens to one commit.
+pub(super) enum Fault {
+    /// It is not applied, and the response says so.
+    Unavailable,
+    /// It is not applied, and the response is lost.
+    LostRequest,
+    /// It is applied, and the response is lost.
+    LostResponse,
+    /// The response is lost, and it is applied just before the next commit.
+    Delayed,
+    /// This runs first, so that the commit may conflict.
+    Race(Box<dyn FnOnce() + Send>),
+}
+
+type Request = (TableIdent, Vec<TableRequirement>, Vec<TableUpdate>);
+
+pub(super) struct FaultyCatalog {
+    pub inner: HadoopCatalog,
+    /// The faults of the next commits.
+    pub faults: Mutex<VecDeque<Fault>>,
+    delayed: Mutex<Option<Request>>,
+}
+
+impl FaultyCatalog {
+    pub(super) fn new(directory: &Path) -> Self {
+        Self { inner: HadoopCatalog::in_directory(directory), faults: Mutex::default(), delayed: Mutex::default() }
+    }
+
+    pub(super) fn inject(&self, fault: Fault) {
+        self.faults.lock().push_back(fault);
+    }
+}
+
+impl fmt::Debug for FaultyCatalog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+impl Catalog for FaultyCatalog {
+    fn commit(
+        &self,
+        table: &TableIdent,
+        requirements: &[TableRequirement],
+        updates: &[TableUpdate],
+    ) -> Result<LoadedTable, CatalogError> {
+        let delayed = self.delayed.lock().take();
+        if let Some((table, requirements, updates)) = delayed {
+            // Nobody waits for its outcome.
+            let _ = self.inner.commit(&table, &requirements, &updates);
+        }
+        let (fault, unknown) = (self.faults.lock().pop_front(), CatalogError::Unknown("timeout".to_owned()));
+        match fault {
+            None => {}
+            Some(Fault::Unavailable) => return Err(CatalogError::Unavailable("the catalog is down".to_owned())),
+            Some(Fault::LostRequest) => return Err(unknown),
+            Some(Fault::LostResponse) => return self.inner.commit(table, requirements, updates).and(Err(unknown)),
+            Some(Fault::Delayed) => {
+                *self.delayed.lock() = Some((table.clone(), requirements.to_vec(), updates.to_vec()));
+                return Err(unknown);
+            }
+            Some(Fault::Race(rival)) => rival(),
+        }
+        self.inner.commit(table, requirements, updates)
+    }
+
+    fn check(&self) -> Result<(), CatalogError> {
+        self.inner.check()
+    }
+
+    fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
+        self.inner.load_table(table)
+    }
+
+    fn create_namespace(&self, namespace: &[String]) -> Result<(), CatalogError> {
+        self.inner.create_namespace(namespace)
+    }
+
+    fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
+        self.inner.create_table(table, new)
+    }
+
+    fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
+        self.inner.drop_table(table)
+    }
+
+    fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError> {
+        self.inner.list_tables()
+    }
+}
