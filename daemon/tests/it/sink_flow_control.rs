@@ -17,6 +17,7 @@ struct Probe {
     pauses_in_pre_commit: Vec<TopicPartition>,
     on_put: Option<OnPut>,
     idle_put_interval: Option<Duration>,
+    commit_interval: Option<Duration>,
     /// Added to each offset that `pre_commit` returns.
     shift: i64,
     written: Vec<(i32, i64)>,
@@ -73,6 +74,10 @@ impl SinkTask for Task {
 
     fn idle_put_interval(&self) -> Option<Duration> {
         self.0.lock().idle_put_interval
+    }
+
+    fn commit_interval(&self) -> Option<Duration> {
+        self.0.lock().commit_interval
     }
 
     fn is_movable(&self) -> bool {
@@ -148,6 +153,7 @@ async fn a_seek_works_in_a_put_in_a_failed_put_and_from_another_thread() {
 async fn a_task_that_acts_on_time_gets_empty_puts_and_decides_what_is_committed() {
     let (world, task) = (World::new().await, Task::default());
     task.0.lock().idle_put_interval = Some(Duration::from_millis(20));
+    task.0.lock().commit_interval = Some(Duration::from_millis(50));
     task.0.lock().shift = 1;
     let handle = world.spawn_sink(&[], Box::new(task.clone()));
     eventually("it is asked repeatedly", || async { task.0.lock().pre_commits > 2 }).await;
@@ -169,6 +175,21 @@ async fn a_task_that_acts_on_time_gets_empty_puts_and_decides_what_is_committed(
     eventually("a request counts without new records", || async { task.0.lock().pre_commits > pre_commits }).await;
     handle.stop(Duration::from_secs(30)).await;
     assert!(!task.0.lock().is_suspended);
+    world.broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_acts_on_time_is_not_flushed_when_its_input_pauses() {
+    let (world, task) = (World::new().await, Task::default());
+    task.0.lock().idle_put_interval = Some(Duration::from_millis(20));
+    let handle = world.spawn_sink(&[], Box::new(task.clone()));
+    eventually("the records are put", || async { task.offsets(0) == [0, 1, 2] }).await;
+    let empty_puts = task.0.lock().empty_puts;
+    eventually("the input has paused", || async { task.0.lock().empty_puts > empty_puts + 20 }).await;
+    assert_eq!(task.0.lock().pre_commits, 0);
+    task.context().request_commit();
+    eventually("a request is followed", || async { world.committed().await == Some(3) }).await;
+    handle.stop(Duration::from_secs(30)).await;
     world.broker.shutdown().await;
 }
 

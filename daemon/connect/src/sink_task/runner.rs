@@ -248,7 +248,8 @@ impl Runner {
 
     fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
         let requested = self.context.take_commit_request();
-        let may_be_early = settled && self.offsets.is_dirty();
+        // A Java sink may close a file at each flush, so it is not flushed merely because its input pauses.
+        let may_be_early = settled && self.offsets.is_dirty() && self.idle_puts.is_none();
         if self.needs_pre_commit() && (requested || self.timer.is_due(Instant::now(), may_be_early)) {
             self.commit()?;
         }
