@@ -1,6 +1,6 @@
 //! All transform classes by name, and how an instance is made of a configuration.
 
-use super::{ConnectRecord, Part, Plugin, Transform, aiven, apache, cel, confluent, debezium};
+use super::{ConnectRecord, Part, Plugin, Transform, aiven, apache, cel, confluent, debezium, iceberg};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
 };
@@ -59,9 +59,9 @@ impl Class {
         (self.sink)(self.name, self.part, config)
     }
 
-    /// Whether `name` means this class: its full name, or the part after the last dot.
+    /// Whether `name` means this class: its full name, the part after the last dot, or a former name.
     fn is_called(&self, name: &str) -> bool {
-        name == self.name || self.name.rsplit('.').next() == Some(name)
+        name == self.name || self.name.rsplit('.').next() == Some(name) || iceberg::is_former_name(name, self.name)
     }
 }
 
@@ -74,7 +74,9 @@ impl std::fmt::Debug for Class {
 /// Every class, in the order of their names.
 pub fn classes() -> Vec<Class> {
     let mut all = apache::classes();
-    all.extend([aiven::classes(), cel::classes(), confluent::classes(), debezium::classes()].concat());
+    all.extend(
+        [aiven::classes(), cel::classes(), confluent::classes(), debezium::classes(), iceberg::classes()].concat(),
+    );
     all.sort_by_key(|class| class.name);
     all
 }

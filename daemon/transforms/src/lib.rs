@@ -17,6 +17,7 @@ mod expression;
 mod field_path;
 #[cfg(test)]
 mod golden_tests;
+mod iceberg;
 pub mod predicate;
 mod record;
 #[cfg(test)]
