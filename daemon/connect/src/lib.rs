@@ -13,6 +13,7 @@ pub mod preview;
 pub mod schemas;
 pub mod sink_task;
 pub mod source_task;
+pub mod stages;
 pub mod store;
 mod submitted_records;
 pub mod task;

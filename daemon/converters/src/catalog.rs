@@ -2,7 +2,7 @@
 
 use super::{
     BuiltinRegistry, ByteArrayConverter, ConvertError, Converter, HeaderConverter, JsonConverter, PrimitiveConverter,
-    PrimitiveKind, SimpleHeaderConverter, StringConverter,
+    PrimitiveKind, RecordPart, SimpleHeaderConverter, StringConverter,
     schema::{AvroFormat, Format, JsonSchemaFormat, ProtobufFormat, SchemaConverter},
 };
 use levada_connector_api::Config;
@@ -35,6 +35,12 @@ pub fn converters() -> Vec<ConverterInfo> {
 fn names(name: &str, class: &str) -> bool {
     let simple = class.rsplit('.').next().unwrap_or(class);
     name == class || name == simple || simple.strip_suffix("Converter") == Some(name)
+}
+
+/// Whether `name` means a built-in converter for that part of records.
+pub fn is_built_in(name: &str, part: RecordPart) -> bool {
+    let fits = |info: &ConverterInfo| if part == RecordPart::Headers { info.header_converter } else { info.converter };
+    converters().iter().any(|info| fits(info) && names(name, info.class))
 }
 
 fn unknown(name: &str) -> ConvertError {

@@ -9,6 +9,7 @@ mod error;
 #[cfg(test)]
 mod golden_tests;
 mod json;
+mod plugin;
 mod primitive;
 mod schema;
 mod simple_header;
@@ -16,11 +17,12 @@ mod string;
 mod values_text;
 
 pub(crate) use bytes_converter::ByteArrayConverter;
-pub use catalog::{converters, create, create_header, create_with};
+pub use catalog::{converters, create, create_header, create_with, is_built_in};
 pub use error::ConvertError;
 pub(crate) use json::DecimalFormat;
 pub use json::JsonConverter;
 pub use levada_java::values::SchemaAndValue;
+pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
 pub use schema::{BuiltinRegistry, Known, Registry, create_dry_run, definition as schema_definition};
 pub(crate) use simple_header::SimpleHeaderConverter;
@@ -76,6 +78,11 @@ pub trait Converter: Send + Sync {
     fn may_wait(&self) -> bool {
         false
     }
+
+    /// The converter as one that takes whole batches, if it comes from a plugin.
+    fn as_plugin(&self) -> Option<&PluginConverter> {
+        None
+    }
 }
 
 /// Converts headers. Shared by all tasks of a connector.
@@ -89,4 +96,9 @@ pub trait HeaderConverter: Send + Sync {
 
     /// The value behind a header's bytes.
     fn to_connect_header(&self, topic: &str, key: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError>;
+
+    /// The converter as one that takes whole batches, if it comes from a plugin.
+    fn as_plugin(&self) -> Option<&PluginConverter> {
+        None
+    }
 }

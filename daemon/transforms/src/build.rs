@@ -1,29 +1,50 @@
 //! A connector's chain, from `transforms`, `transforms.A.*`, `predicates` and `predicates.P.*`.
 
 use super::{Class, ConnectRecord, Outcome, Transform, find};
-use crate::predicate::{self, Predicate};
-use levada_connector_api::{Config, ConnectorError, Result, SinkRecord, SourceRecord};
+use crate::{
+    batch::{BatchLink, BatchStep, BuiltInSelector, BuiltInTransform, PluginSelector, PluginTransform},
+    predicate::{self, Predicate},
+};
+use levada_connector_api::{
+    Config, ConnectorError, Result, SinkRecord, SourceRecord,
+    abi::stage::{BatchRecord, Stage, StageClass, StageKind},
+};
 
 /// A record kind that chains can be made for.
-pub trait Chained: ConnectRecord {
+pub trait Chained: ConnectRecord + BatchRecord {
     /// An instance of `class` for records of this kind.
     fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>>;
+
+    /// Restores what a plugin's transform must not change in the record that it returned for `before`.
+    fn keep_position_of(&mut self, before: &Self);
 }
 
 impl Chained for SourceRecord {
     fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>> {
         class.source(config)
     }
+
+    fn keep_position_of(&mut self, _: &Self) {}
 }
 
 impl Chained for SinkRecord {
     fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>> {
         class.sink(config)
     }
+
+    fn keep_position_of(&mut self, before: &Self) {
+        let topic = std::mem::replace(&mut self.topic, before.topic.clone());
+        (self.partition, self.offset, self.timestamp_type) = (before.partition, before.offset, before.timestamp_type);
+        self.original_topic.clone_from(&before.original_topic);
+        self.set_topic(topic);
+    }
 }
 
+/// Looks up a plugin's class by kind and name.
+pub type FindPlugin<'a> = &'a dyn Fn(StageKind, &str) -> Option<StageClass>;
+
 /// One link as it is configured.
-struct Stage {
+struct LinkConfig {
     alias: String,
     class: Option<String>,
     /// The transform's own keys, without prefix.
@@ -44,36 +65,91 @@ pub fn below(config: &Config, prefix: &str) -> Config {
     config.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
 }
 
-/// The links of a configuration in order, unchecked.
-fn stages(config: &Config) -> Vec<Stage> {
-    let stage = |alias: &str| {
-        let mut own = below(config, &format!("transforms.{alias}."));
-        let mut take = |key: &str| own.shift_remove(key).map(|value| value.trim().to_owned());
-        let (class, predicate, negate) = (take("type"), take("predicate"), take("negate"));
-        let predicate = predicate.filter(|name| !name.is_empty());
-        Stage { alias: alias.to_owned(), class, config: own, predicate, negate }
+/// The keys that a transform or predicate gets: those below its prefix, except for the ones that the chain reads.
+pub fn own_keys(config: &Config, kind: StageKind, prefix: &str) -> Config {
+    let reserved: &[&str] = match kind {
+        StageKind::Transformation => &["type", "predicate", "negate"],
+        StageKind::Predicate => &["type"],
+        StageKind::Converter | StageKind::HeaderConverter => &[],
     };
-    aliases(config, "transforms").into_iter().map(stage).collect()
+    let mut own = below(config, prefix);
+    own.retain(|key, _| !reserved.contains(&key.as_str()));
+    own
+}
+
+/// One link of a configuration, unchecked.
+fn link_config(config: &Config, alias: &str) -> LinkConfig {
+    let prefix = format!("transforms.{alias}.");
+    let get = |key: &str| config.get(&format!("{prefix}{key}")).map(|value| value.trim().to_owned());
+    LinkConfig {
+        alias: alias.to_owned(),
+        class: get("type"),
+        config: own_keys(config, StageKind::Transformation, &prefix),
+        predicate: get("predicate").filter(|name| !name.is_empty()),
+        negate: get("negate"),
+    }
 }
 
 /// Creates the chain of a validated configuration: one transform for each of `aliases(config, "transforms")`, in that order.
 pub fn chain<R: Chained>(config: &Config) -> Result<Vec<Box<dyn Transform<R>>>> {
-    stages(config).into_iter().map(|stage| link(config, &stage)).collect()
+    chain_with_plugins(config, &|_, _| None)
 }
 
-fn link<R: Chained>(config: &Config, stage: &Stage) -> Result<Box<dyn Transform<R>>> {
-    let alias = &stage.alias;
+/// As [`chain`], and asks `plugins` for the classes that are not built in. Their instances are opened by their first record.
+pub fn chain_with_plugins<R: Chained>(config: &Config, plugins: FindPlugin<'_>) -> Result<Vec<Box<dyn Transform<R>>>> {
+    aliases(config, "transforms").into_iter().map(|alias| link(config, &link_config(config, alias), plugins)).collect()
+}
+
+/// A transform or a predicate.
+enum Instance<T> {
+    BuiltIn(T),
+    Plugin(Box<Stage>),
+}
+
+fn link<R: Chained>(config: &Config, link: &LinkConfig, plugins: FindPlugin<'_>) -> Result<Box<dyn Transform<R>>> {
+    let alias = &link.alias;
     let within =
         |error: ConnectorError| ConnectorError::new(error.kind, format!("transforms.{alias}: {}", error.message));
-    let name = stage.class.as_deref().unwrap_or_default();
-    let class = find(name)
-        .ok_or_else(|| ConnectorError::config(format!("transforms.{alias}.type: class {name} could not be found")))?;
-    let inner = R::instance(&class, &stage.config).map_err(within)?;
-    let Some(predicate) = &stage.predicate else { return Ok(inner) };
-    let own = below(config, &format!("predicates.{predicate}."));
-    let predicate = predicate::create(&own).map_err(within)?;
-    let negate = stage.negate.as_deref().is_some_and(|text| text.eq_ignore_ascii_case("true"));
-    Ok(Box::new(Guarded { predicate, negate, inner }))
+    let name = link.class.as_deref().unwrap_or_default();
+    let transform = match find(name) {
+        Some(class) => Instance::BuiltIn(R::instance(&class, &link.config).map_err(within)?),
+        None => {
+            let class = plugins(StageKind::Transformation, name).ok_or_else(|| {
+                ConnectorError::config(format!("transforms.{alias}.type: class {name} could not be found"))
+            })?;
+            Instance::Plugin(Box::new(Stage::new(&class, config, link.config.clone(), false)))
+        }
+    };
+    let guard = link.predicate.as_deref().map(|alias| guard(config, alias, plugins)).transpose().map_err(within)?;
+    let negate = link.negate.as_deref().is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    let (class, transform, guard): (_, Box<dyn BatchStep<R>>, _) = match (transform, guard) {
+        (Instance::BuiltIn(inner), None) => return Ok(inner),
+        (Instance::BuiltIn(inner), Some(Instance::BuiltIn(predicate))) => {
+            return Ok(Box::new(Guarded { predicate, negate, inner }));
+        }
+        (Instance::BuiltIn(inner), guard) => (inner.class().to_owned(), Box::new(BuiltInTransform(inner)), guard),
+        (Instance::Plugin(stage), guard) => (stage.class().to_owned(), Box::new(PluginTransform(*stage)), guard),
+    };
+    let selector = guard.map(|guard| -> Box<dyn BatchStep<R>> {
+        match guard {
+            Instance::BuiltIn(predicate) => Box::new(BuiltInSelector { predicate, negate }),
+            Instance::Plugin(stage) => Box::new(PluginSelector { stage: *stage, negate }),
+        }
+    });
+    Ok(Box::new(BatchLink { class, selector, transform }))
+}
+
+/// The predicate of an alias.
+fn guard(config: &Config, alias: &str, plugins: FindPlugin<'_>) -> Result<Instance<Predicate>> {
+    let prefix = format!("predicates.{alias}.");
+    let name = config.get(&format!("{prefix}type")).map(|name| name.trim()).unwrap_or_default();
+    if predicate::find(name).is_none()
+        && let Some(class) = plugins(StageKind::Predicate, name)
+    {
+        let own = own_keys(config, StageKind::Predicate, &prefix);
+        return Ok(Instance::Plugin(Box::new(Stage::new(&class, config, own, false))));
+    }
+    predicate::create(&below(config, &prefix)).map(Instance::BuiltIn)
 }
 
 /// A transform that is applied only where its predicate says so; other records pass it as they are.
@@ -85,7 +161,7 @@ struct Guarded<R> {
 
 impl<R: ConnectRecord> Guarded<R> {
     fn selects(&self, record: &R) -> Result<bool> {
-        Ok(!self.predicate.exempts(record) && self.predicate.test(record)? != self.negate)
+        self.predicate.selects(record, self.negate)
     }
 }
 

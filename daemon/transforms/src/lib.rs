@@ -4,10 +4,13 @@
 //! of a class. [`chain`] makes a connector's chain from its configuration; [`classes`] lists what
 //! there is. Transforms look at a record through [`ConnectRecord`], so that one piece of code serves
 //! sources and sinks. Their behaviour is that of the Java classes of the same names, to which golden
-//! cases hold them (`tests/data/TransformGoldens.java`).
+//! cases hold them (`tests/data/TransformGoldens.java`). A link with a plugin's class is a [`BatchLink`].
 
 mod aiven;
 mod apache;
+mod batch;
+#[cfg(test)]
+mod batch_tests;
 mod build;
 mod catalog;
 mod cel;
@@ -28,7 +31,8 @@ mod testing;
 mod topics;
 mod values;
 
-pub use build::{Chained, aliases, below, chain};
+pub use batch::{BatchLink, BatchStep};
+pub use build::{Chained, FindPlugin, aliases, below, chain, chain_with_plugins, own_keys};
 pub use catalog::{Class, classes, find};
 pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
@@ -48,6 +52,11 @@ pub trait Transform<R>: Send {
 
     /// Class name, for error reports.
     fn class(&self) -> &str;
+
+    /// The link as one that takes whole batches, if its transform or predicate comes from a plugin.
+    fn as_batch_link(&mut self) -> Option<&mut BatchLink<R>> {
+        None
+    }
 }
 
 /// What one transform of a chain did with a record.

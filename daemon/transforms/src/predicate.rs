@@ -124,8 +124,13 @@ pub(crate) fn create(config: &Config) -> Result<Predicate> {
 }
 
 impl Predicate {
+    /// Whether the transform applies to a record.
+    pub(crate) fn selects<R: ConnectRecord>(&self, record: &R, negate: bool) -> Result<bool> {
+        Ok(!self.exempts(record) && self.test(record)? != negate)
+    }
+
     /// Whether a record bypasses the transform untested.
-    pub(crate) fn exempts<R: ConnectRecord>(&self, record: &R) -> bool {
+    fn exempts<R: ConnectRecord>(&self, record: &R) -> bool {
         matches!(self, Self::Cel(_, Tombstones::Keep)) && record.is_tombstone()
     }
 

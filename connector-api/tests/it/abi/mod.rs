@@ -7,4 +7,5 @@ mod header;
 mod refused;
 mod rust_connector;
 mod shims;
+mod transforms;
 mod v7;

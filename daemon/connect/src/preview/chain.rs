@@ -7,6 +7,7 @@ use super::{
     record::Record,
     report::json_size,
 };
+use crate::stages::PluginStages;
 use levada_connector_api::Config;
 use levada_transforms::{Outcome, Transform};
 
@@ -14,8 +15,8 @@ use levada_transforms::{Outcome, Transform};
 pub(super) struct Chain<R>(Vec<(String, Box<dyn Transform<R>>)>);
 
 impl<R: Record> Chain<R> {
-    pub(super) fn new(config: &Config) -> Result<Self, PreviewError> {
-        let transforms = levada_transforms::chain(config).map_err(|error| PreviewError::Invalid(error.message))?;
+    pub(super) fn new(config: &Config, plugins: &PluginStages<'_>) -> Result<Self, PreviewError> {
+        let transforms = plugins.chain(config).map_err(|error| PreviewError::Invalid(error.message))?;
         let aliases = levada_transforms::aliases(config, "transforms").into_iter().map(str::to_owned);
         Ok(Self(aliases.zip(transforms).collect()))
     }

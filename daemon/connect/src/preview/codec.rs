@@ -1,14 +1,17 @@
-//! A connector's converters, which never register a schema here.
+//! A connector's converters, of which the built-in ones never register a schema here.
 
 use super::{
     PreviewError,
     model::{JsonHeader, JsonRecord},
 };
-use crate::worker::{WorkerOptions, converter_of};
+use crate::{
+    stages::PluginStages,
+    worker::{WorkerOptions, converter_of},
+};
 use bytes::Bytes;
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{Config, Header, RawHeader, Schema, SinkRecord, SourceRecord, TopicPartition, Value};
-use levada_converters::{BuiltinRegistry, ConvertError, Converter, HeaderConverter, SchemaAndValue};
+use levada_converters::{BuiltinRegistry, ConvertError, Converter, HeaderConverter, RecordPart, SchemaAndValue};
 use std::sync::Arc;
 
 const KEY: &str = "key.converter";
@@ -33,16 +36,28 @@ pub(super) struct Codec {
 }
 
 impl Codec {
-    pub(super) fn new(config: &Config, options: &WorkerOptions, schemas: &BuiltinRegistry) -> Result<Self, CodecError> {
-        let create = |key, default| {
+    pub(super) fn new(
+        config: &Config,
+        options: &WorkerOptions,
+        schemas: &BuiltinRegistry,
+        plugins: &PluginStages<'_>,
+    ) -> Result<Self, CodecError> {
+        let create = |key, part, default| -> Result<Arc<dyn Converter>, CodecError> {
             let (class, own) = converter_of(config, key, default);
+            if let Some(converter) = plugins.converter(config, part, &class, &own) {
+                return Ok(converter);
+            }
             levada_converters::create_dry_run(&class, key == KEY, &own, schemas).map_err(|error| CodecError(key, error))
         };
         let (class, own) = converter_of(config, HEADER, &options.header_converter);
+        let header: Arc<dyn HeaderConverter> = match plugins.converter(config, RecordPart::Headers, &class, &own) {
+            Some(converter) => converter,
+            None => levada_converters::create_header(&class, &own).map_err(|error| CodecError(HEADER, error))?,
+        };
         Ok(Self {
-            key: create(KEY, &options.key_converter)?,
-            value: create(VALUE, &options.value_converter)?,
-            header: levada_converters::create_header(&class, &own).map_err(|error| CodecError(HEADER, error))?,
+            key: create(KEY, RecordPart::Key, &options.key_converter)?,
+            value: create(VALUE, RecordPart::Value, &options.value_converter)?,
+            header,
         })
     }
 
@@ -54,6 +69,11 @@ impl Codec {
             headers.push(RawHeader { key: header.key.clone(), value });
         }
         let mut part = |converter: &dyn Converter, schema: Option<&Arc<Schema>>, value: &Value| {
+            if let Some(plugin) = converter.as_plugin() {
+                return plugin
+                    .serialize_one(topic, (schema, value), &mut headers)
+                    .map(|bytes| readable(bytes.as_deref()));
+            }
             headers.extend(converter.header(topic, schema, value)?);
             converter.from_connect(topic, schema, value, &mut Vec::new()).map(readable)
         };

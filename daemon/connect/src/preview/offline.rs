@@ -1,14 +1,14 @@
 //! A preview without a node: sample records through the transforms.
 
 use super::{PreviewError, chain::Chain, record::Record, redact::Redactor, report::Report, sample};
-use crate::validate;
+use crate::{stages::PluginStages, validate};
 use levada_connector_api::{Config, ConfigDef, ConnectorKind};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
 /// Runs `input` through the transforms of `config`, and returns what `POST /v1/preview` would, without `writes`.
 ///
-/// The connector, its converters and config providers are not used. A configuration with `topics` or `topics.regex` is a sink's.
+/// The connector, its converters, plugins and config providers are not used. A configuration with `topics` or `topics.regex` is a sink's.
 pub fn offline(config: &BTreeMap<String, String>, input: &[Json]) -> Result<Json, PreviewError> {
     let config: Config = config.clone().into_iter().collect();
     let redactor = Redactor::new(&ConfigDef::default(), &config);
@@ -35,7 +35,7 @@ fn run(config: &Config, input: &[Json], redactor: &Redactor) -> Result<Json, Pre
 }
 
 fn trace_all<R: Record>(config: &Config, records: Vec<R>, report: &mut Report<'_>) -> Result<(), PreviewError> {
-    let mut chain = Chain::new(config)?;
+    let mut chain = Chain::new(config, &PluginStages::default())?;
     for (trace, _) in records.into_iter().filter_map(|record| chain.trace(record, usize::MAX)) {
         report.record(trace);
     }

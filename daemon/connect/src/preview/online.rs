@@ -13,6 +13,7 @@ use super::{
 use crate::{
     plugin::{Factory, Registry},
     sink_task::SinkTaskOptions,
+    stages::{PluginStages, with_password_keys},
     validate::{self, Converters, Validation, reserved_topic_text},
     worker::WorkerOptions,
 };
@@ -48,7 +49,8 @@ impl Node {
         let stored = request.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
         let resolved = self.options.providers.resolve(&stored);
         let config = resolved.map_err(|error| PreviewError::Invalid(error.to_string()))?.config;
-        let redactor = Redactor::new(&plugin.info.config_def, &config);
+        let redactor = Redactor::new(&with_password_keys(&plugin.info.config_def, &self.plugins, &config), &config);
+        let stages = PluginStages::for_request(&self.plugins);
         let mut report = Report::new(plugin.info.kind, &redactor, MAX_BYTES);
         for warning in warnings {
             report.note(warning);
@@ -60,7 +62,8 @@ impl Node {
                 config: &config,
                 input: request.input.as_deref().map(|input| input.get(..records).unwrap_or(input)),
                 limits: PreviewLimits::new(records, MAX_BYTES, MAX_TIME.min(self.options.call_timeout / 3)),
-                codec: Codec::new(&config, &self.options, &self.schemas)?,
+                codec: Codec::new(&config, &self.options, &self.schemas, &stages)?,
+                stages: &stages,
                 report,
             };
             match &plugin.factory {
@@ -101,12 +104,13 @@ struct Run<'a> {
     input: Option<&'a [Json]>,
     limits: PreviewLimits,
     codec: Codec,
+    stages: &'a PluginStages<'a>,
     report: Report<'a>,
 }
 
 impl Run<'_> {
     fn source(&mut self, connector: &dyn SourceConnector) -> Result<(), PreviewError> {
-        let mut chain = Chain::new(self.config)?;
+        let mut chain = Chain::new(self.config, self.stages)?;
         let reserved = self.node.options.policy.restrictions.reserved_topics();
         for record in self.source_records(connector)? {
             let Some((mut trace, output)) = chain.trace(record, self.report.bytes_left()) else {
@@ -153,7 +157,7 @@ impl Run<'_> {
     }
 
     fn sink(&mut self, connector: &dyn SinkConnector) -> Result<(), PreviewError> {
-        let mut chain = Chain::new(self.config)?;
+        let mut chain = Chain::new(self.config, self.stages)?;
         let (mut outputs, mut indexes) = (Vec::new(), Vec::new());
         for input in self.sink_records()? {
             let traced = match input {

@@ -1,6 +1,7 @@
 //! Fetched records as sink records: converters and transforms. Errors meet `errors.*` here.
 
 mod headers;
+mod staged;
 
 use super::{
     SinkTaskSpec,
@@ -28,6 +29,9 @@ pub(super) fn convert(
     out: &mut Vec<SinkRecord>,
 ) -> Result<bool, TaskFailure> {
     out.reserve(fetched.records.len());
+    if staged::is_staged(spec) {
+        return staged::convert(shared, spec, dead_letters, &fetched, out);
+    }
     let queued = spec.options.dead_letters.is_some();
     let mut headers = HeaderReader::default();
     for record in fetched.records {

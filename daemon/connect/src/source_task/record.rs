@@ -1,6 +1,7 @@
 //! One source record on its way: transforms, converters, append. Errors meet `errors.*` here.
 
 mod headers;
+mod staged;
 
 use super::{SourceTaskSpec, topics};
 use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
@@ -8,8 +9,9 @@ use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
 use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value};
-use levada_converters::{ConvertError, Converter};
-use std::sync::Arc;
+use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
+use staged::Prepared;
+use std::{collections::VecDeque, sync::Arc};
 
 /// Bytes of a key that an error's text shows.
 const KEY_SHOWN: usize = 100;
@@ -33,9 +35,23 @@ pub(super) struct RecordSender {
     headers: Converted,
     active_topic: Option<Arc<str>>,
     active_count: u64,
+    /// The states of the prepared records that are not sent yet.
+    prepared: VecDeque<Prepared>,
 }
 
 impl RecordSender {
+    /// Runs a poll's records through the stages of plugins, if the task has any. [`Self::send`] must then get each of
+    /// `records`, in order.
+    pub(super) fn prepare(
+        &mut self,
+        shared: &Shared,
+        spec: &mut SourceTaskSpec,
+        records: &mut Vec<SourceRecord>,
+    ) -> Result<(), TaskFailure> {
+        self.prepared = staged::prepare(shared, spec, records)?;
+        Ok(())
+    }
+
     /// Sends one record. `now` stands in for a missing timestamp.
     pub(super) fn send(
         &mut self,
@@ -45,12 +61,19 @@ impl RecordSender {
         record: SourceRecord,
         now: i64,
     ) -> Result<Sent, TaskFailure> {
-        let record = if spec.transforms.is_empty() {
-            record
-        } else {
-            match transform(shared, spec, record)? {
-                Ok(record) => record,
+        let (record, is_serialized) = match self.prepared.pop_front() {
+            None if spec.transforms.is_empty() => (record, false),
+            None => match transform(shared, spec, record)? {
+                Ok(record) => (record, false),
                 Err(unsent) => return Ok(unsent),
+            },
+            Some(Prepared::Transformed) => (record, false),
+            Some(Prepared::Serialized) => (record, true),
+            Some(Prepared::Dropped) => return Ok(Sent::Skipped),
+            Some(Prepared::Stopping) => return Ok(Sent::Stopping),
+            Some(Prepared::Failed(failure)) => {
+                let (topic, partition) = &failure.place;
+                return give_up(shared, spec, failure.stage, &failure.class, (topic, *partition), &failure.error);
             }
         };
         let (topic, key_schema, value_schema) =
@@ -63,28 +86,35 @@ impl RecordSender {
         let failed = |stage, class: &str, error: ConvertError| {
             give_up(shared, spec, stage, class, (&record.topic, record.partition), &ConnectorError::from(error))
         };
-        let errors = &spec.options.errors;
-        let (converter, scratch) = (&*spec.key_converter, &mut self.key);
-        let key = match bytes_of(shared, errors, converter, (topic, key_schema, &record.key), scratch) {
-            None => return Ok(Sent::Stopping),
-            Some(Ok(key)) => key,
-            Some(Err(error)) => return failed(Stage::KeyConverter, converter.class(), error),
+        let (added, raw);
+        let (key, value, headers) = if is_serialized {
+            raw = raw_headers(&record.headers);
+            let bytes = |value| serialized_bytes(value).map(|bytes| &bytes[..]);
+            (bytes(&record.key), bytes(&record.value), &raw[..])
+        } else {
+            let errors = &spec.options.errors;
+            let (converter, scratch) = (&*spec.key_converter, &mut self.key);
+            let key = match bytes_of(shared, errors, converter, (topic, key_schema, &record.key), scratch) {
+                None => return Ok(Sent::Stopping),
+                Some(Ok(key)) => key,
+                Some(Err(error)) => return failed(Stage::KeyConverter, converter.class(), error),
+            };
+            let (converter, scratch) = (&*spec.value_converter, &mut self.value);
+            let value = match bytes_of(shared, errors, converter, (topic, value_schema, &record.value), scratch) {
+                None => return Ok(Sent::Stopping),
+                Some(Ok(value)) => value,
+                Some(Err(error)) => return failed(Stage::ValueConverter, converter.class(), error),
+            };
+            let headers = match self.headers.of(&*spec.header_converter, topic, &record.headers) {
+                Ok(headers) => headers,
+                Err(error) => return failed(Stage::HeaderConverter, spec.header_converter.class(), error),
+            };
+            added = match (&key.1, &value.1) {
+                (None, None) => None,
+                (key, value) => Some([headers, key.as_slice(), value.as_slice()].concat()),
+            };
+            (key.0, value.0, added.as_deref().unwrap_or(headers))
         };
-        let (converter, scratch) = (&*spec.value_converter, &mut self.value);
-        let value = match bytes_of(shared, errors, converter, (topic, value_schema, &record.value), scratch) {
-            None => return Ok(Sent::Stopping),
-            Some(Ok(value)) => value,
-            Some(Err(error)) => return failed(Stage::ValueConverter, converter.class(), error),
-        };
-        let headers = match self.headers.of(&*spec.header_converter, topic, &record.headers) {
-            Ok(headers) => headers,
-            Err(error) => return failed(Stage::HeaderConverter, spec.header_converter.class(), error),
-        };
-        let added = match (&key.1, &value.1) {
-            (None, None) => None,
-            (key, value) => Some([headers, key.as_slice(), value.as_slice()].concat()),
-        };
-        let (key, value, headers) = (key.0, value.0, added.as_deref().unwrap_or(headers));
         let outgoing = ProducerRecord {
             topic,
             partition: record.partition,
@@ -137,6 +167,7 @@ impl RecordSender {
     pub(super) fn rest(&mut self) {
         (self.key, self.value) = (Vec::new(), Vec::new());
         self.headers = Converted::default();
+        self.prepared = VecDeque::new();
     }
 
     /// Brings the counters per topic up to date; called after each batch.

@@ -343,7 +343,8 @@ impl Runner {
 
     /// Hands a batch to the producer, and its checkpoints to [`SubmittedRecords`] between the records that they stand
     /// between. Records that were skipped count as acknowledged.
-    fn send(&mut self, batch: SourceBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
+    fn send(&mut self, mut batch: SourceBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
+        self.sender.prepare(&self.shared, &mut self.spec, &mut batch.records)?;
         let mut ends = ends.into_iter().peekable();
         let now = self.shared.runtime.clock.wall_ms();
         let (mut checkpoints, records) = (batch.checkpoints.into_iter().peekable(), batch.records.len() as u64);

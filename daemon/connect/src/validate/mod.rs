@@ -9,6 +9,7 @@ mod exactly_once;
 mod findings;
 mod items;
 mod plugin_checks;
+mod plugin_stages;
 mod restrictions;
 mod rules;
 mod transforms;
@@ -26,6 +27,7 @@ pub use unknown::unknown_keys;
 use crate::{
     config_provider::{Providers, Resolved},
     plugin::{Lifetime, NotFound, Plugin, Registry, placement},
+    stages::{PluginStages, with_password_keys},
 };
 use indexmap::IndexMap;
 use levada_connector_api::{Config, ConfigDef, ConnectorKind};
@@ -178,7 +180,8 @@ pub fn validate(
     let own = &plugin.info.config_def;
     let mut items = Items::default();
     items.add(base, base.validate(config));
-    let mut slips = transforms::check(&mut items, config);
+    let stages = PluginStages::for_request(registry);
+    let mut slips = transforms::check(&mut items, &stages, config);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
     // The plugin's rules would open the forbidden file, or connect to a server.
@@ -187,7 +190,12 @@ pub fn validate(
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
     plugin_checks::standard_input(&mut items, plugin, config);
     slips.extend(placement::warning(default_placement, &stored));
-    rules::converters(&mut items, converters, config);
+    rules::converters(&mut items, converters, &stages, config);
+    let masks = Masks::of_config(&with_password_keys(own, registry, config), config);
+    if !policy.is_offline {
+        let warnings = plugin_stages::check(&mut items, &stages, config);
+        slips.extend(warnings.iter().map(|warning| masks.masked(&resolved.masked(warning)).into_owned()));
+    }
     if plugin.info.kind == ConnectorKind::Sink {
         rules::sink_topics(&mut items, config, policy);
     }
@@ -201,7 +209,7 @@ pub fn validate(
         items.error(&error.key, config.get(&error.key).map(String::as_str), error.message);
     }
     items.restore(&stored, &resolved);
-    items.mask_errors(&Masks::of_config(own, config));
+    items.mask_errors(&masks);
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
@@ -213,7 +221,7 @@ pub fn validate(
 /// The errors and the warnings of `transforms` and `predicates` alone.
 pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
     let mut items = Items::default();
-    let warnings = transforms::check(&mut items, config);
+    let warnings = transforms::check(&mut items, &PluginStages::default(), config);
     (items.list().iter().flat_map(|item| item.errors.iter().cloned()).collect(), warnings)
 }
 

@@ -1,8 +1,10 @@
 //! Rules of Connect's own that span several keys.
 
 use super::{Converters, Items, Policy};
+use crate::stages::PluginStages;
 use levada_connector_api::{
     Config, ConfigDef, ConnectorKind,
+    abi::stage::StageKind,
     config::{Check, Importance, Key, Type, Width},
 };
 use levada_java::regex::JavaRegex;
@@ -81,13 +83,17 @@ fn dead_letters(items: &mut Items, config: &Config) {
 }
 
 /// Converters named by the connector: the class must be known, and its keys are checked with their prefix removed.
-pub(super) fn converters(items: &mut Items, converters: &dyn Converters, config: &Config) {
+pub(super) fn converters(items: &mut Items, converters: &dyn Converters, plugins: &PluginStages<'_>, config: &Config) {
     for name in ["key.converter", "value.converter", "header.converter"] {
         let Some(class) = config.get(name).map(|class| class.trim()) else { continue };
-        let def =
-            if name == "header.converter" { converters.header_converter(class) } else { converters.converter(class) };
-        let Some(def) = def else {
-            let message = format!("Invalid value {class} for configuration {name}: Class {class} could not be found.");
+        let (kind, built_in) = match name {
+            "header.converter" => (StageKind::HeaderConverter, converters.header_converter(class)),
+            _ => (StageKind::Converter, converters.converter(class)),
+        };
+        let Some(def) = built_in.or_else(|| Some(plugins.find(kind, class)?.info.config_def)) else {
+            let why = plugins.why_missing(class);
+            let message =
+                format!("Invalid value {class} for configuration {name}: Class {class} could not be found{why}.");
             items.error(name, Some(class), message);
             continue;
         };

@@ -1,8 +1,10 @@
 //! `transforms` and `predicates`: each alias brings a class, the class its keys, and a transform may name a predicate.
 
 use super::Items;
+use crate::stages::PluginStages;
 use levada_connector_api::{
     Config, ConfigDef,
+    abi::stage::StageKind,
     config::{Importance, Key, KeyError, Type, Width},
 };
 use levada_transforms::{below, predicate};
@@ -20,13 +22,13 @@ const TRANSFORM: Kind =
 const PREDICATE: Kind = Kind { list: "predicates", group: "Predicates", noun: "predicate", title: "Predicate" };
 
 /// Adds the keys of all aliases with their errors, and returns warnings about unknown keys.
-pub(super) fn check(items: &mut Items, config: &Config) -> Vec<String> {
+pub(super) fn check(items: &mut Items, plugins: &PluginStages<'_>, config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     for alias in aliases(items, config, &TRANSFORM) {
-        transform(items, config, &alias, &mut warnings);
+        transform(items, plugins, config, &alias, &mut warnings);
     }
     for alias in aliases(items, config, &PREDICATE) {
-        predicate(items, config, &alias, &mut warnings);
+        predicate(items, plugins, config, &alias, &mut warnings);
     }
     warnings
 }
@@ -46,12 +48,13 @@ fn aliases(items: &mut Items, config: &Config, kind: &Kind) -> Vec<String> {
     seen
 }
 
-fn transform(items: &mut Items, config: &Config, alias: &str, warnings: &mut Vec<String>) {
+fn transform(items: &mut Items, plugins: &PluginStages<'_>, config: &Config, alias: &str, warnings: &mut Vec<String>) {
     let prefix = format!("transforms.{alias}.");
     let name = config.get(&format!("{prefix}type")).map(|name| name.trim());
     let class = name.and_then(levada_transforms::find);
+    let declared = Declared::of(class.map(|class| class.config_def()), plugins, StageKind::Transformation, name);
     let mut keys = vec![class_key(&TRANSFORM, alias)];
-    keys.extend(class.map(|class| class.config_def().keys).unwrap_or_default());
+    keys.extend(declared.keys);
     keys.push(Key::new(
         "predicate",
         Type::String,
@@ -62,9 +65,12 @@ fn transform(items: &mut Items, config: &Config, alias: &str, warnings: &mut Vec
         default: Some("false".to_owned()),
         ..Key::new("negate", Type::Boolean, Importance::Medium, "Whether the configured predicate should be negated.")
     });
-    let clean = add(items, config, keys, &TRANSFORM, alias, warnings);
+    let (clean, slips) = add(items, config, keys, &TRANSFORM, alias);
+    if declared.is_complete {
+        warnings.extend(slips);
+    }
     match (name, class) {
-        (Some(name), None) => unknown(items, &prefix, name),
+        (Some(name), _) if !declared.is_found => unknown(items, plugins, &prefix, name),
         (Some(_), Some(class)) if clean => {
             if let Err(error) = class.check(&below(config, &prefix)) {
                 own_error(items, config, &prefix, &error);
@@ -95,15 +101,40 @@ fn guard(items: &mut Items, config: &Config, prefix: &str) {
     }
 }
 
-fn predicate(items: &mut Items, config: &Config, alias: &str, warnings: &mut Vec<String>) {
+fn predicate(items: &mut Items, plugins: &PluginStages<'_>, config: &Config, alias: &str, warnings: &mut Vec<String>) {
     let prefix = format!("predicates.{alias}.");
     let name = config.get(&format!("{prefix}type")).map(|name| name.trim());
-    let class = name.and_then(predicate::find);
+    let built_in = name.and_then(predicate::find).map(|class| class.config_def());
+    let declared = Declared::of(built_in, plugins, StageKind::Predicate, name);
     let mut keys = vec![class_key(&PREDICATE, alias)];
-    keys.extend(class.map(|class| class.config_def().keys).unwrap_or_default());
-    add(items, config, keys, &PREDICATE, alias, warnings);
-    if let (Some(name), None) = (name, class) {
-        unknown(items, &prefix, name);
+    keys.extend(declared.keys);
+    let (_, slips) = add(items, config, keys, &PREDICATE, alias);
+    if declared.is_complete {
+        warnings.extend(slips);
+    }
+    if let Some(name) = name.filter(|_| !declared.is_found) {
+        unknown(items, plugins, &prefix, name);
+    }
+}
+
+/// The keys of the class that an alias names.
+struct Declared {
+    is_found: bool,
+    keys: Vec<Key>,
+    /// Whether other keys deserve a warning. A plugin that declares no keys may still read some.
+    is_complete: bool,
+}
+
+impl Declared {
+    fn of(built_in: Option<ConfigDef>, plugins: &PluginStages<'_>, kind: StageKind, name: Option<&str>) -> Self {
+        match (built_in, name.and_then(|name| plugins.find(kind, name))) {
+            (Some(def), _) => Self { is_found: true, keys: def.keys, is_complete: true },
+            (None, Some(class)) => {
+                let keys = class.info.config_def.keys;
+                Self { is_found: true, is_complete: !keys.is_empty(), keys }
+            }
+            (None, None) => Self { is_found: false, keys: Vec::new(), is_complete: true },
+        }
     }
 }
 
@@ -116,16 +147,9 @@ fn class_key(kind: &Kind, alias: &str) -> Key {
     }
 }
 
-/// Adds keys under their full names, in a group of the alias's own; returns whether all are valid. Keys that
-/// the class does not have become warnings.
-fn add(
-    items: &mut Items,
-    config: &Config,
-    mut keys: Vec<Key>,
-    kind: &Kind,
-    alias: &str,
-    warnings: &mut Vec<String>,
-) -> bool {
+/// Adds keys under their full names, in a group of the alias's own. Returns whether all are valid, and a warning for each
+/// key that the class does not have.
+fn add(items: &mut Items, config: &Config, mut keys: Vec<Key>, kind: &Kind, alias: &str) -> (bool, Vec<String>) {
     let prefix = format!("{}.{alias}.", kind.list);
     for (order, key) in keys.iter_mut().enumerate() {
         if key.display_name == key.name {
@@ -137,21 +161,22 @@ fn add(
     }
     let def = ConfigDef { keys, ..ConfigDef::default() };
     let unknown = def.unknown_keys(config, |key| !key.starts_with(&prefix));
-    warnings.extend(unknown.iter().map(ToString::to_string));
+    let warnings = unknown.iter().map(ToString::to_string).collect();
     let validated = def.validate(config);
     let clean = validated.states.iter().all(|state| state.errors.is_empty());
     items.add(&def, validated);
-    clean
+    (clean, warnings)
 }
 
-fn unknown(items: &mut Items, prefix: &str, name: &str) {
+fn unknown(items: &mut Items, plugins: &PluginStages<'_>, prefix: &str, name: &str) {
     let key = format!("{prefix}type");
-    let message = format!("Invalid value {name} for configuration {key}: Class {name} could not be found.");
+    let why = plugins.why_missing(name);
+    let message = format!("Invalid value {name} for configuration {key}: Class {name} could not be found{why}.");
     items.error(&key, Some(name), message);
 }
 
 /// An error that a class found itself, under the key's full name.
-fn own_error(items: &mut Items, config: &Config, prefix: &str, error: &KeyError) {
+pub(super) fn own_error(items: &mut Items, config: &Config, prefix: &str, error: &KeyError) {
     let key = format!("{prefix}{}", error.key);
     let message = error.message.replace(&format!("configuration {}:", error.key), &format!("configuration {key}:"));
     let message = message.replace(&format!("\"{}\"", error.key), &format!("\"{key}\""));

@@ -11,6 +11,7 @@ use crate::{
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
     source_task::{self, SourceTaskOptions, SourceTaskSpec},
+    stages::{PluginStages, with_password_keys},
     store::OffsetStore,
     task::{SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
     validate::Transactions,
@@ -20,7 +21,7 @@ use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, OffsetChange, Progress, SinkTask, SourceOffset, SourcePartition,
     SourceTask, TaskSignal,
 };
-use levada_converters::{BuiltinRegistry, Converter, HeaderConverter};
+use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
 use levada_telemetry::secrets;
 use std::sync::Arc;
@@ -83,6 +84,10 @@ impl ConnectWorker {
         unresolved.retain(|_, value| self.options.providers.has_placeholder(value));
         launch.connector = self.options.clients.under(self.admit(&launch.plugin, launch.connector).await?.config);
         launch.config = self.resolve(launch.config).await?.config;
+        secrets::add_config(
+            &with_password_keys(&launch.plugin.info.config_def, &launch.registry, &launch.connector),
+            &launch.connector,
+        );
         // A task may start from an older configuration than its connector's.
         secrets::add_config(&launch.plugin.info.config_def, &launch.config);
         let (factory, name) = (launch.plugin.factory.clone(), Arc::clone(&launch.id.connector));
@@ -184,12 +189,22 @@ impl ConnectWorker {
         default: &ConverterDefaults,
     ) -> Result<Arc<dyn Converter>, Failure> {
         let (class, config) = converter_of(&launch.connector, key, default);
-        let made = levada_converters::create_with(&class, key == "key.converter", &config, self.schemas.as_ref());
+        let part = if key == "key.converter" { RecordPart::Key } else { RecordPart::Value };
+        if let Some(converter) =
+            PluginStages::for_task(&launch.registry).converter(&launch.connector, part, &class, &config)
+        {
+            return Ok(converter);
+        }
+        let made = levada_converters::create_with(&class, part == RecordPart::Key, &config, self.schemas.as_ref());
         made.map_err(|error| config_failure(error.to_string()))
     }
 
     fn header_converter(&self, launch: &TaskLaunch) -> Result<Arc<dyn HeaderConverter>, Failure> {
         let (class, config) = converter_of(&launch.connector, "header.converter", &self.options.header_converter);
+        let stages = PluginStages::for_task(&launch.registry);
+        if let Some(converter) = stages.converter(&launch.connector, RecordPart::Headers, &class, &config) {
+            return Ok(converter);
+        }
         levada_converters::create_header(&class, &config).map_err(|error| config_failure(error.to_string()))
     }
 }
@@ -259,7 +274,7 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
 fn chain<R: levada_transforms::Chained>(
     launch: &TaskLaunch,
 ) -> Result<Vec<Box<dyn levada_transforms::Transform<R>>>, Failure> {
-    levada_transforms::chain(&launch.connector).map_err(|error| config_failure(error.message))
+    PluginStages::for_task(&launch.registry).chain(&launch.connector).map_err(|error| config_failure(error.message))
 }
 
 fn config_failure(message: String) -> Failure {

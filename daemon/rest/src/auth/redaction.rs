@@ -5,6 +5,7 @@
 use crate::{RestState, error::RestError};
 use levada_connect::{
     herder::ConnectorDescription,
+    stages,
     validate::{FindingList, RawConfig, plugin_definitions},
 };
 use levada_connector_api::{Config, config::HIDDEN};
@@ -15,12 +16,16 @@ use levada_telemetry::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The keys of a configuration whose values are secrets: those that the connector says, and those called like one.
+/// The keys of a configuration whose values are secrets: those that the connector and its plugins declare, and those named like one.
 fn secret_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
-    let plugin = config.get("connector.class").and_then(|class| rest.herder.view().registry().find(class).cloned());
-    let of_plugin = plugin.map(|plugin| plugin_definitions(&plugin)).unwrap_or_default();
+    let registry = rest.herder.view().registry();
+    // A connector may ask for a jar whose class is also built in.
+    let by_name = config.get("connector.class").and_then(|class| registry.find(class));
+    let plugins = by_name.into_iter().chain(registry.lookup(config));
+    let of_plugin: Vec<Value> = plugins.flat_map(|plugin| plugin_definitions(plugin)).collect();
     let passwords = of_plugin.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
     let mut keys: BTreeSet<String> = passwords.map(str::to_owned).collect();
+    keys.extend(stages::password_keys(&registry, config).into_iter().map(|key| key.name));
     keys.extend(config.keys().filter(|key| is_secret_key(key)).cloned());
     keys
 }

@@ -1,0 +1,157 @@
+//! Finds the classes of plugins that a configuration names, and opens their instances in the right process.
+
+use crate::plugin::{Code, Component, Origin, Registry};
+use bytes::Bytes;
+use levada_connector_api::{
+    Config, ConfigDef, Result,
+    abi::stage::{RawStage, Stage, StageClass, StageInfo, StageKind, StageRequest},
+    config::Key,
+};
+use levada_converters::{PluginConverter, RecordPart};
+use levada_plugin_host::{ClassKind, Host, StageSpec};
+use levada_transforms::{Chained, Transform};
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The processes of one validation or preview: one for each library or jar.
+type RequestHosts = Arc<Mutex<Vec<(Origin, Arc<Host>)>>>;
+
+/// The stage classes of a registry's plugins. The default has none.
+#[derive(Default)]
+pub(crate) struct PluginStages<'a> {
+    registry: Option<&'a Registry>,
+    /// `None` for tasks, which use their connector's processes.
+    request_hosts: Option<RequestHosts>,
+}
+
+impl<'a> PluginStages<'a> {
+    pub(crate) fn for_task(registry: &'a Registry) -> Self {
+        Self { registry: Some(registry), request_hosts: None }
+    }
+
+    /// For a validation or preview, whose processes end with this value and its stages.
+    pub(crate) fn for_request(registry: &'a Registry) -> Self {
+        Self { registry: Some(registry), request_hosts: Some(RequestHosts::default()) }
+    }
+
+    /// The plugin's class that `name` means, unless it means a built-in one.
+    pub(crate) fn find(&self, kind: StageKind, name: &str) -> Option<StageClass> {
+        let component = Arc::clone(component(self.registry?, kind, name)?);
+        let mut config_def = component.config_def.clone();
+        // Kafka's converters declare it as required, and the host sets it.
+        config_def.keys.retain(|key| key.name != "converter.type");
+        let (class, aliases, version) = (component.class.clone(), component.aliases.clone(), component.version.clone());
+        let hosts = self.request_hosts.clone();
+        let open = move |connector: &Config, request: &StageRequest| {
+            let code = match &hosts {
+                Some(hosts) => code_for_request(&component, connector, hosts)?,
+                None => component.open(connector)?,
+            };
+            open(&code, connector, request)
+        };
+        Some(StageClass { info: StageInfo { kind, class, aliases, version, config_def }, open: Arc::new(open) })
+    }
+
+    /// Further sentences for the error about a class that was not found, such as what to install.
+    pub(crate) fn why_missing(&self, name: &str) -> String {
+        self.registry.map(|registry| registry.why_missing(name)).unwrap_or_default()
+    }
+
+    /// A connector's transforms. It does not block.
+    pub(crate) fn chain<R: Chained>(&self, connector: &Config) -> Result<Vec<Box<dyn Transform<R>>>> {
+        levada_transforms::chain_with_plugins(connector, &|kind, name| self.find(kind, name))
+    }
+
+    /// A converter with the keys `own`, if `class` is a plugin's. It does not block.
+    pub(crate) fn converter(
+        &self,
+        connector: &Config,
+        part: RecordPart,
+        class: &str,
+        own: &Config,
+    ) -> Option<Arc<PluginConverter>> {
+        let class = self.find(converter_kind(part), class)?;
+        let stage = Stage::new(&class, connector, own.clone(), part == RecordPart::Key);
+        Some(Arc::new(PluginConverter::new(stage, part)))
+    }
+}
+
+pub(crate) fn converter_kind(part: RecordPart) -> StageKind {
+    if part == RecordPart::Headers { StageKind::HeaderConverter } else { StageKind::Converter }
+}
+
+fn component<'a>(registry: &'a Registry, kind: StageKind, name: &str) -> Option<&'a Arc<Component>> {
+    registry.component(kind, name).filter(|_| !match kind {
+        StageKind::Transformation => levada_transforms::find(name).is_some(),
+        StageKind::Predicate => levada_transforms::predicate::find(name).is_some(),
+        StageKind::Converter => levada_converters::is_built_in(name, RecordPart::Value),
+        StageKind::HeaderConverter => levada_converters::is_built_in(name, RecordPart::Headers),
+    })
+}
+
+fn code_for_request(component: &Component, connector: &Config, hosts: &RequestHosts) -> Result<Code> {
+    let mut hosts = hosts.lock();
+    if let Some((_, host)) = hosts.iter().find(|(origin, host)| *origin == component.origin && host.is_alive()) {
+        return Ok(Code::Process(Arc::clone(host)));
+    }
+    let code = component.open_alone(connector)?;
+    if let Code::Process(host) = &code {
+        hosts.push((component.origin.clone(), Arc::clone(host)));
+    }
+    Ok(code)
+}
+
+fn open(code: &Code, connector: &Config, request: &StageRequest) -> Result<Box<dyn RawStage>> {
+    let host = match code {
+        Code::Library(class) => return (class.open)(connector, request),
+        Code::Process(host) => host,
+    };
+    let kind = match request.kind {
+        StageKind::Transformation => ClassKind::Transformation,
+        StageKind::Predicate => ClassKind::Predicate,
+        StageKind::Converter => ClassKind::Converter,
+        StageKind::HeaderConverter => ClassKind::HeaderConverter,
+    };
+    let spec = StageSpec { kind, class: request.class.clone(), config: request.config.clone(), is_key: request.is_key };
+    Ok(Box::new(ProcessStage(host.stage(&spec)?)))
+}
+
+/// An instance in a child process.
+struct ProcessStage(levada_plugin_host::Stage);
+
+impl RawStage for ProcessStage {
+    fn apply(&mut self, batch: &[u8]) -> Result<Bytes> {
+        self.0.apply(batch)
+    }
+}
+
+/// The keys that the plugins' transforms, predicates and converters of a connector declare as passwords, under their full names.
+pub fn password_keys(registry: &Registry, connector: &Config) -> Vec<Key> {
+    // The kind, the key that names the class, and the prefix of the class's keys.
+    let mut stages = Vec::new();
+    for (kind, list) in [(StageKind::Transformation, "transforms"), (StageKind::Predicate, "predicates")] {
+        let aliases = levada_transforms::aliases(connector, list).into_iter();
+        stages.extend(aliases.map(|alias| (kind, format!("{list}.{alias}.type"), format!("{list}.{alias}."))));
+    }
+    for (kind, key) in [
+        (StageKind::Converter, "key.converter"),
+        (StageKind::Converter, "value.converter"),
+        (StageKind::HeaderConverter, "header.converter"),
+    ] {
+        stages.push((kind, key.to_owned(), format!("{key}.")));
+    }
+    let mut keys = Vec::new();
+    for (kind, class_key, prefix) in stages {
+        let class = connector.get(&class_key).and_then(|name| component(registry, kind, name.trim()));
+        let passwords = class.iter().flat_map(|class| &class.config_def.keys).filter(|key| key.is_secret());
+        keys.extend(passwords.map(|key| Key { name: format!("{prefix}{}", key.name), ..key.clone() }));
+    }
+    keys
+}
+
+/// A connector's definition with its [`password_keys`], for masking.
+pub(crate) fn with_password_keys(definition: &ConfigDef, registry: &Registry, connector: &Config) -> ConfigDef {
+    let mut definition = definition.clone();
+    definition.keys.splice(0..0, password_keys(registry, connector));
+    definition
+}
