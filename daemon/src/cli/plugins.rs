@@ -99,7 +99,7 @@ async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
         ]);
     }
     for library in &origins.refused {
-        say(&format!("{} was not loaded: {}", library.path, library.reason));
+        say(&format!("{}: {}", library.path, library.reason));
     }
     Ok(Output::list(data, "class", &table))
 }

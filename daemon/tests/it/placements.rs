@@ -83,7 +83,7 @@ async fn restrictions_hold_for_isolated_connectors_and_for_libraries_with_a_buil
     fs::write(at("outside"), "outside\n").unwrap();
     symlink(at("outside"), at("allowed/a.log")).unwrap();
     let allowed = format!("file.allowed.paths={}", at("allowed").display());
-    let flags = ["--set", &allowed, "--set", "connector.classes.disabled=file-source"];
+    let flags = ["--set", &allowed, "--set", "connector.classes.disabled=FileStreamSource"];
     let daemon = Daemon::start(home.path(), &[&at("plugins")], &flags).await;
     let message = rejection(&daemon, json!({ "connector.class": BUILT_IN, "topic": "t" })).await;
     assert!(message.contains("connector.classes.disabled"), "{message}");

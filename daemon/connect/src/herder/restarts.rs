@@ -106,6 +106,13 @@ impl Actor {
 
     pub(super) fn apply_restart(&mut self, name: &str, request: RestartRequest) {
         self.release_hold(name);
+        // Instance and tasks restart one after the other, so their process would never be empty and end.
+        if request.include_tasks
+            && !request.only_failed
+            && let Some(loader) = self.view.registry().loader()
+        {
+            loader.retire_processes(name);
+        }
         let Some(status) = self.view.status(name) else { return };
         let started = self.entry(name).is_some_and(|entry| entry.target == TargetState::Started);
         let Some(slot) = self.slots.get_mut(name) else { return };

@@ -11,7 +11,7 @@ pub(super) struct Bundle {
     pub(super) artifact: Arc<Artifact>,
     pub(super) connectors: Vec<Plugin>,
     pub(super) components: Vec<Arc<Component>>,
-    /// Classes that cannot be used, each with the reason.
+    /// Classes that cannot be used, each with a reason that names it.
     pub(super) rejected: Vec<(String, String)>,
     /// Whether it is loaded into the daemon, which is for good.
     pub(super) is_loaded: bool,
@@ -20,12 +20,12 @@ pub(super) struct Bundle {
 impl Bundle {
     /// From what a process has described.
     pub(super) fn described(artifact: Artifact, description: &Description) -> Self {
-        let rejected = description.rejected.iter().map(|it| (it.class.clone(), it.reason.clone())).collect();
+        let rejected = description.rejected.iter().map(|it| rejection(&it.class, &it.reason)).collect();
         let artifact = Arc::new(artifact);
         let mut bundle = Self { artifact, connectors: Vec::new(), components: Vec::new(), rejected, is_loaded: false };
         for class in &description.classes {
             if let Err(error) = bundle.add(class) {
-                bundle.rejected.push((class.class.clone(), format!("its description is invalid: {error}")));
+                bundle.rejected.push(rejection(&class.class, &format!("its description is invalid: {error}")));
             }
         }
         bundle
@@ -66,4 +66,10 @@ impl Bundle {
         classes.dedup();
         classes
     }
+}
+
+fn rejection(class: &str, reason: &str) -> (String, String) {
+    let reason =
+        if reason.starts_with(class) { reason.to_owned() } else { format!("{class} cannot be used: {reason}") };
+    (class.to_owned(), reason)
 }

@@ -146,13 +146,8 @@ impl Plan {
     fn add(&mut self, new: Arc<Bundle>) {
         match (new.classes(), new.rejected.first()) {
             (classes, _) if !classes.is_empty() => self.report(new.path(), ChangeKind::Added, classes, None),
-            (classes, Some((class, reason))) => {
-                self.report(
-                    new.path(),
-                    ChangeKind::Failed,
-                    classes,
-                    Some(format!("its {class} cannot be used: {reason}")),
-                );
+            (classes, Some((_, reason))) => {
+                self.report(new.path(), ChangeKind::Failed, classes, Some(reason.clone()));
             }
             (_, None) => {}
         }
@@ -163,7 +158,7 @@ impl Plan {
     fn replace(&mut self, old: Arc<Bundle>, new: Arc<Bundle>) {
         let (before, classes) = (old.classes(), new.classes());
         let reason = match new.rejected.iter().find(|(class, _)| before.contains(class)) {
-            Some((class, reason)) => format!("its {class} cannot be used: {reason}"),
+            Some((_, reason)) => reason.clone(),
             None if classes.is_empty() => "it has no plugin".to_owned(),
             None => {
                 self.report(new.path(), ChangeKind::Replaced, classes, None);

@@ -120,6 +120,11 @@ impl Loader {
         }
     }
 
+    /// Gives whatever starts next for a connector a new process.
+    pub(crate) fn retire_processes(&self, connector: &str) {
+        self.processes.retire(connector);
+    }
+
     fn scan(&self, previous: &Registry) -> (Vec<Library>, JarScan) {
         if self.settings.path.is_empty() {
             return (Vec::new(), JarScan::default());
@@ -225,7 +230,7 @@ impl Registry {
             tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
         }
         for skipped in self.refused() {
-            tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped a file of plugin.path");
+            tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped in plugin.path");
         }
     }
 }

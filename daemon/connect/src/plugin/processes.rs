@@ -68,6 +68,11 @@ impl Processes {
         Ok(host)
     }
 
+    /// Gives whatever starts next for a connector a new process. The old one ends with the last thing in it.
+    pub(super) fn retire(&self, connector: &str) {
+        self.shared.lock().retain(|entry| entry.spec.name != connector);
+    }
+
     fn entry(&self, spec: &HostSpec, revision: Revision) -> Arc<Shared> {
         let mut all = self.shared.lock();
         // Nobody holds the lock of an entry that only this list refers to.

@@ -55,10 +55,8 @@ pub enum NotFound {
         hints: String,
     },
     /// A file has the class, but it cannot run.
-    #[error("the class {class} of {} cannot be used: {reason}", path.display())]
+    #[error("{}: {reason}", path.display())]
     Unusable {
-        /// Its full name.
-        class: String,
         /// The library or Java plugin.
         path: PathBuf,
         /// Why.
@@ -147,7 +145,7 @@ impl Registry {
             }
         }
         for (class, reason) in &bundle.rejected {
-            self.refuse(Refused { path: path.to_owned(), reason: format!("its {class} cannot be used: {reason}") });
+            self.refuse(Refused { path: path.to_owned(), reason: reason.clone() });
             self.add_unusable(class, path, reason);
         }
         self.bundles.push(bundle);
@@ -226,8 +224,8 @@ impl Registry {
             return Ok(plugin.placed(config, lifetime));
         }
         let name = config.get("connector.class").map_or("", |class| class.trim());
-        if let Some((class, path, reason)) = self.unusable.iter().find(|(class, ..)| is_name_of(class, name)).cloned() {
-            return Err(NotFound::Unusable { class, path, reason });
+        if let Some((_, path, reason)) = self.unusable.iter().find(|(class, ..)| is_name_of(class, name)).cloned() {
+            return Err(NotFound::Unusable { path, reason });
         }
         let (class, hints) = (name.to_owned(), self.hints());
         Err(if self.native(name).is_some() {
@@ -240,7 +238,7 @@ impl Registry {
     /// Why there is no transform, predicate or converter of this name, as further sentences; often empty.
     pub fn why_missing(&self, name: &str) -> String {
         match self.unusable.iter().find(|(class, ..)| is_name_of(class, name)) {
-            Some((_, path, reason)) => format!(". {} has it, but it cannot be used: {reason}", path.display()),
+            Some((_, path, reason)) => format!(". {}: {reason}", path.display()),
             None => self.hints(),
         }
     }
