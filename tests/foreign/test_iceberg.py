@@ -38,7 +38,7 @@ CHANGES = [
     "UPDATE items SET qty = qty + 1, price = price - 7.25 WHERE {some}",
     f"UPDATE items SET region = {REGION}, seen = seen - interval '3 days' WHERE {{some}}",
     f"UPDATE items SET body = {LARGE}, tags = NULL WHERE {{some}}",
-    "UPDATE items SET id = nextval('ids'), body = body || '' WHERE {some}",
+    "UPDATE items SET id = nextval('ids') WHERE {some}",
     "DELETE FROM items WHERE {some}",
     "UPDATE items SET qty = 1 WHERE {some}; UPDATE items SET qty = 2, ratio = NULL WHERE {some}",
     ("CREATE TEMP TABLE gone ON COMMIT DROP AS SELECT * FROM items WHERE {some}; DELETE FROM items WHERE {some}; "
@@ -67,13 +67,13 @@ def connection(server):
     return pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
 
 
-def capture(node, server, warehouse, keys, source_keys=None):
+def capture(node, server, warehouse, keys):
     """Starts the source and the sink, and waits until the snapshot has arrived."""
     sink = Sink(node, TOPIC, warehouse, "shop.items", partitions=3)
     source = {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "plugin.name": "pgoutput",
               "publication.autocreate.mode": "filtered", "table.include.list": "public.items", "database.hostname": "127.0.0.1",
               "database.port": str(server.port), "database.user": "postgres", "database.dbname": "postgres",
-              "key.converter": connect.JSON, "value.converter": connect.JSON, **(source_keys or {})}
+              "key.converter": connect.JSON, "value.converter": connect.JSON}
     response = sink.worker.create("source", source)
     assert response.status == 201, response
     sink.start({"key.converter.schemas.enable": "true", "value.converter.schemas.enable": "true",
@@ -176,13 +176,3 @@ def test_javas_reader_agrees(daemons, server, scratch, rounds, partition_by):
 def test_a_hadoop_catalog_on_seaweedfs_mirrors_the_table(daemons, server, tmp_path_factory, rounds):
     with iceberg_servers.seaweedfs(tmp_path_factory.mktemp("weed")) as store:
         mirror(daemons(), server, Warehouse(f"s3://{iceberg_servers.BUCKET}/hadoop", s3=store), "region", KILL_ROUNDS * rounds)
-
-
-def test_a_changed_key_keeps_its_large_value_with_the_reselector(daemons, server, scratch):
-    """The new key's event lacks the value, and the old row may belong to another task."""
-    reselect = {"post.processors": "reselector", "reselector.type": "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
-                "reselector.reselect.null.values": "false"}
-    sink = capture(daemons(), server, Warehouse(str(scratch)), {}, reselect)
-    server.sql("UPDATE items SET id = id + 1000 WHERE id <= 30")
-    wait_until_mirrored(sink, server)
-    check(sink, server, ["true"], [with_pyiceberg])

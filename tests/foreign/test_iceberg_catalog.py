@@ -189,6 +189,26 @@ def test_java_compacts_a_table_in_a_directory(sinks, scratch, codec):
     sink.check(model.rows(), readers=[with_java] if codec == "gzip" else [with_java, with_pyiceberg, with_duckdb])
 
 
+def test_a_reset_of_offsets_finds_the_routed_tables_on_all_pages(sinks, local):
+    def one_item_per_page(request):
+        is_listing = request.method == "GET" and urllib.parse.urlsplit(request.path).path.endswith(("/namespaces", "/tables"))
+        paged = f"{request.path}{'&' if '?' in request.path else '?'}pageSize=1"
+        return dataclasses.replace(request, path=paged if is_listing else request.path).forward()
+
+    tables = ["routed.a", "routed.b", "routed.deep.c"]
+    with proxy(local.uri, one_item_per_page) as uri:
+        keys = {"iceberg.catalog.uri": uri, "iceberg.tables": None, "iceberg.tables.dynamic-enabled": "true", "iceberg.tables.route-field": "to"}
+        sink = sinks(local, partitions=1).start(keys)
+        sink.write([{"id": number, "to": table} for number, table in enumerate(tables)])
+        sink.worker.put(f"/connectors/{sink.name}/stop")
+        sink.worker.wait_for_states(sink.name, "STOPPED")
+        levada.wait_for(lambda: sink.worker.call("DELETE", f"/connectors/{sink.name}/offsets").status == 200, 60, "the offsets are reset")
+        sink.worker.put(f"/connectors/{sink.name}/resume")
+        sink.wait_until_written()
+        sink.delete()
+    assert [with_pyiceberg(local, table, ["true"])[0].num_rows for table in tables] == [2, 2, 2]
+
+
 def test_oauth_over_tls_with_a_prefix_and_a_nested_namespace(sinks, local, scratch):
     certificates.authority(scratch)
     certificates.certificate(scratch, "catalog")
