@@ -51,7 +51,10 @@ class Warehouse:
         return f"{self.location}/{table.replace('.', '/')}"
 
     def catalog(self):
-        return RestCatalog("test", uri=self.uri, **self.storage_properties())
+        catalog = RestCatalog("test", uri=self.uri, **self.storage_properties())
+        # PyIceberg decodes the separator that this server announces, %2E, and the server then does not recognize it.
+        catalog._namespace_separator = "\x1f"
+        return catalog
 
     def load(self, table):
         """The table as PyIceberg has it."""

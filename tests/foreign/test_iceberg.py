@@ -151,6 +151,7 @@ def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg
             threading.Event().wait(chance.uniform(0, 0.6))
             node.kill9()
             node.start()
+            admin.client.cache_clear()  # the old client would wait before it connects again
     wait_until_mirrored(sink, server)
     check(sink, server, FILTERS, readers)
 

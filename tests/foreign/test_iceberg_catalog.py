@@ -325,13 +325,13 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         return response
 
     chance = random.Random(4)
-    large = [{"id": number, "name": base64.b64encode(chance.randbytes(300_000)).decode()} for number in range(20)]
+    large = [{"id": number, "name": base64.b64encode(chance.randbytes(600_000)).decode()} for number in range(12)]
     with proxy(on_s3.s3, handle) as endpoint:
         sink = sinks(Warehouse(f"s3://{BUCKET}/hadoop", s3=on_s3.s3), partitions=1)
         sink.produce(large)
         sink.start({"iceberg.catalog.s3.endpoint": endpoint, "iceberg.catalog.s3.multipart.part-size-bytes": str(5 << 20),
                     "iceberg.control.commit.interval-ms": "2000"}).wait_until_written()
-        assert len(parts) >= 2 and len(lost) >= 2
+        assert len(parts) >= 2 and len(lost) >= 2, [snapshot.summary for snapshot in sink.warehouse.load(sink.table).snapshots()]
         sink.check(large)
         sink.delete()
 

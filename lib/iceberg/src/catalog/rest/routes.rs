@@ -12,7 +12,7 @@ const DEFAULT_SEPARATOR: &str = "%1F";
 pub(super) struct Routes {
     /// Ends with `/v1`, or with the prefix.
     base: Url,
-    /// Between the levels of a namespace, decoded.
+    /// Between the levels of a namespace, as the server has encoded it: Java's splits a path at `%2E`, and not at a dot.
     separator: String,
 }
 
@@ -26,8 +26,7 @@ impl Routes {
         let mut base = uri.clone();
         let path = format!("{}/v1/{}", uri.path().trim_end_matches('/'), prefix.unwrap_or_default().trim_matches('/'));
         base.set_path(path.trim_end_matches('/'));
-        let separator = percent_decode_str(separator.unwrap_or(DEFAULT_SEPARATOR)).decode_utf8_lossy().into_owned();
-        Self { base, separator }
+        Self { base, separator: separator.unwrap_or(DEFAULT_SEPARATOR).to_owned() }
     }
 
     fn at(&self, path: &str) -> Url {
@@ -37,7 +36,7 @@ impl Routes {
     }
 
     fn levels(&self, namespace: &[String]) -> String {
-        encoded(&namespace.join(&self.separator))
+        namespace.iter().map(|level| encoded(level)).collect::<Vec<_>>().join(&self.separator)
     }
 
     pub(super) fn config(&self, warehouse: Option<&str>) -> Url {
@@ -46,7 +45,8 @@ impl Routes {
 
     /// The children of `parent`, which may be empty.
     pub(super) fn namespaces(&self, parent: &[String]) -> Url {
-        let parent = (!parent.is_empty()).then(|| parent.join(&self.separator));
+        let separator = percent_decode_str(&self.separator).decode_utf8_lossy();
+        let parent = (!parent.is_empty()).then(|| parent.join(&*separator));
         with_query(self.at("namespaces"), "parent", parent.as_deref())
     }
 
@@ -85,5 +85,6 @@ mod tests {
         let prefixed = Routes::new(&uri, Some("catalogs/arn%3Aaws%2Fb"), Some("%2E"));
         let page = with_query(prefixed.namespaces(&["a".into(), "b".into()]), "pageToken", Some("="));
         assert_eq!(page.as_str(), "http://h/api/v1/catalogs/arn%3Aaws%2Fb/namespaces?parent=a.b&pageToken=%3D");
+        assert!(prefixed.tables(&["a".into(), "b".into()]).as_str().ends_with("/namespaces/a%2Eb/tables"));
     }
 }
