@@ -189,6 +189,26 @@ def test_java_compacts_a_table_in_a_directory(sinks, scratch, codec):
     sink.check(model.rows(), readers=[with_java] if codec == "gzip" else [with_java, with_pyiceberg, with_duckdb])
 
 
+def test_a_reset_of_offsets_finds_the_routed_tables_on_all_pages(sinks, local):
+    def one_item_per_page(request):
+        is_listing = request.method == "GET" and urllib.parse.urlsplit(request.path).path.endswith(("/namespaces", "/tables"))
+        paged = f"{request.path}{'&' if '?' in request.path else '?'}pageSize=1"
+        return dataclasses.replace(request, path=paged if is_listing else request.path).forward()
+
+    tables = ["routed.a", "routed.b", "routed.deep.c"]
+    with proxy(local.uri, one_item_per_page) as uri:
+        keys = {"iceberg.catalog.uri": uri, "iceberg.tables": None, "iceberg.tables.dynamic-enabled": "true", "iceberg.tables.route-field": "to"}
+        sink = sinks(local, partitions=1).start(keys)
+        sink.write([{"id": number, "to": table} for number, table in enumerate(tables)])
+        sink.worker.put(f"/connectors/{sink.name}/stop")
+        sink.worker.wait_for_states(sink.name, "STOPPED")
+        levada.wait_for(lambda: sink.worker.call("DELETE", f"/connectors/{sink.name}/offsets").status == 200, 60, "the offsets are reset")
+        sink.worker.put(f"/connectors/{sink.name}/resume")
+        sink.wait_until_written()
+        sink.delete()
+    assert [with_pyiceberg(local, table, ["true"])[0].num_rows for table in tables] == [2, 2, 2]
+
+
 def test_oauth_over_tls_with_a_prefix_and_a_nested_namespace(sinks, local, scratch):
     certificates.authority(scratch)
     certificates.certificate(scratch, "catalog")
@@ -305,13 +325,13 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         return response
 
     chance = random.Random(4)
-    large = [{"id": number, "name": base64.b64encode(chance.randbytes(300_000)).decode()} for number in range(20)]
+    large = [{"id": number, "name": base64.b64encode(chance.randbytes(600_000)).decode()} for number in range(12)]
     with proxy(on_s3.s3, handle) as endpoint:
         sink = sinks(Warehouse(f"s3://{BUCKET}/hadoop", s3=on_s3.s3), partitions=1)
         sink.produce(large)
         sink.start({"iceberg.catalog.s3.endpoint": endpoint, "iceberg.catalog.s3.multipart.part-size-bytes": str(5 << 20),
                     "iceberg.control.commit.interval-ms": "2000"}).wait_until_written()
-        assert len(parts) >= 2 and len(lost) >= 2
+        assert len(parts) >= 2 and len(lost) >= 2, [snapshot.summary for snapshot in sink.warehouse.load(sink.table).snapshots()]
         sink.check(large)
         sink.delete()
 
