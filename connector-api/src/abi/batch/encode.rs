@@ -12,12 +12,19 @@ use crate::{
 use serde_json::Value as Json;
 use std::sync::Arc;
 
+/// The most that is allocated on the evidence of one record.
+const MAX_RESERVED_BYTES: usize = 4 << 20;
+
 /// The tables a batch starts with, and its rows.
 #[derive(Default)]
 struct Writer {
+    kind: u8,
+    records: usize,
     topics: Texts<*const u8>,
     schemas: Schemas,
+    /// The records, after `head_bytes` of header and tables.
     rows: Vec<u8>,
+    head_bytes: usize,
 }
 
 /// A source batch as bytes.
@@ -27,7 +34,7 @@ pub fn write_source(batch: &SourceBatch) -> Result<Vec<u8>> {
 
 /// As [`write_source`], for borrowed parts.
 pub(crate) fn write_source_records(records: &[SourceRecord], positions: &[Checkpoint]) -> Result<Vec<u8>> {
-    let mut writer = Writer::default();
+    let mut writer = Writer { kind: SOURCE, records: records.len(), ..Writer::default() };
     for record in records {
         let topic = writer.topic(&record.topic)?;
         let partition = record.partition.unwrap_or(-1);
@@ -39,15 +46,16 @@ pub(crate) fn write_source_records(records: &[SourceRecord], positions: &[Checkp
             valued(out, schemas, record.value_schema.as_ref(), &record.value)?;
             headers(out, schemas, &record.headers)
         })?;
+        writer.record_written()?;
     }
-    let mut out = writer.finish(SOURCE, records.len())?;
+    let mut out = writer.finish()?;
     checkpoints(&mut out, positions)?;
     Ok(out)
 }
 
 /// A sink batch as bytes.
 pub fn write_sink(records: &[SinkRecord]) -> Result<Vec<u8>> {
-    let mut writer = Writer::default();
+    let mut writer = Writer { kind: SINK, records: records.len(), ..Writer::default() };
     for record in records {
         let topic = writer.topic(&record.topic)?;
         let original = record.original_topic.as_ref().map(|topic| writer.topic(topic)).transpose()?;
@@ -67,8 +75,9 @@ pub fn write_sink(records: &[SinkRecord]) -> Result<Vec<u8>> {
             }
             Ok(())
         })?;
+        writer.record_written()?;
     }
-    writer.finish(SINK, records.len())
+    writer.finish()
 }
 
 impl Writer {
@@ -76,19 +85,31 @@ impl Writer {
         self.topics.intern(Arc::as_ptr(topic).cast::<u8>(), || topic.as_bytes().to_vec())
     }
 
-    fn finish(self, kind: u8, records: usize) -> Result<Vec<u8>> {
-        let (topics, topic_table) = self.topics.finish();
-        let (schemas, schema_table) = self.schemas.finish();
-        let mut out = Vec::with_capacity(self.rows.len() + topic_table.len() + schema_table.len() + 64);
-        out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&[kind, VERSION, 0, 0]);
-        write::count(&mut out, topics)?;
-        out.extend_from_slice(&topic_table);
-        write::count(&mut out, schemas)?;
-        out.extend_from_slice(&schema_table);
-        write::count(&mut out, records)?;
-        out.extend_from_slice(&self.rows);
-        Ok(out)
+    /// Follows each record. The first usually brings all topics and schemas, and predicts the size of the others, so that the batch
+    /// is neither moved nor reallocated later.
+    fn record_written(&mut self) -> Result<()> {
+        if self.head_bytes == 0 {
+            let expected = self.rows.len().saturating_mul(self.records - 1).min(MAX_RESERVED_BYTES);
+            self.write_head()?;
+            self.rows.reserve(expected + expected / 8);
+        }
+        Ok(())
+    }
+
+    /// Puts what precedes the records in front of them, in place of an earlier version.
+    fn write_head(&mut self) -> Result<()> {
+        let mut head = [MAGIC, [self.kind, VERSION, 0, 0]].concat();
+        self.topics.write_list(&mut head)?;
+        self.schemas.write_list(&mut head)?;
+        write::count(&mut head, self.records)?;
+        let earlier = std::mem::replace(&mut self.head_bytes, head.len());
+        self.rows.splice(..earlier, head);
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Vec<u8>> {
+        self.write_head()?;
+        Ok(self.rows)
     }
 }
 
@@ -128,9 +149,7 @@ fn checkpoints(out: &mut Vec<u8>, checkpoints: &[Checkpoint]) -> Result<()> {
             Reach::Partition => 1,
         });
     }
-    let (count, table) = partitions.finish();
-    write::count(out, count)?;
-    out.extend_from_slice(&table);
+    partitions.write_list(out)?;
     write::count(out, checkpoints.len())?;
     out.extend_from_slice(&rows);
     Ok(())

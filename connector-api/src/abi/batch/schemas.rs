@@ -4,10 +4,15 @@ use super::{MAX_DEPTH, NONE, TYPES, flag, write};
 use crate::{ConnectorError, Result, Schema};
 use std::{collections::HashMap, sync::Arc};
 
+/// The length of [`Schemas::first`].
+const FIRST: usize = 8;
+
 /// Schemas seen so far, each written once. Lives while the batch is borrowed: it knows schemas by
 /// their address, and equal ones at different addresses by their bytes.
 #[derive(Default)]
 pub(super) struct Schemas {
+    /// The first few addresses again. Most batches have no more, and searching them is cheaper than hashing.
+    first: Vec<(*const Schema, u32)>,
     by_address: HashMap<*const Schema, u32>,
     by_bytes: HashMap<Vec<u8>, u32>,
     table: Vec<u8>,
@@ -21,7 +26,11 @@ impl Schemas {
 
     /// Index of a schema.
     pub(super) fn intern(&mut self, schema: &Arc<Schema>, depth: u32) -> Result<u32> {
-        if let Some(index) = self.by_address.get(&Arc::as_ptr(schema)) {
+        let address = Arc::as_ptr(schema);
+        if let Some((_, index)) = self.first.iter().find(|(known, _)| *known == address) {
+            return Ok(*index);
+        }
+        if let Some(index) = self.by_address.get(&address) {
             return Ok(*index);
         }
         if depth > MAX_DEPTH {
@@ -38,7 +47,10 @@ impl Schemas {
                 index
             }
         };
-        self.by_address.insert(Arc::as_ptr(schema), index);
+        self.by_address.insert(address, index);
+        if depth == 0 && self.first.len() < FIRST {
+            self.first.push((address, index));
+        }
         Ok(index)
     }
 
@@ -83,9 +95,11 @@ impl Schemas {
         }
     }
 
-    /// Number of schemas and their bytes.
-    pub(super) fn finish(self) -> (usize, Vec<u8>) {
-        (self.by_bytes.len(), self.table)
+    /// Writes the list of the schemas seen so far.
+    pub(super) fn write_list(&self, out: &mut Vec<u8>) -> Result<()> {
+        write::count(out, self.by_bytes.len())?;
+        out.extend_from_slice(&self.table);
+        Ok(())
     }
 }
 
@@ -123,8 +137,10 @@ impl<K: Copy + Eq + std::hash::Hash> Texts<K> {
         Ok(next)
     }
 
-    /// Number of strings and their bytes.
-    pub(super) fn finish(self) -> (usize, Vec<u8>) {
-        (self.by_text.len(), self.table)
+    /// Writes the list of the strings seen so far.
+    pub(super) fn write_list(&self, out: &mut Vec<u8>) -> Result<()> {
+        write::count(out, self.by_text.len())?;
+        out.extend_from_slice(&self.table);
+        Ok(())
     }
 }
