@@ -42,6 +42,10 @@ def is_running(pid):
         return False
 
 
+def task_trace(worker, name):
+    return "".join(task.get("trace", "") for task in worker.get(f"/connectors/{name}/status").body["tasks"])
+
+
 class SteadyProducer(threading.Thread):
     """Writes numbers one at a time, and collects every error that its client sees, also a lost connection."""
 
@@ -77,8 +81,7 @@ def test_a_crash_a_hang_and_a_leak_fail_only_their_connectors_which_then_restart
     producer.start()
     trigger.touch()
     for name, texts in FAULTS.items():
-        trace = worker.wait_for_failure(name)
-        assert all(text in trace for text in texts), trace
+        wait_for(daemon, lambda name=name, texts=texts: all(text in task_trace(worker, name) for text in texts), f"{name} fails with {texts}")
     trigger.unlink()
     for name in FAULTS:
         worker.wait_for_states(name, "RUNNING", "RUNNING")

@@ -16,7 +16,7 @@ const MAX_CAUSES: usize = 16;
 const MAX_MESSAGE_BYTES: usize = 16 << 10;
 const MAX_TRACE_BYTES: usize = 64 << 10;
 /// The cause of every [`host_failure`].
-const HOST_ENDED: &str = "the plugin process has ended; a restart starts a new one";
+const HOST_ENDED: &str = "a restart starts a new plugin process";
 
 type Source = Box<dyn Error + Send + Sync>;
 
