@@ -86,6 +86,8 @@ def test_a_crash_a_hang_and_a_leak_fail_only_their_connectors_which_then_restart
     for name in FAULTS:
         worker.wait_for_states(name, "RUNNING", "RUNNING")
     wait_for(daemon, lambda: len(daemon.children()) == 4 and daemon.children() & before == bystander, "only the faulty processes are new")
+    assert worker.call("POST", "/connectors/copy/restart?includeTasks=true").status == 202
+    wait_for(daemon, lambda: len(daemon.children()) == 4 and not daemon.children() & bystander, "a full restart replaces the process")
     producer.stopped.set()
     producer.join()
 
