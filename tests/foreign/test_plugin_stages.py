@@ -1,5 +1,7 @@
 """Transforms of libraries, and transforms, predicates and converters of jars, on native connectors."""
+import os
 import shutil
+import signal
 import subprocess
 
 import confluent_kafka
@@ -24,11 +26,13 @@ def compile_c(library, source):
 
 @pytest.fixture(scope="module")
 def libraries(tmp_path_factory):
-    """The two examples, and the C one as `c.Crash`, which crashes on its first record."""
+    """The two examples, and variants of the C one that crash and hang on their first record."""
     directory = tmp_path_factory.mktemp("libraries")
     source = (levada.ROOT / "examples/c-transform/transform.c").read_text()
     compile_c(directory / "libupper.so", source)
     compile_c(directory / "libcrash.so", source.replace("c.Upper", "c.Crash").replace("int is_sink = ", "abort(); int is_sink = "))
+    compile_c(directory / "libhang.so", "#include <unistd.h>\n#include <stdio.h>\n" + source.replace("c.Upper", "c.Hang").replace(
+        "int is_sink = ", 'fputs("c.Hang hangs\\n", stderr); for (;;) pause(); int is_sink = '))
     rust = levada.ROOT / "target/debug/examples/libsequence_transform.so"
     assert rust.exists(), f"{rust} is built by `cargo build -p levada-connector-api --examples`"
     (directory / rust.name).symlink_to(rust)
@@ -96,7 +100,9 @@ def records(node, topic, count):
 
 
 def offsets(worker, name):
-    return [entry["offset"] for entry in worker.get(f"/connectors/{name}/offsets").body["offsets"]]
+    """The committed byte positions of a file source, or the offsets of a sink."""
+    committed = [entry["offset"] for entry in worker.get(f"/connectors/{name}/offsets").body["offsets"]]
+    return [offset.get("position", offset.get("kafka_offset")) for offset in committed]
 
 
 def wait_for_offset(worker, name, offset):
@@ -112,7 +118,7 @@ def test_library_transforms_run_between_built_in_ones(placement, request, librar
     source(worker, name, scratch, ["a", "", "b", ""], links)
     written = [(record.value(), record.headers()) for record in records(node, f"{name}-out", 2)]
     assert written == [(b"A", [("sequence", b"1"), ("kept", b"1")]), (b"B", [("sequence", b"3"), ("kept", b"2")])]
-    wait_for_offset(worker, name, {"position": 6})
+    wait_for_offset(worker, name, 6)
     placements = {entry["class"]: entry["placement"] for entry in worker.get("/v1/plugins").body["components"]}
     assert placements["c.Upper"] == placement
     worker.delete(name)
@@ -125,7 +131,7 @@ def test_a_source_retries_in_order_and_skips_tolerated_errors(node, worker, scra
     plugins = {"predicates": "comment", "predicates.comment.type": IS_COMMENT, "value.converter": REVERSED, "header.converter": REVERSED}
     lines = ["a", "#note", "flaky", "drop", "bad", "unwritable", "z", "bad"]
     source(worker, name, scratch, lines, links | plugins | TOLERANT | RETRIES)
-    wait_for_offset(worker, name, {"position": sum(len(line) + 1 for line in lines)})
+    wait_for_offset(worker, name, sum(len(line) + 1 for line in lines))
     written = records(node, name, 4)
     assert [record.value().decode()[::-1] for record in written] == ["1:a", "#NOTE", "2:flaky", "6:z"]
     assert written[0].headers() == [("h", b"cba"), ("reversed-value", None)]
@@ -144,14 +150,15 @@ def test_a_sink_writes_dead_letters_with_the_stage_and_class(node, worker, scrat
         "errors.deadletterqueue.topic.name": dead, "errors.deadletterqueue.topic.replication.factor": "1",
         "errors.deadletterqueue.context.headers.enable": "true"}
     create(worker, name, connect.file_sink(scratch / "out", name, **config))
-    wait_for_offset(worker, name, {"kafka_offset": 6})
+    wait_for_offset(worker, name, 6)
     assert (scratch / "out").read_text() == "1:a\n3:z\n"
     letters = [(letter.value(), {key.removeprefix("__connect.errors."): (value or b"").decode() for key, value in letter.headers()})
                for letter in records(node, dead, 3)]
     assert [(value, headers["offset"], headers["stage"], headers["class.name"]) for value, headers in letters] == [
         (b"dab", "1", "TRANSFORMATION", NUMBERED), (b"unmarked", "2", "VALUE_CONVERTER", REVERSED), (b"ykalf", "4", "TRANSFORMATION", NUMBERED)]
     first = letters[0][1]
-    assert "IllegalStateException: rejected with" in first["exception.message"] and "Stages.java" in first["exception.stacktrace"]
+    assert (first["exception.class.name"], first["exception.message"]) == ("java.lang.IllegalStateException", "rejected with [hidden]")
+    assert "Stages.java" in first["exception.stacktrace"]
     assert PIN not in str(letters)
     history = worker.get(f"/v1/connectors/{name}/history")
     assert "transforms.number.pin" in history.text and PIN not in history.text, history
@@ -163,7 +170,7 @@ def test_an_error_that_is_not_tolerated_fails_the_task_after_the_records_before_
     trace = worker.wait_for_failure(name)
     assert "Tolerance exceeded" in trace and "Stages$Numbered.apply" in trace and PIN not in trace, trace
     assert [record.value() for record in admin.read_all(node.bootstrap, name)] in ([], [b"1:a"])
-    assert offsets(worker, name) in ([], [{"position": 2}])
+    assert offsets(worker, name) in ([], [2])
 
 
 @pytest.mark.parametrize(("transform", "cause"), [("c.Crash", "SIGABRT"), (NUMBERED, "9")])
@@ -173,7 +180,33 @@ def test_a_crash_fails_the_task_although_errors_are_tolerated(transform, cause, 
     create(worker, name, connect.file_sink(scratch / "out", name, **chain(t=transform), **TOLERANT))
     trace = worker.wait_for_failure(name)
     assert f"the transform {transform} failed" in trace and cause in trace, trace
-    assert offsets(worker, name) in ([], [{"kafka_offset": 0}])
+    assert offsets(worker, name) in ([], [0])
+
+
+def test_a_transform_that_hangs_is_killed_when_its_connector_is_deleted(libraries, daemons, scratch):
+    node = daemons(["task.shutdown.graceful.timeout.ms=500"], plugin_path=libraries)
+    worker = connect.Connect(node.rest_url)
+    source(worker, "lines", scratch, ["a"], chain(t="c.Hang"))
+    levada.wait_for(lambda: "c.Hang hangs" in node.log_tail(), 60, node.log_tail)
+    assert node.children()
+    worker.delete("lines")
+    levada.wait_for(lambda: not node.children(), 60, node.log_tail)
+
+
+@pytest.mark.long
+def test_exactly_once_holds_while_the_processes_of_transforms_are_killed(libraries, daemons, scratch, rounds):
+    node = daemons(["restart.backoff.initial.ms=50", "restart.backoff.max.ms=50"], plugin_path=libraries)
+    worker, lines = connect.Connect(node.rest_url), []
+    source(worker, "lines", scratch, [], chain(upper="c.Upper", number="example.Sequence") | {"exactly.once.support": "required"})
+    for round_ in range(3 * rounds):
+        more = [f"line-{round_}-{number}" if number % 7 else "" for number in range(20_000)]
+        with open(scratch / "lines", "a") as file:
+            file.writelines(f"{line}\n" for line in more)
+        lines += more
+        os.kill(min(levada.wait_for(node.children, 60, node.log_tail)), signal.SIGKILL)
+        size = (scratch / "lines").stat().st_size
+        wait_for_offset(worker, "lines", size)
+    assert [record.value().decode() for record in admin.read_all(node.bootstrap, "lines")] == [line.upper() for line in lines if line]
 
 
 def test_validation_asks_the_plugin_and_hides_its_passwords(worker, scratch):

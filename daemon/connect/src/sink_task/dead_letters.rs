@@ -248,15 +248,7 @@ async fn ensure(
 
 /// Connect's headers, all of them text.
 fn context(id: &TaskId, partition: &TopicPartition, offset: i64, failed: &Failed<'_>) -> Vec<RawHeader> {
-    let exception = exception_class(failed.error.kind);
-    let mut trace = format!("{exception}: {}", failed.error);
-    let mut cause = failed.error.source();
-    // Bounded, since a connector may build a chain that has no end.
-    for _ in 0..32 {
-        let Some(error) = cause else { break };
-        let _ = write!(trace, "\nCaused by: {error}");
-        cause = error.source();
-    }
+    let (exception, message, trace) = exception(failed.error);
     let header = |name: &str, value: String| RawHeader {
         key: format!("__connect.errors.{name}").into(),
         value: Some(value.into()),
@@ -269,17 +261,48 @@ fn context(id: &TaskId, partition: &TopicPartition, offset: i64, failed: &Failed
         header("task.id", id.task.to_string()),
         header("stage", failed.stage.name().to_owned()),
         header("class.name", failed.class.to_owned()),
-        header("exception.class.name", exception.to_owned()),
+        header("exception.class.name", exception),
         // Every reader of the topic sees these texts (invariant 12).
-        header("exception.message", secrets::masked(&failed.error.message).into_owned()),
+        header("exception.message", secrets::masked(message).into_owned()),
         header("exception.stacktrace", secrets::masked(&trace).into_owned()),
     ]
+}
+
+/// The exception class, message and stack trace of an error. An exception of a Java plugin keeps its own.
+fn exception(error: &ConnectorError) -> (String, &str, String) {
+    let stack = error.source().map(ToString::to_string).unwrap_or_default();
+    let class = stack.split([':', '\n']).next().unwrap_or_default().to_owned();
+    let is_class = class.contains('.') && class.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '$' | '_'));
+    if is_class && stack.contains("\n\tat ") {
+        let message = error.message.strip_prefix(&format!("{class}: ")).unwrap_or(&error.message);
+        return (class, message, stack);
+    }
+    let class = exception_class(error.kind);
+    let mut trace = format!("{class}: {error}");
+    let mut cause = error.source();
+    // Bounded, since a connector may build a chain that has no end.
+    for _ in 0..32 {
+        let Some(error) = cause else { break };
+        let _ = write!(trace, "\nCaused by: {error}");
+        cause = error.source();
+    }
+    (class.to_owned(), &error.message, trace)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use levada_connector_api::TimestampType;
+
+    #[test]
+    fn only_a_java_exception_keeps_its_own_class() {
+        let stack = "a.B$C: no\n\tat a.B.run(B.java:1)";
+        let java = ConnectorError::data("a.B$C: no").with_stack_trace(stack);
+        assert_eq!(exception(&java), ("a.B$C".to_owned(), "no", stack.to_owned()));
+        let native = ConnectorError::data("no").caused_by(std::io::Error::other("db.example:5432"));
+        let class = exception_class(native.kind);
+        assert_eq!(exception(&native), (class.to_owned(), "no", format!("{class}: no\nCaused by: db.example:5432")));
+    }
 
     #[test]
     fn kept_records_are_found_until_there_are_too_many_bytes() {

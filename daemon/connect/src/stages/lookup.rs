@@ -1,6 +1,9 @@
 //! Finds the classes of plugins that a configuration names, and opens their instances in the right process.
 
-use crate::plugin::{Code, Component, Origin, Registry};
+use crate::{
+    plugin::{Code, Component, Origin, Registry},
+    task::TaskHandle,
+};
 use bytes::Bytes;
 use levada_connector_api::{
     Config, ConfigDef, Result,
@@ -11,7 +14,7 @@ use levada_converters::{PluginConverter, RecordPart};
 use levada_plugin_host::{ClassKind, Host, StageSpec};
 use levada_transforms::{Chained, Transform};
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The processes of one validation or preview: one for each library or jar.
 type RequestHosts = Arc<Mutex<Vec<(Origin, Arc<Host>)>>>;
@@ -22,16 +25,22 @@ pub(crate) struct PluginStages<'a> {
     registry: Option<&'a Registry>,
     /// `None` for tasks, which use their connector's processes.
     request_hosts: Option<RequestHosts>,
+    task: Arc<OnceLock<TaskHandle>>,
 }
 
 impl<'a> PluginStages<'a> {
     pub(crate) fn for_task(registry: &'a Registry) -> Self {
-        Self { registry: Some(registry), request_hosts: None }
+        Self { registry: Some(registry), ..Self::default() }
     }
 
     /// For a validation or preview, whose processes end with this value and its stages.
     pub(crate) fn for_request(registry: &'a Registry) -> Self {
-        Self { registry: Some(registry), request_hosts: Some(RequestHosts::default()) }
+        Self { registry: Some(registry), request_hosts: Some(RequestHosts::default()), ..Self::default() }
+    }
+
+    /// Ties the stages to their task, so that one that hangs is killed when the task must stop.
+    pub(crate) fn attach(&self, task: &TaskHandle) {
+        self.task.get_or_init(|| task.clone());
     }
 
     /// The plugin's class that `name` means, unless it means a built-in one.
@@ -41,13 +50,13 @@ impl<'a> PluginStages<'a> {
         // Kafka's converters declare it as required, and the host sets it.
         config_def.keys.retain(|key| key.name != "converter.type");
         let (class, aliases, version) = (component.class.clone(), component.aliases.clone(), component.version.clone());
-        let hosts = self.request_hosts.clone();
+        let (hosts, task) = (self.request_hosts.clone(), Arc::clone(&self.task));
         let open = move |connector: &Config, request: &StageRequest| {
             let code = match &hosts {
                 Some(hosts) => code_for_request(&component, connector, hosts)?,
                 None => component.open(connector)?,
             };
-            open(&code, connector, request)
+            open(&code, connector, request, Arc::clone(&task))
         };
         Some(StageClass { info: StageInfo { kind, class, aliases, version, config_def }, open: Arc::new(open) })
     }
@@ -101,7 +110,12 @@ fn code_for_request(component: &Component, connector: &Config, hosts: &RequestHo
     Ok(code)
 }
 
-fn open(code: &Code, connector: &Config, request: &StageRequest) -> Result<Box<dyn RawStage>> {
+fn open(
+    code: &Code,
+    connector: &Config,
+    request: &StageRequest,
+    task: Arc<OnceLock<TaskHandle>>,
+) -> Result<Box<dyn RawStage>> {
     let host = match code {
         Code::Library(class) => return (class.open)(connector, request),
         Code::Process(host) => host,
@@ -113,7 +127,9 @@ fn open(code: &Code, connector: &Config, request: &StageRequest) -> Result<Box<d
         StageKind::HeaderConverter => ClassKind::HeaderConverter,
     };
     let spec = StageSpec { kind, class: request.class.clone(), config: request.config.clone(), is_key: request.is_key };
-    Ok(Box::new(ProcessStage(host.stage(&spec)?)))
+    let mut stage = host.stage(&spec)?;
+    stage.cancel_when(move || task.get().is_some_and(TaskHandle::is_stopping));
+    Ok(Box::new(ProcessStage(stage)))
 }
 
 /// An instance in a child process.

@@ -115,6 +115,11 @@ impl TaskHandle {
         self.shared.set_target(TargetState::Paused);
     }
 
+    /// Whether the task was told to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.shared.stopping()
+    }
+
     /// Tells the task to stop without waiting, so that many tasks can stop together.
     pub(crate) fn request_stop(&self) {
         self.shared.request_stop();

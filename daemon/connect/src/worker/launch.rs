@@ -102,10 +102,13 @@ impl ConnectWorker {
                 Instance::Sink(connector) => NewTask::Sink(connector.task()),
             })
         };
-        let handle = match self.calls.call("task", make).await? {
-            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, unresolved)?,
-            NewTask::Sink(task) => self.sink(task, &launch)?,
+        let task = self.calls.call("task", make).await?;
+        let stages = PluginStages::for_task(&launch.registry);
+        let handle = match task {
+            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, &stages, unresolved)?,
+            NewTask::Sink(task) => self.sink(task, &launch, &stages)?,
         };
+        stages.attach(&handle);
         Ok(Arc::new(handle))
     }
 
@@ -114,6 +117,7 @@ impl ConnectWorker {
         task: Box<dyn SourceTask>,
         transactions: &Transactions,
         launch: &TaskLaunch,
+        stages: &PluginStages<'_>,
         unresolved: Config,
     ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
@@ -138,16 +142,21 @@ impl ConnectWorker {
             id: launch.id.clone(),
             config: launch.config.clone(),
             options,
-            key_converter: self.converter(launch, "key.converter", &self.options.key_converter)?,
-            value_converter: self.converter(launch, "value.converter", &self.options.value_converter)?,
-            header_converter: self.header_converter(launch)?,
-            transforms: chain(launch)?,
+            key_converter: self.converter(launch, stages, "key.converter", &self.options.key_converter)?,
+            value_converter: self.converter(launch, stages, "value.converter", &self.options.value_converter)?,
+            header_converter: self.header_converter(launch, stages)?,
+            transforms: stages.chain(&launch.connector).map_err(|error| config_failure(error.message))?,
             offsets: Arc::new(Offsets { store: Arc::clone(&self.offsets), admission: launch.admission.clone() }),
         };
         spec.spawn(runtime, task, launch.target).map_err(start_failure)
     }
 
-    fn sink(&self, task: Box<dyn SinkTask>, launch: &TaskLaunch) -> Result<TaskHandle, Failure> {
+    fn sink(
+        &self,
+        task: Box<dyn SinkTask>,
+        launch: &TaskLaunch,
+        stages: &PluginStages<'_>,
+    ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-consumer-{}", launch.id);
         let name = &launch.id.connector;
         let mut options = SinkTaskOptions::from_config(name, &launch.connector, self.options.times, client)
@@ -158,10 +167,10 @@ impl ConnectWorker {
             id: launch.id.clone(),
             config: launch.config.clone(),
             options,
-            key_converter: self.converter(launch, "key.converter", &self.options.key_converter)?,
-            value_converter: self.converter(launch, "value.converter", &self.options.value_converter)?,
-            header_converter: self.header_converter(launch)?,
-            transforms: chain(launch)?,
+            key_converter: self.converter(launch, stages, "key.converter", &self.options.key_converter)?,
+            value_converter: self.converter(launch, stages, "value.converter", &self.options.value_converter)?,
+            header_converter: self.header_converter(launch, stages)?,
+            transforms: stages.chain(&launch.connector).map_err(|error| config_failure(error.message))?,
         };
         spec.spawn(runtime, task, launch.target).map_err(start_failure)
     }
@@ -185,23 +194,25 @@ impl ConnectWorker {
     fn converter(
         &self,
         launch: &TaskLaunch,
+        stages: &PluginStages<'_>,
         key: &str,
         default: &ConverterDefaults,
     ) -> Result<Arc<dyn Converter>, Failure> {
         let (class, config) = converter_of(&launch.connector, key, default);
         let part = if key == "key.converter" { RecordPart::Key } else { RecordPart::Value };
-        if let Some(converter) =
-            PluginStages::for_task(&launch.registry).converter(&launch.connector, part, &class, &config)
-        {
+        if let Some(converter) = stages.converter(&launch.connector, part, &class, &config) {
             return Ok(converter);
         }
         let made = levada_converters::create_with(&class, part == RecordPart::Key, &config, self.schemas.as_ref());
         made.map_err(|error| config_failure(error.to_string()))
     }
 
-    fn header_converter(&self, launch: &TaskLaunch) -> Result<Arc<dyn HeaderConverter>, Failure> {
+    fn header_converter(
+        &self,
+        launch: &TaskLaunch,
+        stages: &PluginStages<'_>,
+    ) -> Result<Arc<dyn HeaderConverter>, Failure> {
         let (class, config) = converter_of(&launch.connector, "header.converter", &self.options.header_converter);
-        let stages = PluginStages::for_task(&launch.registry);
         if let Some(converter) = stages.converter(&launch.connector, RecordPart::Headers, &class, &config) {
             return Ok(converter);
         }
@@ -268,13 +279,6 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
     let prefix = format!("{key}.");
     let own = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone())));
     (class.to_owned(), own.collect())
-}
-
-/// The connector's transforms, made anew for each task.
-fn chain<R: levada_transforms::Chained>(
-    launch: &TaskLaunch,
-) -> Result<Vec<Box<dyn levada_transforms::Transform<R>>>, Failure> {
-    PluginStages::for_task(&launch.registry).chain(&launch.connector).map_err(|error| config_failure(error.message))
 }
 
 fn config_failure(message: String) -> Failure {

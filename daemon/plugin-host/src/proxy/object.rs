@@ -16,7 +16,7 @@ pub(super) struct Object {
     pub(super) id: u32,
     /// For its calls.
     deadline: Deadline,
-    cancellation: Option<Arc<Cancellation>>,
+    pub(super) cancellation: Option<Arc<Cancellation>>,
     /// False once it is released, and while it is not created.
     exists: bool,
 }

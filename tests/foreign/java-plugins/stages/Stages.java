@@ -91,6 +91,11 @@ public final class Stages {
         private String marker;
 
         @Override
+        public String version() {
+            return "1.0";
+        }
+
+        @Override
         public ConfigDef config() {
             return ConverterConfig.newConfigDef();
         }
