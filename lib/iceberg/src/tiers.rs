@@ -2,16 +2,21 @@
 
 /// How many of the ascending `sizes` to merge with something of size `start`.
 ///
-/// A piece joins while the result stays within `floor`, or if it is at most twice as large as all before it together. The
-/// result never exceeds `limit`.
+/// The merge extends to the last piece that is at most twice as large as all before it together, or that leaves the result
+/// within `floor`. The result never exceeds `limit`.
 pub(crate) fn mergeable(sizes: impl IntoIterator<Item = u64>, start: u64, floor: u64, limit: u64) -> usize {
-    let mut sum = start;
-    let joins = |size: &u64| {
-        let is_similar = *size <= sum.saturating_mul(2) || sum == 0;
-        sum = sum.saturating_add(*size);
-        sum <= limit && (is_similar || sum <= floor)
-    };
-    sizes.into_iter().take_while(joins).count()
+    let (mut sum, mut count) = (start, 0);
+    for (index, size) in sizes.into_iter().enumerate() {
+        let is_similar = size <= sum.saturating_mul(2);
+        sum = sum.saturating_add(size);
+        if sum > limit {
+            break;
+        }
+        if is_similar || sum <= floor {
+            count = index + 1;
+        }
+    }
+    count
 }
 
 #[cfg(test)]
@@ -28,6 +33,11 @@ mod tests {
             assert!(pieces.len() <= 13, "{pieces:?}");
         }
         assert!(rewritten < 20 * 100_000, "{rewritten}");
+    }
+
+    #[test]
+    fn a_tiny_piece_does_not_keep_larger_ones_apart() {
+        assert_eq!(mergeable([1, 500, 500, 500, 9000], 0, 100, u64::MAX), 4);
     }
 
     #[test]

@@ -113,12 +113,14 @@ impl Plan {
         files.sort_by_key(|file| cost(file));
         let small = files.iter().map(|file| cost(file)).take_while(|cost| *cost < file_bytes / 2);
         let mut count = tiers::mergeable(small, 0, cheap_bytes, file_bytes.min(budget.bytes));
+        let merged_bytes: u64 = files[..count].iter().map(|file| cost(file)).sum();
         // Delete files count only where the rewrite is cheap. Elsewhere they are merged with each other.
-        let is_cheap = files[..count].iter().map(|file| cost(file)).sum::<u64>() <= cheap_bytes;
-        let pieces = if is_cheap { file_count(&files[..count]) } else { count };
+        let pieces = if merged_bytes <= cheap_bytes { file_count(&files[..count]) } else { count };
+        // A single delete slows PyIceberg down for every row of its file, so a small partition keeps none.
+        let clears_deletes = count == files.len() && pieces > count;
         // Three files of just under half the full size can never be joined by a fourth.
-        let is_full = count > 1 && files[..count].iter().map(|file| cost(file)).sum::<u64>() >= file_bytes / 2;
-        if pieces < FILES_TO_MERGE && !is_full {
+        let is_full = count > 1 && merged_bytes >= file_bytes / 2;
+        if pieces < FILES_TO_MERGE && !clears_deletes && !is_full {
             count = 0;
         }
         let mut affordable = |file: &&LiveFile| budget.spend(cost(file), 1 + file.deletes.len());
@@ -153,4 +155,100 @@ fn deletes_to_merge(file: &LiveFile, budget: &mut Budget) -> Option<LiveFile> {
         sequence_number: file.sequence_number,
         deletes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_file::PARQUET;
+
+    /// A table of which only the manifest entries exist. A row takes 40 bytes.
+    #[derive(Default)]
+    struct Simulation {
+        live: LiveFiles,
+        files: i64,
+        rewritten_rows: u64,
+    }
+
+    impl Simulation {
+        fn file(&mut self, record_count: u64, target: Option<&DataFile>) -> Arc<DataFile> {
+            self.files += 1;
+            Arc::new(DataFile {
+                content: if target.is_some() { Content::PositionDeletes } else { Content::Data },
+                path: self.files.to_string(),
+                format: PARQUET.to_owned(),
+                record_count,
+                size_bytes: record_count * 40,
+                referenced_data_file: target.map(|file| file.path.clone()),
+                ..DataFile::default()
+            })
+        }
+
+        fn append(&mut self, rows: u64) {
+            let file = self.file(rows, None);
+            self.live.data.push(LiveFile { file, sequence_number: self.files, deletes: Vec::new() });
+        }
+
+        fn delete(&mut self, index: usize, rows: u64) {
+            let target = Arc::clone(&self.live.data[index].file);
+            let delete = self.file(rows, Some(&target));
+            self.live.data[index].deletes.push(delete);
+        }
+
+        /// Replaces one row in `one_in` of every file.
+        fn upsert(&mut self, one_in: u64) {
+            let counts: Vec<u64> = self.live.data.iter().map(|file| live_rows(file).div_ceil(one_in)).collect();
+            for (index, rows) in counts.iter().enumerate() {
+                self.delete(index, *rows);
+            }
+            self.append(counts.iter().sum());
+        }
+
+        fn maintain(&mut self) {
+            let plan = Plan::new(&self.live, 64 << 20, 512 << 20);
+            assert!(plan.data.iter().flatten().map(cost).sum::<u64>() <= 64 << 20);
+            for group in plan.data {
+                self.live.data.retain(|file| group.iter().all(|rewritten| rewritten.file.path != file.file.path));
+                let rows = group.iter().map(live_rows).sum();
+                self.rewritten_rows += rows;
+                self.append(rows);
+            }
+            for merged in plan.deletes {
+                let index = self.live.data.iter().position(|file| file.file.path == merged.file.path).unwrap();
+                self.live.data[index].deletes.retain(|delete| !merged.deletes.contains(delete));
+                self.delete(index, deleted_rows(&merged));
+            }
+        }
+    }
+
+    fn live_rows(file: &LiveFile) -> u64 {
+        file.file.record_count - deleted_rows(file)
+    }
+
+    #[test]
+    fn a_large_table_keeps_few_files_through_1000_upserts() {
+        for one_in in [10_000, 200, 20] {
+            let (mut table, mut most) = (Simulation::default(), (0, 0));
+            (0..10).for_each(|_| table.append(1_000_000));
+            for _ in 0..1000 {
+                table.upsert(one_in);
+                table.maintain();
+                let deletes = table.live.data.iter().map(|file| file.deletes.len()).sum::<usize>();
+                most = (most.0.max(table.live.data.len()), most.1.max(deletes));
+            }
+            assert!(most.0 <= 16 && most.1 <= 45, "one in {one_in}: {most:?}");
+        }
+    }
+
+    #[test]
+    fn appended_files_grow_without_many_rewrites() {
+        let mut table = Simulation::default();
+        table.append(1);
+        for _ in 0..1000 {
+            table.append(100_000);
+            table.maintain();
+            assert!(table.live.data.iter().filter(|file| file.file.size_bytes < 32 << 20).count() <= 6);
+        }
+        assert!(table.rewritten_rows <= 3 * 100_000_000, "{}", table.rewritten_rows);
+    }
 }
