@@ -260,7 +260,12 @@ impl Running {
             }
             self.put_record(record)?;
         }
-        self.assignment.values_mut().for_each(|owned| owned.acknowledged = owned.next);
+        let is_same = |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
+        for last in records.chunk_by(is_same).filter_map(<[_]>::last) {
+            if let Some(owned) = self.assignment.of_record(last).and_then(|slot| self.assignment.get_mut(slot)) {
+                owned.acknowledged = last.offset + 1;
+            }
+        }
         Ok(())
     }
 

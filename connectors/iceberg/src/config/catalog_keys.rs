@@ -27,6 +27,7 @@ const CATALOG: &[Declaration] = &[
     ("uri", Text, "The URL of the REST catalog."),
     ("warehouse", Text, "REST: the warehouse to request. Hadoop: a directory or an `s3://` location."),
     ("prefix", Text, "The prefix of the REST catalog's paths, unless the catalog returns one."),
+    ("namespace-separator", Text, "What joins the levels of a namespace in those paths."),
     ("credential", Password, "OAuth client credentials, as `id:secret`."),
     ("token", Password, "A bearer token."),
     ("scope", Text, "The OAuth scope."),
@@ -58,11 +59,14 @@ const CATALOG: &[Declaration] = &[
     ("s3.sse.key", Password, "The KMS key id, or the custom key in base64."),
     ("s3.acl", Text, "The canned ACL of new objects."),
     ("s3.write.storage-class", Text, "The storage class of new objects."),
+    ("s3.write.tags.(.+)", Text, "A tag of new objects."),
     ("s3.multipart.part-size-bytes", Long, "The size of an upload's parts; by default 8 MiB."),
+    ("s3.region", Text, "The region of the store, if it is not the general one."),
     ("client.region", Text, "The AWS region."),
     ("client.assume-role.arn", Text, "A role to assume."),
     ("client.assume-role.external-id", Password, "The external id of that role."),
     ("client.assume-role.session-name", Text, "The session name of that role."),
+    ("client.assume-role.timeout-sec", Long, "The duration of that role's session."),
     ("(.+)", Password, "Any other catalog property. `levada doctor` lists those that have no effect."),
 ];
 
