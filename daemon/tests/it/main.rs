@@ -10,6 +10,8 @@ mod http;
 mod log_admin;
 mod movable_tasks;
 mod node;
+mod placements;
+mod plugin_reload;
 mod plugins;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -20,3 +22,5 @@ mod postgres_server;
 #[cfg(feature = "rdkafka")]
 mod rdkafka_bus;
 mod signals;
+mod sink_flow_control;
+mod source_callbacks;

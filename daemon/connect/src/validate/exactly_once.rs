@@ -45,7 +45,14 @@ impl Policy {
         connector: &dyn SourceConnector,
         config: &Config,
     ) -> Result<Transactions, String> {
-        decide(self.exactly_once_sources, config, || connector.exactly_once_support(config))
+        let decided = decide(self.exactly_once_sources, config, || connector.exactly_once_support(config))?;
+        if is_set(config, BOUNDARY, "connector") && !connector.can_define_transaction_boundaries(config) {
+            return Err(format!(
+                "The connector cannot define its own transaction boundaries with the provided configuration. Set {BOUNDARY} to \
+                 poll or interval."
+            ));
+        }
+        Ok(decided)
     }
 }
 
@@ -130,6 +137,39 @@ mod tests {
         }
         let harmless = [(TOLERANCE, "none"), (TIMEOUT, "10000"), (BOUNDARY, "poll"), ("producer.override.acks", "1")];
         assert_eq!(of_capable(ByDefault, &harmless), Transactions::Preferred);
+    }
+
+    #[test]
+    fn the_connector_boundary_needs_a_connector_that_defines_one() {
+        use levada_connector_api::{ConnectorContext, ConnectorInfo, Result, SourceTask};
+        struct Source(bool);
+        impl SourceConnector for Source {
+            fn info(&self) -> ConnectorInfo {
+                unreachable!()
+            }
+            fn start(&mut self, _: ConnectorContext, _: Config) -> Result<()> {
+                unreachable!()
+            }
+            fn task_configs(&self, _: usize) -> Result<Vec<Config>> {
+                unreachable!()
+            }
+            fn task(&self) -> Box<dyn SourceTask> {
+                unreachable!()
+            }
+            fn exactly_once_support(&self, _: &Config) -> ExactlyOnceSupport {
+                ExactlyOnceSupport::Supported
+            }
+            fn can_define_transaction_boundaries(&self, _: &Config) -> bool {
+                self.0
+            }
+        }
+        let policy = Policy { exactly_once_sources: ByDefault, ..Policy::default() };
+        let of = |defines, boundary| policy.transactions(&Source(defines), &config(&[(BOUNDARY, boundary)]));
+        assert_eq!(
+            (of(true, "connector"), of(false, "interval")),
+            (Ok(Transactions::Required), Ok(Transactions::Required))
+        );
+        assert!(of(false, "connector").unwrap_err().ends_with("Set transaction.boundary to poll or interval."));
     }
 
     #[test]

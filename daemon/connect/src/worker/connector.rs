@@ -4,10 +4,15 @@ use super::{Failure, PluginCalls, RunningConnector};
 use crate::{
     config_provider::Resolved,
     plugin::{Factory, Plugin},
+    store::OffsetStore,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorContext, Result, SinkConnector, SourceConnector};
-use levada_env::crash::ThreadLabel;
+use levada_connector_api::{Config, ConnectorContext, ConnectorError, Result, SinkConnector, SourceConnector};
+use levada_env::{
+    blocking::block_on,
+    crash::ThreadLabel,
+    time::{self, Duration},
+};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -46,6 +51,20 @@ impl Instance {
             Self::Sink(connector) => connector.stop(),
         }
     }
+}
+
+/// Lets a connector read its source offsets, waiting up to `timeout` for the store.
+pub(super) fn with_offsets(context: ConnectorContext, store: Arc<OffsetStore>, timeout: Duration) -> ConnectorContext {
+    let (name, runtime) = (context.name.clone(), tokio::runtime::Handle::current());
+    context.with_offset_reader(move |partitions| {
+        const MESSAGE: &str = "could not read the committed source offsets";
+        match block_on(&runtime, async { time::timeout(timeout, store.get(&name, partitions)).await }) {
+            Ok(Ok(offsets)) => Ok(offsets),
+            Ok(Err(error)) if error.is_retriable() => Err(ConnectorError::retriable(MESSAGE).caused_by(error)),
+            Ok(Err(error)) => Err(ConnectorError::fatal(MESSAGE).caused_by(error)),
+            Err(_) => Err(ConnectorError::retriable(format!("{MESSAGE} within {} ms", timeout.as_millis()))),
+        }
+    })
 }
 
 /// A connector's configuration as it is stored and as the connector sees it.
@@ -125,5 +144,28 @@ impl RunningConnector for PluginConnector {
                 );
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        store::{InternalTopic, TopicSpec},
+        testing::MemoryBus,
+    };
+    use levada_connector_api::OffsetMap;
+
+    #[tokio::test]
+    async fn a_connector_reads_only_its_own_offsets_from_any_thread() {
+        let map = |key: &str, value: i64| OffsetMap::from_iter([(key.to_owned(), value.into())]);
+        let spec =
+            TopicSpec { name: "offsets".to_owned(), partitions: 1, replication_factor: 1, exact_partitions: false };
+        let store = Arc::new(OffsetStore::new(InternalTopic::new(MemoryBus::new(), spec)));
+        store.put("c", &[(map("file", 1), Some(map("position", 7)))], None).await.unwrap();
+        store.put("other", &[(map("file", 2), Some(map("position", 8)))], None).await.unwrap();
+        let context = with_offsets(ConnectorContext::new("c"), store, Duration::from_secs(30));
+        let read = tokio::task::spawn_blocking(move || context.offsets(&[map("file", 1), map("file", 2)]));
+        assert_eq!(read.await.unwrap().unwrap(), [Some(map("position", 7)), None]);
     }
 }
