@@ -1,6 +1,6 @@
 //! What a record asks for: a plain row, a Debezium event with or without a schema, or a row with an operation field.
 
-use crate::{config::Keys, error::Rejection, row::Datum};
+use crate::{config::Keys, datum::Datum, error::Rejection};
 use levada_connector_api::{SinkRecord, Value};
 use levada_connector_kit::debezium::{is_about_capture, is_envelope};
 

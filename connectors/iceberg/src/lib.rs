@@ -9,6 +9,7 @@
 mod assignment;
 mod config;
 mod connector;
+mod datum;
 mod doctor;
 mod error;
 mod event;
@@ -17,6 +18,7 @@ mod offsets;
 mod preview;
 mod route;
 mod row;
+mod schedule;
 mod table;
 mod task;
 #[cfg(test)]

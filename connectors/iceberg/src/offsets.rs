@@ -121,6 +121,11 @@ impl Offsets {
         self
     }
 
+    /// Differs after each commit.
+    pub(crate) fn sequence(&self) -> i64 {
+        self.sequence
+    }
+
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Position> {
         self.topics.get(&*partition.topic)?.partitions.get(&partition.partition).copied()
     }

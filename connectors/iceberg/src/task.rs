@@ -7,9 +7,9 @@ use crate::{
     event::{Action, Event},
     index::Pages,
     route::Router,
+    schedule::Schedule,
     table::{Services, TableSink},
 };
-use levada_backoff::Backoff;
 use levada_connector_api::{
     Committed, Config, ConnectorError, Done, ErrorKind, Gauge, ItemProgress, Problem, Progress, Result, SinkRecord,
     SinkTask, SinkTaskContext, TopicPartition,
@@ -22,7 +22,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-const COMMIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
 /// With more tables, their metadata is not kept between commits.
 const MAX_CACHED_TABLES: usize = 64;
 /// Names of missing tables are forgotten each time that this many more are known (invariant 9).
@@ -109,7 +108,9 @@ impl SinkTask for IcebergTask {
         let running = self.running()?;
         let result = running.put(records);
         // The runtime commits once more before the task fails.
-        running.schedule.is_urgent |= result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data);
+        if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data) {
+            running.schedule.hurry();
+        }
         result
     }
 
@@ -141,31 +142,6 @@ impl SinkTask for IcebergTask {
 
     fn version(&self) -> String {
         crate::VERSION.to_owned()
-    }
-}
-
-/// When the tables are committed.
-#[derive(Debug, Default)]
-struct Schedule {
-    /// When the oldest buffered record arrived.
-    buffered_since: Option<Instant>,
-    is_urgent: bool,
-    /// After transient failures: their number, and the end of the back-off.
-    retry: Option<(u32, Instant)>,
-}
-
-impl Schedule {
-    fn is_due(&self, now: Instant, interval: Duration, is_stopping: bool) -> bool {
-        let is_backing_off = self.retry.is_some_and(|(_, until)| now < until) && !interval.is_zero();
-        self.buffered_since.is_some_and(|since| {
-            is_stopping || (!is_backing_off && (self.is_urgent || now.saturating_duration_since(since) >= interval))
-        })
-    }
-
-    fn failed(&mut self, now: Instant) {
-        let failures = self.retry.map_or(0, |(failures, _)| failures);
-        self.retry = Some((failures.saturating_add(1), now + COMMIT_BACKOFF.delay(failures)));
-        self.is_urgent = true;
     }
 }
 
@@ -260,7 +236,8 @@ impl Running {
             }
             self.put_record(record)?;
         }
-        let is_same = |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
+        let is_same =
+            |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
         for last in records.chunk_by(is_same).filter_map(<[_]>::last) {
             if let Some(owned) = self.assignment.of_record(last).and_then(|slot| self.assignment.get_mut(slot)) {
                 owned.acknowledged = last.offset + 1;
@@ -290,13 +267,12 @@ impl Running {
             return Ok(());
         }
         owned.first_buffered.get_or_insert(record.offset);
-        self.schedule.buffered_since.get_or_insert_with(Instant::now);
+        self.schedule.buffered(Instant::now);
         let event = Event::of(record, &self.services.settings.keys);
-        let action = event.as_ref().ok().map(|event| (event.action, event.is_envelope));
-        let repeats_delete = matches!(action, Some((Action::Tombstone, _)))
+        let action = event.as_ref().ok().map(|event| event.action);
+        let repeats_delete = action == Some(Action::Tombstone)
             && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.key);
-        let may_repeat_delete =
-            matches!(action, Some((Action::Tombstone, _))) && owned.previous == Previous::Delete(None);
+        let may_repeat_delete = action == Some(Action::Tombstone) && owned.previous == Previous::Delete(None);
         let rejection = match event {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
             // A tombstone that can be applied does no harm after its delete, and one that cannot is then redundant.
@@ -308,7 +284,7 @@ impl Running {
         }
         if let Some(owned) = self.assignment.get_mut(slot) {
             owned.next = record.offset + 1;
-            let is_delete = action == Some((Action::Delete, true));
+            let is_delete = action == Some(Action::Delete);
             owned.previous = if is_delete { Previous::Delete(Some(record.key.clone())) } else { Previous::Other };
         }
         Ok(())
@@ -394,13 +370,13 @@ impl Running {
             self.schedule.failed(Instant::now());
             return Err(error);
         }
-        self.schedule = Schedule::default();
+        let is_complete = self.buffered_bytes() == 0;
+        self.schedule.succeeded(Instant::now(), is_complete);
         self.assignment.values_mut().for_each(|owned| owned.first_buffered = None);
         // What remains waits for the delete of a key change.
         for (slot, offset) in self.tables.values().flat_map(TableSink::buffered_offsets) {
             if let Some(owned) = self.assignment.get_mut(slot) {
                 owned.first_buffered = Some(owned.first_buffered.map_or(offset, |first| first.min(offset)));
-                self.schedule.buffered_since = Some(started);
             }
         }
         Ok(())
@@ -420,7 +396,7 @@ impl Running {
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
         let (interval, is_stopping) = (self.services.settings.keys.commit_interval, self.services.context.cancelled());
         // Records that were all skipped or rejected need no table commit, so the group need not wait for one.
-        let is_trivial = self.schedule.buffered_since.is_some() && self.buffered_bytes() == 0;
+        let is_trivial = self.schedule.has_records() && self.buffered_bytes() == 0;
         if is_trivial || self.schedule.is_due(Instant::now(), interval, is_stopping) {
             self.try_commit_tables(true)?;
         }
@@ -479,7 +455,7 @@ impl Running {
             .iter()
             .any(|(_, owned)| owned.first_buffered.is_some() && partitions.contains(&owned.partition));
         let result =
-            if has_buffered && !lost && self.schedule.retry.is_none() { self.try_commit_tables(false) } else { Ok(()) };
+            if has_buffered && !lost && !self.schedule.is_failing() { self.try_commit_tables(false) } else { Ok(()) };
         for partition in partitions {
             self.forget(partition);
         }

@@ -1,6 +1,7 @@
 //! Recognizes Debezium's change events, and the values that they omit.
 
 use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Value};
+use md5::{Digest as _, Md5};
 
 /// The header that names the fields which the CDC source was not sent.
 pub const UNSENT: &str = "__levada.unavailable";
@@ -29,6 +30,8 @@ pub struct Placeholder {
     pub bytes: Bytes,
     /// As a JSON object with one entry, whose key and value are the string.
     pub object: Str,
+    /// As the only element of a `uuid[]`: Java's `UUID.nameUUIDFromBytes` of the bytes.
+    uuid: Str,
 }
 
 /// Names of fields that the source was not sent, where nothing in their places tells so: of the header that our source
@@ -52,7 +55,8 @@ impl Placeholder {
         let bytes = Bytes::from(bytes.unwrap_or_else(|| configured.as_bytes().to_vec()));
         let text = Str::from(String::from_utf8_lossy(&bytes).into_owned());
         let quoted = serde_json::Value::from(text.as_str());
-        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes }
+        let uuid = uuid::Builder::from_md5_bytes(Md5::digest(&bytes).into()).into_uuid().to_string().into();
+        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes, uuid }
     }
 
     /// Whether it is what stands there: as text, as bytes, or in the list or map that its schema asks for.
@@ -69,7 +73,7 @@ impl Placeholder {
 
     fn is_list(&self, items: &[Value]) -> bool {
         if let [item @ (Value::String(_) | Value::Bytes(_))] = items {
-            return self.is(item);
+            return self.is(item) || as_text(item) == Some(self.uuid.as_str());
         }
         let code = |item: &Value| match item {
             Value::Int16(code) => i64::from(*code),
@@ -103,6 +107,8 @@ mod tests {
         assert!(placeholder.is(&Value::Bytes("ab".into())));
         assert!(list(vec![Value::string("ab")]) && !list(vec![Value::string("ab"), Value::string("ab")]));
         assert!(list(vec![Value::Int32(97), Value::Int32(98)]) && !list(vec![Value::Int32(97)]));
+        let uuids = Value::Array(vec![Value::string("b68a35a7-17ad-35b3-af2a-ae46edb4545a")]);
+        assert!(Placeholder::new("__debezium_unavailable_value").is(&uuids) && !placeholder.is(&uuids));
         let in_hex = Placeholder::new("hex:6162");
         assert!(in_hex.is(&Value::string("ab")) && !in_hex.is(&Value::string("hex:6162")));
         assert!(!list(Vec::new()) && !Placeholder::new("").is(&Value::Array(Vec::new())));

@@ -15,7 +15,7 @@ use levada_iceberg::{
     storage::LocalAccess,
 };
 use levada_java::regex::JavaRegex;
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 const TABLES: &str = "iceberg.tables";
 const TABLE_PREFIX: &str = "iceberg.table.";
@@ -124,6 +124,11 @@ impl Settings {
 
     pub(crate) fn table(&self, name: &str) -> &TableSettings {
         self.overrides.get(name).unwrap_or(&self.defaults)
+    }
+
+    /// How long the delete of a key change may take to show in a table: an interval for its task to read it, and one to commit it.
+    pub(crate) fn wait_limit(&self) -> Duration {
+        self.keys.commit_interval.saturating_mul(2).saturating_add(self.keys.commit_timeout)
     }
 
     pub(crate) fn spill_directory(&self) -> PathBuf {

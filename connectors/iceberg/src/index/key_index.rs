@@ -14,8 +14,8 @@ use std::{
     sync::Arc,
 };
 
-/// Entries that are sorted in memory before they become a run: 12 MiB.
-const MAX_PENDING: usize = 512 * 1024;
+/// Entries that are sorted in memory before they become a run: 12 MiB. Tests reach the limit with small tables.
+const MAX_PENDING: usize = if cfg!(test) { 3 } else { 512 * 1024 };
 
 /// What a lookup needs to read the table.
 pub(crate) struct Lookup<'a> {

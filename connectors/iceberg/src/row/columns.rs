@@ -2,10 +2,13 @@
 
 use super::{
     codec::structure,
-    datum::{Datum, find_column, has_content},
     scalar::{self, Logical, Misfit},
 };
-use crate::{config::Keys, error::Rejection};
+use crate::{
+    config::Keys,
+    datum::{Datum, find_column, has_content},
+    error::Rejection,
+};
 use levada_connector_api::{Schema, Value};
 use levada_iceberg::{Field, Type};
 use std::{collections::HashMap, sync::Arc};

@@ -1,14 +1,14 @@
 //! Turns events into rows and keys of one table.
 
 use super::{
-    Datum, Key, KeyHasher, MoveId,
+    Key, KeyHasher, MoveId,
     columns::{ColumnError, Columns, Conversion, IsUnavailable, UnknownFields},
-    datum::{find_column, is_same_name},
     scalar::{self, Logical, Misfit},
     schema::id_column,
 };
 use crate::{
     config::Keys,
+    datum::{Datum, find_column, is_same_name},
     error::Rejection,
     event::{Action, Event},
 };
@@ -148,7 +148,10 @@ impl Mapper {
     }
 
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
-        self.key_of_object(event.other_key()?, keys).ok()?
+        let header = event.other_key()?;
+        // `SimpleHeaderConverter` guesses types, and takes the base64 of a binary key for a string.
+        let untyped = Datum::new(header.value, None);
+        self.key_of_object(header, keys).or_else(|_| self.key_of_object(untyped, keys)).ok()?
     }
 
     fn convert(&mut self, event: &Event<'_>, may_be_incomplete: bool, keys: &Keys) -> Result<Vec<i32>, Rejection> {

@@ -5,14 +5,12 @@
 
 pub(crate) mod codec;
 mod columns;
-mod datum;
 mod key;
 mod mapper;
 mod project;
 mod scalar;
 pub(crate) mod schema;
 
-pub(crate) use datum::Datum;
 pub(crate) use key::{Key, KeyHasher, KeyMap, MoveId};
 pub(crate) use mapper::{Effect, Mapper};
 pub(crate) use project::project;

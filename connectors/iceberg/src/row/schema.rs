@@ -1,11 +1,9 @@
 //! Derives the schema and partitioning of a new table, and evolves the schema of an existing one.
 
-use super::{
-    datum::{Datum, find_column},
-    scalar::{self, Logical},
-};
+use super::scalar::{self, Logical};
 use crate::{
     config::{Keys, TableSettings},
+    datum::{Datum, find_column},
     error::{Failure, Rejection},
     event::{Action, Event},
 };

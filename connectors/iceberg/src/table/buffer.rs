@@ -7,7 +7,10 @@ use crate::{
 use levada_connector_api::{Bytes, ConnectorError, Header, SinkRecord, Str, Value};
 use levada_formats::ValueSize;
 use levada_iceberg::Schema;
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// The size from which a chunk of encoded rows is sealed.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -52,6 +55,11 @@ pub(super) struct Operation {
 impl Operation {
     pub(super) fn new(kind: Kind, key: Key, move_id: Option<MoveId>, slot: Slot, offset: i64) -> Self {
         Self { kind, key, slot, offset, move_id, incomplete: None, row: (u32::MAX, 0) }
+    }
+
+    /// Whether it is incomplete and has been buffered for `limit`.
+    pub(super) fn has_waited(&self, limit: Duration) -> bool {
+        self.incomplete.as_ref().is_some_and(|incomplete| incomplete.buffered_at.elapsed() >= limit)
     }
 }
 

@@ -21,7 +21,7 @@ use levada_connector_api::{ConnectorError, Done, Progress};
 use levada_iceberg::{Change, DataFile, Error, Maintenance, catalog::CatalogError};
 use roaring::RoaringTreemap;
 use std::{
-    collections::{BTreeMap, btree_map},
+    collections::{BTreeMap, HashSet, btree_map},
     hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
     sync::Arc,
     thread,
@@ -58,7 +58,7 @@ enum Outcome {
 }
 
 impl Target {
-    /// Empties the buffer, except for what waits for the delete of a key change. Returns whether this call created a snapshot.
+    /// Empties the buffer, except for what waits for the other half of a key change. Returns whether this call created a snapshot.
     pub(super) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         self.buffer.seal();
         let mut draft = Draft::default();
@@ -106,15 +106,19 @@ impl Target {
 
     fn attempt(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<Outcome, Failure> {
         let is_keyed = self.assign_keys_to_appends()?;
-        let (ready, found) = self.find_rows(services)?;
-        if ready == 0 {
+        let (mut ready, found) = self.find_rows(services)?;
+        let mut plan = plan::plan(&self.buffer.operations, ready, &found);
+        while let Some(delete) = plan.first_unnoted.filter(|_| self.has_omitted_values) {
+            ready = delete as usize;
+            plan = plan::plan(&self.buffer.operations, ready, &found);
+        }
+        drop(found);
+        if ready == 0 && plan.departures.is_empty() {
             return Ok(Outcome::Waiting);
         }
-        let mut plan = plan::plan(&self.buffer.operations[..ready], &found);
-        drop(found);
         self.reject_unresolved(&plan.unresolved, services)?;
         let (remove_all, departures) = (plan.truncates, std::mem::take(&mut plan.departures));
-        self.write_files(plan, ready, is_keyed, draft, services)?;
+        self.write_files(plan, is_keyed, draft, services)?;
         // No offset may pass a record that is not safe in the dead letter queue.
         services.context.flush_reports()?;
         let table = loaded(self.table.as_ref())?;
@@ -177,10 +181,17 @@ impl Target {
         let table = loaded(self.table.as_ref())?;
         let live = table.live_files(&self.branch)?;
         self.index.retain(&live)?;
-        let (mut found, mut missing) = (Found::default(), moves::missing(&self.buffer.operations));
+        let (mut found, departing) = (Found::default(), moves::departing(&self.buffer.operations));
+        let awaited = self.buffer.operations.iter().filter_map(moves::awaited);
+        let mut missing: HashSet<_> = awaited.filter(|id| !departing.contains(id)).collect();
         for snapshot in history(table.metadata(), &self.branch) {
-            let Some(text) = snapshot.summary.get(moves::SUMMARY_KEY).filter(|_| !missing.is_empty()) else { continue };
-            let notes: Vec<_> = Note::parse(text).filter(|note| missing.remove(&note.id)).collect();
+            if missing.is_empty() && departing.is_empty() {
+                break;
+            }
+            let mut notes: Vec<_> =
+                snapshot.summary.get(moves::SUMMARY_KEY).into_iter().flat_map(|text| Note::parse(text)).collect();
+            found.noted.extend(notes.iter().map(|note| note.id).filter(|id| departing.contains(id)));
+            notes.retain(|note| missing.remove(&note.id));
             let files = if notes.is_empty() { Vec::new() } else { table.live_files_at(snapshot.snapshot_id)?.data };
             for live in files.iter().filter(|live| notes.iter().any(|note| note.is_in(&live.file.path))) {
                 let file = self.index.number_until_retain(Arc::clone(&live.file));
@@ -188,16 +199,13 @@ impl Target {
                 found.moved.extend(notes.map(|note| (note.id, Location { file, position: note.position })));
             }
         }
-        // The delete's task may need a commit interval to read it, and another to commit it. After that the plan rejects the insert.
-        let settings = &services.settings.keys;
-        let limit = settings.commit_interval.saturating_mul(2).saturating_add(settings.commit_timeout);
-        let overdue = self.buffer.operations.iter().filter(|operation| {
-            operation.incomplete.as_ref().is_some_and(|incomplete| incomplete.buffered_at.elapsed() >= limit)
-        });
-        let overdue = overdue.filter_map(moves::awaited).filter(|id| missing.contains(id));
+        // While any task commits, the delete may still come. Otherwise the plan rejects the insert in the end.
+        let limit = services.settings.wait_limit();
+        let is_quiet = self.offsets_changed_at.elapsed() >= limit;
+        let overdue = if is_quiet { moves::overdue(&self.buffer.operations, &missing, limit) } else { Vec::new() };
         let settled = found.moved.keys().copied().chain(overdue).collect();
         let ready = moves::order(&mut self.buffer.operations, settled);
-        let (keys, started) = (plan::keys_to_find(&self.buffer.operations[..ready]), Instant::now());
+        let (keys, started) = (plan::keys_to_find(&self.buffer.operations, ready), Instant::now());
         if keys.is_empty() {
             return Ok((ready, found));
         }
@@ -249,17 +257,10 @@ impl Target {
         Ok(())
     }
 
-    fn write_files(
-        &self,
-        plan: Plan,
-        ready: usize,
-        keeps_keys: bool,
-        draft: &mut Draft,
-        services: &Services,
-    ) -> Result<(), Failure> {
+    fn write_files(&self, plan: Plan, keeps_keys: bool, draft: &mut Draft, services: &Services) -> Result<(), Failure> {
         let (table, schema) = (loaded(self.table.as_ref())?, self.mapper.schema());
         let mut records = DefaultHasher::new();
-        for operation in &self.buffer.operations[..ready] {
+        for operation in &self.buffer.operations {
             (operation.slot, operation.offset).hash(&mut records);
         }
         let wanted = (records.finish(), plan.rows);

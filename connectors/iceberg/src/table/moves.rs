@@ -7,12 +7,15 @@
 
 use super::buffer::{Kind, Operation};
 use crate::{assignment::Slot, row::MoveId};
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::{
+    collections::{BTreeMap, HashSet, VecDeque},
+    time::Duration,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The summary entry.
 pub(super) const SUMMARY_KEY: &str = "levada.moved-rows";
-/// Rows that one summary notes. The inserts of further ones are rejected if they omit values.
+/// Rows that one summary notes.
 pub(super) const MAX_NOTES: usize = 500;
 
 /// Where the last version of a moved row is, in a file that is live in the snapshot with this note.
@@ -51,15 +54,21 @@ pub(super) fn awaited(operation: &Operation) -> Option<MoveId> {
     operation.move_id.filter(|_| operation.kind == Kind::Upsert && operation.incomplete.is_some())
 }
 
-/// The moves whose deletes are needed and not among `operations`.
-pub(super) fn missing(operations: &[Operation]) -> HashSet<MoveId> {
-    let mut missing: HashSet<_> = operations.iter().filter_map(awaited).collect();
-    for id in
-        operations.iter().filter(|operation| operation.kind == Kind::Delete).filter_map(|operation| operation.move_id)
-    {
-        missing.remove(&id);
-    }
-    missing
+/// The moves of the buffered deletes.
+pub(super) fn departing(operations: &[Operation]) -> HashSet<MoveId> {
+    operations
+        .iter()
+        .filter(|operation| operation.kind == Kind::Delete)
+        .filter_map(|operation| operation.move_id)
+        .collect()
+}
+
+/// For each partition, the first insert that awaits one of the `missing` moves, if it has been buffered for `limit`.
+pub(super) fn overdue(operations: &[Operation], missing: &HashSet<MoveId>, limit: Duration) -> Vec<MoveId> {
+    let mut partitions = HashSet::new();
+    let blocked = operations.iter().filter(|operation| awaited(operation).is_some_and(|id| missing.contains(&id)));
+    let first = blocked.filter(|operation| partitions.insert(operation.slot));
+    first.filter(|operation| operation.has_waited(limit)).filter_map(awaited).collect()
 }
 
 /// Puts each delete before the insert that awaits it, and keeps the order within each partition. Returns how many operations

@@ -9,7 +9,7 @@ use crate::{
     row::{Key, KeyMap, MoveId},
 };
 use roaring::RoaringTreemap;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Where an unchanged value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +24,23 @@ pub(super) enum Source {
 pub(super) struct Rows {
     /// The operations whose rows are written, in order.
     pub operations: Vec<u32>,
-    /// Those among them that the same commit deletes. They are written for the inserts of their key changes.
-    pub departed: BTreeSet<u32>,
+    /// Those among them whose positions the summary notes for a key change, and whether the same commit deletes each.
+    pub departed: BTreeMap<u32, bool>,
     /// For incomplete rows among them: the field id and source of each missing value.
     pub fills: HashMap<u32, Vec<(i32, Source)>>,
+}
+
+impl Rows {
+    /// A value that the previous row lacks too comes from that row's source.
+    fn fill(&mut self, index: u32, columns: &[i32], previous: Source) {
+        let inherited = if let Source::Buffered(row) = previous { self.fills.get(&row) } else { None };
+        let fill = |column: &i32| {
+            let mut inherited = inherited.into_iter().flatten();
+            inherited.find(|(id, _)| id == column).copied().unwrap_or((*column, previous))
+        };
+        let fills = columns.iter().map(fill).collect();
+        self.fills.insert(index, fills);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +52,8 @@ pub(super) struct Plan {
     pub deletes: BTreeMap<u32, RoaringTreemap>,
     /// The last versions of the rows whose key has changed and whose insert is not in this commit.
     pub departures: Vec<(MoveId, Source)>,
+    /// The first ready delete whose key change would not be noted anywhere, because a summary has too little room.
+    pub first_unnoted: Option<u32>,
     /// Incomplete operations whose row has no previous version. They have no effect.
     pub unresolved: Vec<u32>,
 }
@@ -50,6 +65,8 @@ pub(super) struct Found {
     pub live: Vec<Entry>,
     /// The last versions of the moved rows whose deletes are committed.
     pub moved: HashMap<MoveId, Location>,
+    /// The moves of buffered deletes that a snapshot has noted already.
+    pub noted: HashSet<MoveId>,
 }
 
 impl Found {
@@ -63,62 +80,97 @@ pub(super) fn is_keyed(operation: &Operation) -> bool {
     matches!(operation.kind, Kind::Upsert | Kind::Delete)
 }
 
+/// The operations that a plan considers, with their indexes: the `ready` ones after their last truncate, and the waiting ones
+/// before their first.
+fn effective(operations: &[Operation], ready: usize) -> impl Iterator<Item = (u32, &Operation)> {
+    let start = operations[..ready].iter().rposition(is_truncate).map_or(0, |index| index + 1);
+    (0_u32..).zip(operations).skip(start).take_while(|(_, operation)| !is_truncate(operation))
+}
+
+fn is_truncate(operation: &Operation) -> bool {
+    operation.kind == Kind::Truncate
+}
+
 /// The keys to look up, sorted and distinct. None if the table is truncated.
-pub(super) fn keys_to_find(operations: &[Operation]) -> Vec<Key> {
-    if operations.iter().any(|operation| operation.kind == Kind::Truncate) {
+pub(super) fn keys_to_find(operations: &[Operation], ready: usize) -> Vec<Key> {
+    if operations[..ready].iter().any(is_truncate) {
         return Vec::new();
     }
-    let mut keys: Vec<_> =
-        operations.iter().filter(|operation| is_keyed(operation)).map(|operation| operation.key).collect();
+    let keyed = effective(operations, ready).filter(|(_, operation)| is_keyed(operation));
+    let mut keys: Vec<_> = keyed.map(|(_, operation)| operation.key).collect();
     keys.sort_unstable();
     keys.dedup();
     keys
 }
 
+/// Only the first `ready` operations take effect. The others wait, but their key changes are noted as far as their rows are
+/// known, so that tasks which wait for each other's deletes do not advance by one record at a time.
+///
 /// The key of an `Append` only matters if keyed operations follow: they replace that row like a committed one.
-pub(super) fn plan(operations: &[Operation], found: &Found) -> Plan {
-    let truncate = operations.iter().rposition(|operation| operation.kind == Kind::Truncate);
-    let effective = || (0_u32..).zip(operations).skip(truncate.map_or(0, |index| index + 1));
-    let mut plan = Plan { truncates: truncate.is_some(), ..Plan::default() };
-    // The last upsert or delete of each key.
-    let mut last = KeyMap::<u32>::default();
-    let (mut departures, mut arrivals) = (BTreeMap::<MoveId, Source>::new(), HashSet::new());
-    for (index, operation) in effective().filter(|(_, operation)| is_keyed(operation)) {
-        let current = || match last.get(&operation.key) {
-            Some(&other) => (operations[other as usize].kind == Kind::Upsert).then_some(Source::Buffered(other)),
-            None => found.newest(operation.key).map(Source::Committed),
+pub(super) fn plan(operations: &[Operation], ready: usize, found: &Found) -> Plan {
+    let mut plan = Plan { truncates: operations[..ready].iter().any(is_truncate), ..Plan::default() };
+    let is_ready = |index: u32| (index as usize) < ready;
+    // The last ready upsert or delete of each key, and its row after the waiting ones, if it has one and that is known.
+    let (mut last, mut ahead) = (KeyMap::<u32>::default(), KeyMap::<Option<Source>>::default());
+    let (mut departures, mut arrivals) = (BTreeMap::<MoveId, (u32, Source)>::new(), HashMap::new());
+    for (index, operation) in effective(operations, ready).filter(|(_, operation)| is_keyed(operation)) {
+        let current = || match (ahead.get(&operation.key), last.get(&operation.key)) {
+            (Some(source), _) => *source,
+            (None, Some(&other)) => {
+                (operations[other as usize].kind == Kind::Upsert).then_some(Source::Buffered(other))
+            }
+            (None, None) => found.newest(operation.key).map(Source::Committed),
         };
         match operation.move_id {
-            Some(id) if operation.kind == Kind::Delete => departures.extend(current().map(|source| (id, source))),
-            id => arrivals.extend(id),
+            Some(id) if operation.kind == Kind::Delete => {
+                departures.extend(current().map(|source| (id, (index, source))));
+            }
+            id => arrivals.extend(id.map(|id| (id, index))),
         }
+        let mut is_resolved = true;
         if let Some(incomplete) = &operation.incomplete {
-            let moved =
-                |id| departures.get(&id).copied().or_else(|| found.moved.get(&id).copied().map(Source::Committed));
-            let Some(previous) = operation.move_id.map_or_else(current, moved) else {
-                plan.unresolved.push(index);
-                continue;
-            };
-            let inherited = if let Source::Buffered(row) = previous { plan.rows.fills.get(&row) } else { None };
-            let fill = |column: &i32| {
-                let mut inherited = inherited.into_iter().flatten();
-                inherited.find(|(id, _)| id == column).copied().unwrap_or((*column, previous))
-            };
-            let fills = incomplete.columns.iter().map(fill).collect();
-            plan.rows.fills.insert(index, fills);
+            let committed = |id| found.moved.get(&id).copied().map(Source::Committed);
+            let moved = |id| departures.get(&id).map(|(_, source)| *source).or_else(|| committed(id));
+            match operation.move_id.map_or_else(current, moved) {
+                Some(previous) => plan.rows.fill(index, &incomplete.columns, previous),
+                None => is_resolved = false,
+            }
         }
-        last.insert(operation.key, index);
+        if !is_ready(index) {
+            ahead.insert(
+                operation.key,
+                (is_resolved && operation.kind == Kind::Upsert).then_some(Source::Buffered(index)),
+            );
+        } else if is_resolved {
+            last.insert(operation.key, index);
+        } else {
+            plan.unresolved.push(index);
+        }
     }
-    plan.departures = departures.into_iter().filter(|(id, _)| !arrivals.contains(id)).take(MAX_NOTES).collect();
-    let buffered =
-        |(_, source): &(MoveId, Source)| if let Source::Buffered(index) = source { Some(*index) } else { None };
-    plan.rows.departed = plan.departures.iter().filter_map(buffered).collect();
-    let is_written = |(index, operation): &(u32, &Operation)| match operation.kind {
-        Kind::Append => last.get(&operation.key).is_none_or(|last| last < index),
-        Kind::Upsert => last.get(&operation.key) == Some(index) || plan.rows.departed.contains(index),
-        _ => false,
+    let needs_note = |(id, (delete, _)): &(MoveId, (u32, Source))| match arrivals.get(id) {
+        Some(insert) => is_ready(*delete) && !is_ready(*insert),
+        None => is_ready(*delete) || !found.noted.contains(id),
     };
-    plan.rows.operations = effective().filter(is_written).map(|(index, _)| index).collect();
+    let mut departures: Vec<_> = departures.into_iter().filter(needs_note).collect();
+    departures.sort_by_key(|(id, (delete, _))| (found.noted.contains(id), *delete));
+    let left_out = departures.iter().skip(MAX_NOTES).find(|(id, _)| !found.noted.contains(id));
+    plan.first_unnoted = left_out.map(|(_, (delete, _))| *delete).filter(|delete| is_ready(*delete));
+    plan.departures = departures.into_iter().take(MAX_NOTES).map(|(id, (_, source))| (id, source)).collect();
+    let survives = |index: u32| {
+        let operation = &operations[index as usize];
+        match operation.kind {
+            Kind::Append => is_ready(index) && last.get(&operation.key).is_none_or(|last| *last < index),
+            Kind::Upsert => last.get(&operation.key) == Some(&index),
+            _ => false,
+        }
+    };
+    for (_, source) in &plan.departures {
+        if let Source::Buffered(index) = *source {
+            plan.rows.departed.insert(index, !survives(index));
+        }
+    }
+    let is_written = |index: &u32| survives(*index) || plan.rows.departed.contains_key(index);
+    plan.rows.operations = effective(operations, ready).map(|(index, _)| index).filter(is_written).collect();
     plan.rows.fills.retain(|index, _| plan.rows.operations.binary_search(index).is_ok());
     // Bitmaps are fastest in ascending order.
     let mut replaced: Vec<_> =
@@ -166,12 +218,12 @@ mod tests {
                 .map(|(kind, key)| operation(kind, key)),
         );
         let found = Found { live: vec![entry(1, 10), entry(1, 11), entry(2, 20), entry(4, 40)], ..Found::default() };
-        let planned = plan(&operations, &found);
+        let planned = plan(&operations, operations.len(), &found);
         assert_eq!((planned.truncates, planned.rows.operations), (false, vec![3, 6]));
         assert_eq!(planned.deletes[&1].iter().collect::<Vec<_>>(), [10, 11, 20]);
         operations.extend([operation(Truncate, 0), operation(Upsert, 2)]);
-        assert!(keys_to_find(&operations).is_empty());
-        let planned = plan(&operations, &Found::default());
+        assert!(keys_to_find(&operations, operations.len()).is_empty());
+        let planned = plan(&operations, operations.len(), &Found::default());
         assert_eq!((planned.truncates, planned.rows.operations), (true, vec![8]));
     }
 
@@ -189,12 +241,32 @@ mod tests {
             departure(1, 9),
         ];
         let moved = HashMap::from([(MoveId::new(6).unwrap(), entry(0, 90).location)]);
-        let planned = plan(&operations, &Found { live: vec![entry(1, 10)], moved });
+        let planned =
+            plan(&operations, operations.len(), &Found { live: vec![entry(1, 10)], moved, ..Found::default() });
         let committed = |position| Source::Committed(Location { file: 1, position });
         assert_eq!((planned.rows.operations, planned.unresolved), (vec![4, 5, 6], vec![3, 7]));
         assert_eq!(planned.rows.fills[&5], [(7, committed(10)), (8, Source::Buffered(0))]);
         assert_eq!(planned.rows.fills[&6], [(7, committed(90))]);
         assert_eq!(planned.departures, [(MoveId::new(9).unwrap(), Source::Buffered(4))]);
-        assert_eq!(planned.rows.departed, BTreeSet::from([4]));
+        assert_eq!(planned.rows.departed, BTreeMap::from([(4, true)]));
+    }
+
+    #[test]
+    fn waiting_deletes_are_noted_once_and_only_if_their_rows_are_known() {
+        let operations = [
+            operation(Kind::Upsert, 1),
+            incomplete(2, &[7], 20),
+            departure(1, 21),
+            departure(2, 22),
+            incomplete(3, &[7], 0),
+            departure(3, 23),
+            departure(4, 24),
+        ];
+        let id = |number| MoveId::new(number).unwrap();
+        let live = vec![entry(2, 20), entry(3, 30), entry(4, 40)];
+        let planned = plan(&operations, 1, &Found { live, noted: HashSet::from([id(24)]), ..Found::default() });
+        assert_eq!(planned.departures, [(id(21), Source::Buffered(0)), (id(23), Source::Buffered(4))]);
+        assert_eq!(planned.rows.departed, BTreeMap::from([(0, false), (4, true)]));
+        assert!(planned.rows.operations == [0, 4] && planned.deletes.is_empty() && planned.unresolved.is_empty());
     }
 }

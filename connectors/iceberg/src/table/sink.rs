@@ -119,6 +119,7 @@ impl TableSink {
     /// Forgets a partition, with its buffered records.
     pub(crate) fn forget(&mut self, slot: Slot) {
         if let Some(target) = &mut self.target {
+            self.findings.remove("waiting");
             target.cursors.remove(&slot);
             target.buffer.retain(|operation| operation.slot != slot);
         }
@@ -184,7 +185,11 @@ impl TableSink {
         if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
             return Ok(());
         }
-        let is_stored_whole = event.is_envelope && target.is_some_and(|target| target.stores_envelopes);
+        // A mirrored table can have such columns too.
+        let is_log = |target: &Target| {
+            target.stores_envelopes && !target.offsets.has_changes && event.row.member("op").is_none()
+        };
+        let is_stored_whole = event.is_envelope && target.is_some_and(is_log);
         let event = &if is_stored_whole { Event::plain(event.record) } else { *event };
         self.has_changes |= event.is_envelope;
         if event.action == Action::Tombstone && !self.deletes_by_tombstone(event.record, keys)? {
@@ -300,6 +305,7 @@ impl TableSink {
                 }
                 let mut upsert = operation(Kind::Upsert, key, move_id);
                 if !unavailable.is_empty() {
+                    target.has_omitted_values = true;
                     let (buffered_at, record) = (Instant::now(), detached(record));
                     upsert.incomplete = Some(Box::new(Incomplete { columns: unavailable, buffered_at, record }));
                 }
@@ -361,6 +367,16 @@ impl TableSink {
         let before = self.buffered_records();
         let Some(target) = self.target.as_mut().filter(|_| before > 0) else { return Ok(false) };
         let result = target.commit(services, assignment);
+        let limit = services.settings.wait_limit();
+        self.findings.remove("waiting");
+        if result.is_ok() && target.buffer.operations.iter().any(|operation| operation.has_waited(limit)) {
+            let text = format!(
+                "table {}: records wait for the delete event of a key change, which has their unchanged values; check \
+                 the other tasks, or set the source table's REPLICA IDENTITY to FULL",
+                self.ident
+            );
+            self.findings.insert("waiting", Problem::degraded(text));
+        }
         self.committed_records += (before - self.buffered_records()) as u64;
         result
     }

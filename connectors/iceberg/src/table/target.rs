@@ -14,7 +14,7 @@ use levada_iceberg::{
     Partitioner, Table,
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 /// How far the table is in one partition.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +33,8 @@ pub(super) struct Target {
     /// The metadata of the last load, unless it was released to save memory.
     pub table: Option<Table>,
     pub offsets: Offsets,
+    /// When a load last showed a new commit of this connector.
+    pub offsets_changed_at: Instant,
     /// The epoch of the offsets when the task first saw the table.
     epoch: Option<u64>,
     pub cursors: BTreeMap<Slot, Cursor>,
@@ -41,6 +43,8 @@ pub(super) struct Target {
     pub partitioner: Option<Partitioner>,
     /// Whether the table's columns are those of a Debezium envelope, so that events are stored as they are.
     pub stores_envelopes: bool,
+    /// Whether a record has omitted values. Only then is it worth several commits to note every key change.
+    pub has_omitted_values: bool,
     pub buffer: Buffer,
     pub index: KeyIndex,
 }
@@ -61,6 +65,7 @@ impl Target {
             uuid: loaded.metadata.table_uuid.clone(),
             table: None,
             offsets: Offsets::default(),
+            offsets_changed_at: Instant::now(),
             epoch: None,
             cursors: BTreeMap::new(),
             mapper: Mapper::new(
@@ -71,6 +76,7 @@ impl Target {
             ),
             partitioner: None,
             stores_envelopes: false,
+            has_omitted_values: false,
             buffer: Buffer::default(),
             index: KeyIndex::new(Arc::clone(&services.pages)),
         })
@@ -119,6 +125,9 @@ impl Target {
         self.buffer.retain(|operation| {
             cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset))
         });
+        if offsets.sequence() != self.offsets.sequence() {
+            self.offsets_changed_at = Instant::now();
+        }
         let has_changes = std::mem::replace(&mut self.offsets, offsets).has_changes;
         self.offsets.has_changes |= has_changes;
         Ok(())

@@ -12,6 +12,7 @@ use crate::{
 use levada_connector_api::{ConnectorError, Value};
 use levada_connector_kit::nameless_file;
 use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table};
+use roaring::RoaringTreemap;
 use std::{
     collections::{BTreeSet, HashMap},
     fs::File,
@@ -26,7 +27,7 @@ use std::{
 pub(super) struct Written {
     pub file: DataFile,
     pub keys: Vec<Key>,
-    /// The operation and position of each departed row, and the file that deletes them.
+    /// The operation and position of each departed row, and the file that deletes those that do not survive.
     pub departed: Vec<(u32, u32)>,
     pub departed_deletes: Option<DataFile>,
 }
@@ -138,7 +139,7 @@ impl RowWriter<'_> {
             let (mut keys, mut departed) = (Vec::new(), Vec::new());
             for &index in rows.by_ref() {
                 let position = writer.write(&self.row(index)?)?;
-                if self.rows.departed.contains(&index) {
+                if self.rows.departed.contains_key(&index) {
                     departed.push((index, position as u32));
                 }
                 if self.keeps_keys {
@@ -148,9 +149,10 @@ impl RowWriter<'_> {
                     break;
                 }
             }
+            let deleted = departed.iter().filter(|(index, _)| self.rows.departed.get(index) == Some(&true));
+            let positions: RoaringTreemap = deleted.map(|(_, position)| u64::from(*position)).collect();
             written.push(Written { file: writer.finish()?, keys, departed, departed_deletes: None });
-            if let Some(last) = written.last_mut().filter(|last| !last.departed.is_empty()) {
-                let positions = last.departed.iter().map(|(_, position)| u64::from(*position)).collect();
+            if let Some(last) = written.last_mut().filter(|_| !positions.is_empty()) {
                 last.departed_deletes = Some(self.table.write_position_deletes(&last.file, &positions)?);
             }
         }

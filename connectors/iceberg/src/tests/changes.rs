@@ -138,6 +138,10 @@ fn tabulars_keys_upsert_and_delete() {
     let rows = [(1, "I"), (2, "I"), (1, "update"), (2, "D")];
     write(&mut run, rows.map(|(id, op)| plain(json!(null), json!({ "id": id, "_cdc": { "op": op } }))).into());
     assert_eq!(warehouse.rows(TABLE), ["1|(update)"]);
+    // The key lacks the id column, but the tombstone only repeats the delete.
+    let key = json!({ "other": 1 });
+    write(&mut run, vec![plain(key.clone(), json!({ "id": 1, "_cdc": { "op": "D" } })), plain(key, json!(null))]);
+    assert!(warehouse.rows(TABLE).is_empty());
 }
 
 #[test]
@@ -164,4 +168,68 @@ fn changes_that_cannot_be_applied_are_reported() {
         assert!(message.contains(fix), "{message}");
     }
     assert_eq!(warehouse.rows(TABLE), ["1|2"]);
+}
+
+#[test]
+fn a_source_table_may_have_the_columns_of_an_envelope() {
+    let warehouse = Warehouse::new();
+    let row = |operation: &str| json!({ "id": 1, "op": operation, "after": "x" });
+    let events =
+        [("c", "old"), ("u", "new")].map(|(kind, text)| event(kind, json!({ "id": 1 }), json!(null), row(text)));
+    write(&mut warehouse.start(&[], &GroupOffsets::new()), events.into());
+    assert_eq!(warehouse.rows(TABLE), ["1|new|x"]);
+}
+
+#[test]
+fn a_binary_key_is_recognized_in_the_header_of_a_key_change() {
+    let warehouse = Warehouse::new();
+    warehouse.create(TABLE, &[("id", true, Type::Binary), ("text", true, Type::String)], &[1]);
+    let with = |mut record: SinkRecord, name: &str, text: &str| {
+        let parsed = levada_java::values::parse(text);
+        record.headers.push(Header { key: name.into(), schema: parsed.schema, value: parsed.value });
+        record
+    };
+    let (old, new) = (json!({ "id": "YQ==" }), json!({ "id": "Yg==" }));
+    let insert =
+        |key: &Json, text: &str| event("c", key.clone(), json!(null), json!({ "id": key["id"], "text": text }));
+    let delete = with(event("d", old.clone(), old.clone(), json!(null)), "__debezium.newkey", &new.to_string());
+    let moved = with(insert(&new, UNCHANGED), "__debezium.oldkey", &old.to_string());
+    write(&mut warehouse.start(&[], &GroupOffsets::new()), vec![insert(&old, "long"), delete, moved]);
+    assert_eq!(warehouse.rows(TABLE), ["[62]|long"]);
+}
+
+#[test]
+fn tasks_that_wait_for_each_others_deletes_need_few_commits() {
+    let (warehouse, group) = (Warehouse::new(), GroupOffsets::new());
+    let mut runs = [warehouse.start(&[], &group), warehouse.task(&[])];
+    runs[1].open(&[partition(1)], &[partition(1)], &group).unwrap();
+    let mut logs = [Vec::new(), Vec::new()];
+    let mut send = |id: i32, record| logs[id as usize % 2].push(SinkRecord { partition: id % 2, ..record });
+    for id in 0..40 {
+        let [delete, _, insert] = key_change(id, id + 101, "eu", UNCHANGED, id.into());
+        send(id, change("c", id, "eu", &format!("v{id}"), 0));
+        send(id, delete);
+        send(id + 101, insert);
+    }
+    for (run, log) in runs.iter_mut().zip(logs) {
+        put(run, log).unwrap();
+    }
+    for index in [0, 1, 0] {
+        runs[index].pre_commit().unwrap();
+    }
+    assert_eq!(warehouse.rows(TABLE), (0..40).map(|id| format!("{}|eu|v{id}", id + 101)).collect::<Vec<_>>());
+}
+
+#[test]
+fn more_key_changes_than_a_summary_notes_take_several_commits() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[], &GroupOffsets::new());
+    run.open(&[partition(1)], &[], &GroupOffsets::new()).unwrap();
+    let rows = (0..600).map(|id| change("c", id, "eu", "long", 0));
+    let changes = || (0..600).map(|id| key_change(id, id + 1000, "eu", UNCHANGED, id.into()));
+    let deletes = changes().map(|[delete, ..]| delete);
+    write(&mut run, rows.chain([change("u", 0, "eu", UNCHANGED, 0)]).chain(deletes).collect());
+    assert_eq!(warehouse.rows(TABLE).len(), 100);
+    write(&mut run, changes().map(|[.., insert]| SinkRecord { partition: 1, ..insert }).collect());
+    assert_eq!(warehouse.rows(TABLE), (1000..1600).map(|id| format!("{id}|eu|long")).collect::<Vec<_>>());
 }

@@ -103,3 +103,20 @@ fn the_preview_describes_the_table_and_writes_nothing() {
     assert!(writes[0].detail.contains("  id int NOT NULL,") && writes[0].detail.ends_with("UPSERT the row by id"));
     assert!(writes[2].error.is_some() && warehouse.table(TABLE).is_none());
 }
+
+#[test]
+fn the_example_routes_each_source_table_to_its_own() {
+    let example: serde_json::Value =
+        serde_json::from_str(include_str!("../../../../examples/iceberg/mirror.json")).unwrap();
+    let keys =
+        example["config"].as_object().unwrap().iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap()));
+    let keys: Vec<_> = keys.filter(|(key, _)| !key.ends_with(".warehouse")).chain([("iceberg.tables", "")]).collect();
+    let event = |table: &str| {
+        plain(json!({ "id": 1 }), json!({ "op": "r", "after": { "id": 1 }, "source": { "table": table } }))
+    };
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
+    run.context.cancel();
+    write(&mut run, vec![event("orders"), event("items"), event("orders")]);
+    assert_eq!([warehouse.rows("shop.orders"), warehouse.rows("shop.items")], [["1"], ["1"]]);
+}

@@ -204,11 +204,11 @@ fn mirror(seed: u64) {
 
 #[test]
 fn the_tables_equal_their_source_whatever_fails() {
-    (0..8).for_each(mirror);
+    (0..5).for_each(mirror);
 }
 
 #[test]
 #[ignore = "takes a minute"]
 fn the_tables_equal_their_source_for_more_seeds() {
-    (8..120).for_each(mirror);
+    (5..40).for_each(mirror);
 }

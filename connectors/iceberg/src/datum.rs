@@ -71,7 +71,7 @@ impl<'a> Datum<'a> {
 }
 
 /// Whether a value contains anything but nulls and empty containers.
-pub(super) fn has_content(value: &Value) -> bool {
+pub(crate) fn has_content(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Array(items) => items.iter().any(has_content),
@@ -82,12 +82,12 @@ pub(super) fn has_content(value: &Value) -> bool {
 }
 
 /// Whether a field's name denotes a column.
-pub(super) fn is_same_name(field: &str, column: &str, ignore_case: bool) -> bool {
+pub(crate) fn is_same_name(field: &str, column: &str, ignore_case: bool) -> bool {
     field == column || (ignore_case && field.to_lowercase() == column.to_lowercase())
 }
 
 /// The index of the column that a field's name denotes. An exact match takes precedence.
-pub(super) fn find_column(columns: &[levada_iceberg::Field], name: &str, ignore_case: bool) -> Option<usize> {
+pub(crate) fn find_column(columns: &[levada_iceberg::Field], name: &str, ignore_case: bool) -> Option<usize> {
     let find = |ignore_case| columns.iter().position(|column| is_same_name(name, &column.name, ignore_case));
     find(false).or_else(|| if ignore_case { find(true) } else { None })
 }

@@ -1,0 +1,85 @@
+//! When a task commits its tables. Pure state.
+
+use levada_backoff::Backoff;
+use std::time::{Duration, Instant};
+
+const AFTER_FAILURE: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
+/// For records that wait for another task's commit. The interval is the upper limit.
+const WHILE_WAITING: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(3600));
+
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    /// When the interval began; `None` if nothing is buffered.
+    since: Option<Instant>,
+    /// A wait that is shorter than the interval.
+    sooner: Option<Duration>,
+    /// Transient failures in a row.
+    failures: u32,
+    /// Commits in a row that left records waiting.
+    incomplete_commits: u32,
+}
+
+impl Schedule {
+    pub(crate) fn buffered(&mut self, now: impl FnOnce() -> Instant) {
+        self.since.get_or_insert_with(now);
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.since.is_some()
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// The next chance to commit may be the last.
+    pub(crate) fn hurry(&mut self) {
+        self.sooner = Some(Duration::ZERO);
+    }
+
+    pub(crate) fn is_due(&self, now: Instant, interval: Duration, is_stopping: bool) -> bool {
+        let wait = self.sooner.map_or(interval, |sooner| sooner.min(interval));
+        self.since.is_some_and(|since| is_stopping || now.saturating_duration_since(since) >= wait)
+    }
+
+    pub(crate) fn failed(&mut self, now: Instant) {
+        (self.since, self.sooner) = (Some(now), Some(AFTER_FAILURE.delay(self.failures)));
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    pub(crate) fn succeeded(&mut self, now: Instant, is_complete: bool) {
+        let before = std::mem::take(self).incomplete_commits;
+        if !is_complete {
+            (self.since, self.sooner) = (Some(now), Some(WHILE_WAITING.delay(before)));
+            self.incomplete_commits = before.saturating_add(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_are_due_after_the_interval_and_sooner_while_records_are_left() {
+        let (start, mut schedule) = (Instant::now(), Schedule::default());
+        let first_due_ms = |schedule: &Schedule| {
+            let is_due = |ms: &u64| schedule.is_due(start + Duration::from_millis(*ms), Duration::from_secs(2), false);
+            (0..5000).step_by(250).find(is_due)
+        };
+        assert_eq!(first_due_ms(&schedule), None);
+        schedule.buffered(|| start);
+        schedule.buffered(|| start + Duration::from_secs(1));
+        assert_eq!(first_due_ms(&schedule), Some(2000));
+        for expected in [500, 1000, 2000, 2000] {
+            schedule.failed(start);
+            assert_eq!(first_due_ms(&schedule), Some(expected));
+        }
+        for expected in [250, 500] {
+            schedule.succeeded(start, false);
+            assert_eq!(first_due_ms(&schedule), Some(expected));
+        }
+        schedule.succeeded(start, true);
+        assert!(first_due_ms(&schedule).is_none() && !schedule.is_due(start, Duration::ZERO, true));
+    }
+}
