@@ -5,6 +5,7 @@ import random
 import shutil
 import tempfile
 import threading
+import time
 
 import pg8000.native
 import pytest
@@ -121,15 +122,15 @@ def changes(server):
 
 
 def wait_until_mirrored(sink, server):
-    """A last row shows that the source has passed all earlier changes."""
-    server.sql("INSERT INTO items (id, region, name) VALUES (-1, 'eu', 'last')")
+    """The last rows, of which each partition gets some, follow all earlier changes."""
+    server.sql("INSERT INTO items (id, region, name) SELECT -n, 'eu', 'last' FROM generate_series(1, 30) n")
 
     def arrived():
-        sink.wait_until_written()
-        return with_pyiceberg(sink.warehouse, sink.table, ["id = -1"])[0].num_rows
+        assert '"FAILED"' not in sink.status(), sink.status()
+        time.sleep(0.3)  # a scan takes CPU time from the sink
+        return iceberg_readers.duckdb_query(sink.warehouse, sink.table, "SELECT id FROM {table} WHERE id < 0").num_rows == 30
 
-    levada.wait_for(arrived, 120, lambda: f"the last row arrives: {sink.worker.get('/v1/connectors')}")
-    sink.wait_until_written()
+    levada.wait_for(arrived, 180, lambda: f"the last rows arrive: {sink.worker.get('/v1/connectors')}")
 
 
 def check(sink, server, filters, readers):
@@ -148,7 +149,7 @@ def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg
             run(next(alters, "SELECT"))
             wait_for_progress(sink, progress(sink))
             # Anywhere in the cycle of a commit.
-            threading.Event().wait(chance.uniform(0, 0.6))
+            time.sleep(chance.uniform(0, 0.6))
             node.kill9()
             node.start()
             admin.client.cache_clear()  # the old client would wait before it connects again

@@ -330,8 +330,9 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         sink = sinks(Warehouse(f"s3://{BUCKET}/hadoop", s3=on_s3.s3), partitions=1)
         sink.produce(large)
         sink.start({"iceberg.catalog.s3.endpoint": endpoint, "iceberg.catalog.s3.multipart.part-size-bytes": str(5 << 20),
+                    "iceberg.tables.write-props.write.parquet.row-group-size-bytes": "1000000",
                     "iceberg.control.commit.interval-ms": "2000"}).wait_until_written()
-        assert len(parts) >= 2 and len(lost) >= 2, [snapshot.summary for snapshot in sink.warehouse.load(sink.table).snapshots()]
+        assert len(parts) >= 2 and len(lost) >= 2
         sink.check(large)
         sink.delete()
 
