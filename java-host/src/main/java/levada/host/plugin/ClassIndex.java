@@ -20,6 +20,7 @@ import java.util.TreeSet;
 import java.util.stream.Stream;
 import java.util.zip.ZipEntry;
 import java.util.zip.ZipFile;
+import levada.host.rpc.Failure;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -40,9 +41,9 @@ final class ClassIndex {
     }
 
     /** The class names of each kind. An unreadable archive is skipped, unless no other is readable. */
-    static Map<Kind, SortedSet<String>> scan(Location location) throws IOException {
+    static Map<Kind, SortedSet<String>> scan(Location location) {
         ClassIndex index = new ClassIndex();
-        List<IOException> errors = new ArrayList<>();
+        List<String> errors = new ArrayList<>();
         for (Path entry : location.classPath()) {
             try {
                 if (Files.isDirectory(entry)) {
@@ -51,13 +52,13 @@ final class ClassIndex {
                     index.addArchive(entry);
                 }
             } catch (IOException e) {
-                errors.add(new IOException("cannot read " + entry + ": " + e.getMessage() + "; replace it with an intact copy", e));
+                errors.add("cannot read " + entry + ": " + e.getMessage() + "; replace it with an intact copy");
             }
         }
         if (!errors.isEmpty() && errors.size() == location.classPath().size()) {
-            throw errors.get(0);
+            throw Failure.config(errors.get(0), null);
         }
-        errors.forEach(error -> LOG.warn(error.getMessage()));
+        errors.forEach(LOG::warn);
         for (ClassHeader header : index.headers.values()) {
             if (header.isPublicAndConcrete()) {
                 index.kindsOf(header.name()).forEach(kind -> index.found.get(kind).add(header.name()));

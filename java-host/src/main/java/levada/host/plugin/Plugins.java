@@ -60,7 +60,7 @@ public final class Plugins {
     }
 
     /** The result of {@code describe}. A class that fails to load is listed as rejected, and does not hide the others. */
-    public Map<String, Object> describe() throws IOException {
+    public Map<String, Object> describe() {
         List<Object> classes = new ArrayList<>();
         List<Object> rejected = new ArrayList<>();
         ClassIndex.scan(location).forEach((kind, names) -> {
