@@ -79,16 +79,23 @@ def duckdb_query(warehouse, table, query):
     """Runs `query`, in which `{table}` stands for the table."""
     statements, source = [], f"iceberg_scan('{warehouse.directory(table)}')"
     if warehouse.s3:
-        statements.append(f"CREATE SECRET (TYPE s3, KEY_ID '{S3_KEY}', SECRET '{S3_SECRET}', REGION '{S3_REGION}', "
+        statements.append(f"CREATE OR REPLACE SECRET (TYPE s3, KEY_ID '{S3_KEY}', SECRET '{S3_SECRET}', REGION '{S3_REGION}', "
                           f"ENDPOINT '{urllib.parse.urlsplit(warehouse.s3).netloc}', URL_STYLE 'path', USE_SSL false)")
     if warehouse.uri:
+        statements.append("DETACH DATABASE IF EXISTS lake")
         statements.append(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{warehouse.uri}', AUTHORIZATION_TYPE 'none', "
                           "ACCESS_DELEGATION_MODE 'none')")
         source = f"lake.{table}"
     process = _duckdb()
     process.stdin.write(json.dumps([*statements, query.replace("{table}", source)]).encode() + b"\n")
     process.stdin.flush()
-    result = pyarrow.ipc.open_stream(process.stdout).read_all()
+    try:
+        result = pyarrow.ipc.open_stream(process.stdout).read_all()
+    except BaseException:
+        # The next test would get this query's result.
+        process.kill()
+        _duckdb.cache_clear()
+        raise
     assert b"error" not in (result.schema.metadata or {}), result.schema.metadata[b"error"].decode()
     return result
 

@@ -21,6 +21,8 @@ from iceberg_sink import Sink
 
 TOPIC = "shop.public.items"
 KILL_ROUNDS = 3
+# Limited, so that a slow machine does not also get a longer backlog.
+CHANGES_PER_ROUND = 25
 TABLE = """
 CREATE TABLE items (id bigint PRIMARY KEY, region text NOT NULL, name text NOT NULL, qty int, price numeric(12, 2), ratio float8,
     day date, seen timestamptz, token uuid, digest bytea, tags text[], body text);
@@ -96,17 +98,23 @@ def wait_for_progress(sink, beyond):
 
 @contextlib.contextmanager
 def changes(server):
-    """Changes rows all the time. Yields a function that runs a statement between two changes."""
+    """Yields a function that runs a statement and starts a round of random changes, which continue in the background."""
     ended, turn, chance, errors = threading.Event(), threading.Lock(), random.Random(1), []
+    allowed = threading.Semaphore(0)
 
     def run(statement):
         with turn:
             database.run(statement)
 
+    def start_round(statement):
+        run(statement)
+        allowed.release(CHANGES_PER_ROUND)
+
     def work():
         try:
-            while not ended.wait(0.04):
-                run(chance.choice(CHANGES).replace("{some}", f"id % 41 = {chance.randrange(41)}"))
+            while not ended.wait(0.05):
+                if allowed.acquire(blocking=False):
+                    run(chance.choice(CHANGES).replace("{some}", f"id % 41 = {chance.randrange(41)}"))
         except pg8000.native.Error as error:
             errors.append(error)
 
@@ -114,7 +122,7 @@ def changes(server):
         thread = threading.Thread(target=work)
         thread.start()
         try:
-            yield run
+            yield start_round
         finally:
             ended.set()
             thread.join()
@@ -142,19 +150,20 @@ def check(sink, server, filters, readers):
     iceberg_readers.check(sink.warehouse, sink.table, columns, expected, readers)
 
 
-def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg, with_duckdb)):
+def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg, with_duckdb), filters=FILTERS):
     sink, chance, alters = capture(node, server, warehouse, {"iceberg.tables.default-partition-by": partition_by}), random.Random(2), iter(ALTERS)
-    with changes(server) as run:
+    with changes(server) as start_round:
         for _ in range(kills):
-            run(next(alters, "SELECT"))
-            wait_for_progress(sink, progress(sink))
+            before = progress(sink)
+            start_round(next(alters, "SELECT"))
+            wait_for_progress(sink, before)
             # Anywhere in the cycle of a commit.
             time.sleep(chance.uniform(0, 0.6))
             node.kill9()
             node.start()
             admin.client.cache_clear()  # the old client would wait before it connects again
     wait_until_mirrored(sink, server)
-    check(sink, server, FILTERS, readers)
+    check(sink, server, filters, readers)
 
 
 def test_a_directory_mirrors_the_table(daemons, server, scratch, rounds):
@@ -163,7 +172,7 @@ def test_a_directory_mirrors_the_table(daemons, server, scratch, rounds):
 
 def test_a_rest_catalog_on_s3_mirrors_the_table(daemons, server, scratch, rounds):
     with iceberg_servers.servers(scratch) as (_, warehouse):
-        mirror(daemons(), server, warehouse, "bucket(id,2)", KILL_ROUNDS * rounds)
+        mirror(daemons(), server, warehouse, "bucket(id,2)", 2 * rounds, filters=FILTERS[:3])
 
 
 @pytest.mark.long

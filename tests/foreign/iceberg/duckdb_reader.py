@@ -10,20 +10,19 @@ import pyarrow
 
 PACKAGES = pathlib.Path(duckdb.__file__).parents[1]
 
-
-def run(statements):
-    with duckdb.connect(config={"autoinstall_known_extensions": "false", "threads": "2"}) as database:
-        for name in ("avro", "httpfs", "iceberg"):
-            (file,) = PACKAGES.glob(f"duckdb_extension_{name}/extensions/*/{name}.duckdb_extension")
-            database.load_extension(str(file))
-        for statement in statements:
-            database.execute(statement)
-        return database.to_arrow_table()
-
+database = duckdb.connect(config={"autoinstall_known_extensions": "false", "threads": "2"})
+for name in ("avro", "httpfs", "iceberg"):
+    (file,) = PACKAGES.glob(f"duckdb_extension_{name}/extensions/*/{name}.duckdb_extension")
+    database.load_extension(str(file))
+database.execute("SET enable_external_file_cache = false")
+# After a concurrent commit DuckDB would open an earlier metadata file, which the REST catalog of the tests has only in memory.
+database.execute("SET iceberg_use_metadata_log = false")
 
 for line in sys.stdin:
     try:
-        table = run(json.loads(line))
+        for statement in json.loads(line):
+            database.execute(statement)
+        table = database.to_arrow_table()
     except duckdb.Error as error:
         table = pyarrow.table({}, metadata={"error": str(error)})
     with pyarrow.ipc.new_stream(sys.stdout.buffer, table.schema) as stream:
