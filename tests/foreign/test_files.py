@@ -82,9 +82,9 @@ def test_records_that_do_not_fit_into_memory_wait_in_the_data_directory(daemons)
 
     def spill_files():
         found = []
-        for link in pathlib.Path(f"/proc/{daemon.pid}/fd").iterdir():
-            with contextlib.suppress(FileNotFoundError):  # it was closed meanwhile
-                found.append(link.readlink())
+        for pid in [daemon.pid, *daemon.children()]:
+            with contextlib.suppress(OSError):  # the file was closed or the process has ended; the next poll sees the rest
+                found.extend(link.readlink() for link in pathlib.Path(f"/proc/{pid}/fd").iterdir())
         return [path for path in found if path.name.startswith("levada-sink-")]
 
     found = levada.wait_for(spill_files, 60, lambda: f"records wait on disk: {worker.get('/connectors/out/status')}")
