@@ -55,7 +55,7 @@ class Run:
         self.host, self.pids, self.name, self.table = host, pids, name, f"bench.{name}"
         self.worker = connect.Connect(host.rest_url)
         self.warehouse = iceberg_readers.Warehouse(str(fresh(f"iceberg-{name}")))
-        self.producer = confluent_kafka.Producer({"bootstrap.servers": host.bootstrap, "linger.ms": 5, "batch.size": 1_000_000})
+        self.producer = confluent_kafka.Producer({"bootstrap.servers": host.bootstrap, "linger.ms": 5, "batch.size": 1_000_000, "log_level": 0})
         admin.create_topic(host.bootstrap, name, PARTITIONS)
 
     def produce(self, ids: Iterable[int], version: int = 0) -> None:
@@ -119,7 +119,7 @@ def appends(run: Run, who: str, count: int) -> None:
 
 def upserts(run: Run, keys: int, updates: int) -> None:
     run.produce([0])
-    run.start(5000, UPSERT)
+    run.start(2000, UPSERT)
     run.wait()
     run.catch_up("levada", "upsert of new keys", range(keys), keys)
     run.catch_up("levada", f"upsert over {keys} keys", (number * STRIDE % keys for number in range(updates)), updates)

@@ -209,6 +209,23 @@ def test_a_reset_of_offsets_finds_the_routed_tables_on_all_pages(sinks, local):
     assert [with_pyiceberg(local, table, ["true"])[0].num_rows for table in tables] == [2, 2, 2]
 
 
+def test_a_catalog_that_chooses_no_location_gets_one_below_the_namespace(sinks, local, scratch):
+    def like_glue(request):
+        if request.method == "POST" and request.path.endswith("/tables") and "location" not in json.loads(request.body):
+            return Response.error(400, "InvalidInputException", "Location information cannot be null while creating an iceberg table")
+        return request.forward()
+
+    with proxy(local.uri, like_glue) as uri:
+        sink = sinks(local, table="placed.rows", partitions=1)
+        sink.produce(rows([1]))
+        assert "give the namespace placed a location" in sink.failure({"iceberg.catalog.uri": uri})
+        local.catalog().update_namespace_properties("placed", updates={"location": f"file://{scratch}/"})
+        sink.start({"iceberg.catalog.uri": uri}).wait_until_written()
+        sink.delete()
+    assert local.load(sink.table).location() == f"file://{scratch}/rows"
+    sink.check(rows([1]))
+
+
 def test_oauth_over_tls_with_a_prefix_and_a_nested_namespace(sinks, local, scratch):
     certificates.authority(scratch)
     certificates.certificate(scratch, "catalog")

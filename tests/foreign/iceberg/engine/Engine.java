@@ -61,7 +61,8 @@ public final class Engine {
     }
     String literal = words[2];
     Object value = literal.startsWith("'") ? literal.substring(1, literal.length() - 1) : (Object) Long.valueOf(literal);
-    return Expressions.predicate(OPERATORS.get(words[1]), words[0], value);
+    // Unlike SQL, Java's evaluator orders null before every value.
+    return Expressions.and(Expressions.notNull(words[0]), Expressions.predicate(OPERATORS.get(words[1]), words[0], value));
   }
 
   private static DataFile copy(Table table, Expression filter, OutputFile file) throws IOException {

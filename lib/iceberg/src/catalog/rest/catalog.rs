@@ -122,6 +122,17 @@ impl RestCatalog {
         if is_applied { Ok(loaded) } else { Err(conflict) }
     }
 
+    /// The table's directory below the `location` property of its namespace.
+    fn location_in_namespace(&self, table: &TableIdent, rejection: &str) -> Result<String, CatalogError> {
+        let name = table.namespace.join(".");
+        let url = self.routes()?.namespace(&table.namespace);
+        let namespace: Json = self.session.fetch(&Request::get(&format!("loading the namespace {name}"), url))?;
+        let base = namespace["properties"]["location"].as_str().filter(|base| !base.is_empty()).ok_or_else(|| {
+            CatalogError::Rejected(format!("{rejection}; give the namespace {name} a location, or create the table"))
+        })?;
+        Ok(format!("{}/{}", base.trim_end_matches('/'), table.name))
+    }
+
     /// The items in `field` of all pages.
     fn list(&self, operation: &str, url: &Url, field: &str) -> Result<Vec<Json>, CatalogError> {
         let (mut items, mut token) = (Vec::new(), None::<String>);
@@ -175,15 +186,23 @@ impl Catalog for RestCatalog {
     fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
         let (url, mut properties) = (self.table_url(table)?, new.properties.clone());
         properties.entry("format-version".to_owned()).or_insert_with(|| "2".to_owned());
-        let body = json!({
+        let mut body = json!({
             "name": table.name,
             "schema": new.schema,
             "partition-spec": new.spec,
             "stage-create": false,
             "properties": properties,
         });
-        let tables = self.routes()?.tables(&table.namespace);
-        self.loaded(table, &url, self.session.fetch(&post(&format!("creating {table}"), tables, &body))?)
+        let (tables, operation) = (self.routes()?.tables(&table.namespace), format!("creating {table}"));
+        let response = match self.session.fetch(&post(&operation, tables.clone(), &body)) {
+            // Glue does not choose a location.
+            Err(CatalogError::Rejected(reason)) if reason.to_ascii_lowercase().contains("location") => {
+                body["location"] = self.location_in_namespace(table, &reason)?.into();
+                self.session.fetch(&post(&operation, tables, &body))
+            }
+            other => other,
+        };
+        self.loaded(table, &url, response?)
     }
 
     fn commit(
