@@ -1,4 +1,4 @@
-"""Checks that `make test-placements` tests what it says: the connectors come from the libraries."""
+"""Built-in connectors outside the daemon."""
 
 import pytest
 import requests
@@ -12,3 +12,10 @@ def test_the_libraries_replace_every_built_in_connector_of_their_crates(rest):
     assert catalog["refused"] == []
     left = [plugin["class"] for plugin in catalog["plugins"] if plugin["placement"] != levada.PLACEMENT]
     assert [name for name in left if "Iceberg" not in name] == [], "list them in connectors/*/plugin/src/lib.rs"
+
+
+@pytest.mark.parametrize("keys", [{"connector.class": "FileStreamSource", "topic": "t"}, {"connector.class": "FileStreamSink", "topics": "t"}])
+def test_a_file_stream_connector_in_a_process_needs_a_file(rest, keys):
+    response = requests.put(f"{rest}/connectors/no-file/config", json={**keys, "plugin.placement": "process"}, timeout=60)
+    assert response.status_code == 400
+    assert "no standard input or output; set file" in response.text

@@ -188,7 +188,6 @@ pub fn validate(
     plugin_checks::own_keys(&mut items, plugin, config, violations.is_empty() && !policy.is_offline);
     let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
-    plugin_checks::standard_input(&mut items, plugin, config);
     slips.extend(placement::warning(default_placement, &stored));
     rules::converters(&mut items, converters, &stages, config);
     let masks = Masks::of_config(&with_password_keys(own, registry, config), config);

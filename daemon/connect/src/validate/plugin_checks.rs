@@ -44,16 +44,6 @@ pub(super) fn placement_keys(items: &mut Items, default: Placement, stored: &Con
     }
 }
 
-/// Rejects a FileStream source that would wait for ever on the empty standard input of a plugin process.
-pub(super) fn standard_input(items: &mut Items, plugin: &Plugin, config: &Config) {
-    let is_file_stream =
-        plugin.info.class.ends_with(".FileStreamSourceConnector") && plugin.info.config_def.key("file").is_some();
-    if is_file_stream && plugin.placement.is_isolated() && config.get("file").is_none_or(|file| file.trim().is_empty())
-    {
-        items.error("file", None, "A connector in a process of its own has no standard input to read; set file");
-    }
-}
-
 /// The placement keys of a stored configuration that have no effect. Runs no plugin code.
 pub fn placement_findings(plugin: &Plugin, config: &Config) -> Vec<String> {
     let errors =

@@ -73,6 +73,7 @@ impl Restrictions {
             return vec![KeyError::invalid("connector.class", &plugin.info.class, reason)];
         }
         let mut errors = self.topic_violations(plugin.info.kind, config);
+        errors.extend(standard_stream(plugin, config));
         errors.extend(self.files.iter().flat_map(|files| files.check(plugin, config)));
         errors
     }
@@ -124,6 +125,19 @@ impl Policy {
     pub(crate) fn offline(&self) -> Self {
         Self { is_offline: true, ..self.clone() }
     }
+}
+
+/// Rejects a FileStream connector without a file in a plugin process. Its standard input is empty, and its output goes to the log at
+/// a limited rate, so a sink would lose records.
+fn standard_stream(plugin: &Plugin, config: &Config) -> Option<KeyError> {
+    let classes = [".FileStreamSourceConnector", ".FileStreamSinkConnector"];
+    let is_file_stream =
+        classes.iter().any(|class| plugin.info.class.ends_with(class)) && plugin.info.config_def.key("file").is_some();
+    let has_file = config.get("file").is_some_and(|file| !file.trim().is_empty());
+    (is_file_stream && plugin.placement.is_isolated() && !has_file).then(|| KeyError {
+        key: "file".to_owned(),
+        message: "A connector in a process of its own has no standard input or output; set file".to_owned(),
+    })
 }
 
 /// Why a connector may not write to `topic`.
