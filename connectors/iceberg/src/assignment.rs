@@ -1,13 +1,15 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
 use levada_connector_api::{Committed, SinkRecord, TopicPartition, Value};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// A small number that stands for an owned partition. It is reused after the partition is closed.
 pub(crate) type Slot = u32;
 
 /// Metadata of a group offset at which the tombstone of a delete event may follow.
 pub(crate) const AFTER_DELETE: &str = "after-delete";
+/// Table offsets that fit into the 4096 bytes of that metadata.
+const MAX_TABLE_OFFSETS: usize = 140;
 
 /// What the last record of a partition was.
 #[derive(Debug, PartialEq)]
@@ -33,6 +35,23 @@ pub(crate) struct Owned {
     /// The first record that some table may not have committed.
     pub first_buffered: Option<i64>,
     pub previous: Previous,
+    /// The offsets that the tables had when the group last committed, by their fingerprints.
+    pub table_offsets: BTreeMap<u32, i64>,
+}
+
+impl Owned {
+    /// The metadata for the group offset `safe`.
+    pub(crate) fn metadata(&self, safe: i64) -> String {
+        // Where it is not known what precedes `safe`, a tombstone there must not fail the next owner.
+        let marker = (safe < self.next || self.previous != Previous::Other).then(|| AFTER_DELETE.to_owned());
+        let tables = self.table_offsets.iter().take(MAX_TABLE_OFFSETS).map(|(table, next)| format!("{table:x}:{next}"));
+        marker.into_iter().chain(tables).collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn parse_table_offset(word: &str) -> Option<(u32, i64)> {
+    let (table, next) = word.split_once(':')?;
+    Some((u32::from_str_radix(table, 16).ok()?, next.parse().ok()?))
 }
 
 /// All owned partitions.
@@ -54,7 +73,8 @@ impl Assignment {
             next: 0,
             acknowledged: 0,
             first_buffered: None,
-            previous: if added.metadata == AFTER_DELETE { Previous::Delete(None) } else { Previous::Other },
+            previous: if added.metadata.starts_with(AFTER_DELETE) { Previous::Delete(None) } else { Previous::Other },
+            table_offsets: added.metadata.split(' ').filter_map(parse_table_offset).collect(),
         };
         let slot = self.slots.iter().position(Option::is_none).unwrap_or_else(|| {
             self.slots.push(None);

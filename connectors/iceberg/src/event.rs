@@ -50,7 +50,7 @@ impl<'a> Event<'a> {
                  the value with the HoistField transform",
             ));
         }
-        if keys.debezium && value.schema.is_some_and(is_about_capture) {
+        if keys.debezium && value.schema.map_or_else(|| looks_like_marker(value, plain.key()), is_about_capture) {
             return Ok(Self { action: Action::Skip, ..plain });
         }
         if keys.debezium && value.schema.map_or_else(|| looks_like_envelope(value), is_envelope) {
@@ -139,4 +139,11 @@ fn looks_like_envelope(value: Datum<'_>) -> bool {
     value.member("source").is_some_and(Datum::is_object)
         && (*operation == "t" || ["after", "before", "message"].iter().any(|name| value.member(name).is_some()))
         && operation.len() == 1
+}
+
+/// Whether a record without schemas has exactly the fields of a heartbeat or of a transaction marker.
+fn looks_like_marker(value: Datum<'_>, key: Datum<'_>) -> bool {
+    let has_only = |datum: Datum<'_>, names: &[&str]| datum.members().map(|(name, _)| name).eq(names.iter().copied());
+    (has_only(value, &["ts_ms"]) && has_only(key, &["serverName"]))
+        || (has_only(value, &["status", "id", "event_count", "data_collections", "ts_ms"]) && has_only(key, &["id"]))
 }

@@ -80,7 +80,7 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let services = Services { settings, catalog, context, pages };
+        let services = Services { settings, catalog, context, pages, names: parking_lot::Mutex::default() };
         let mut tables = BTreeMap::new();
         for name in &services.settings.keys.tables {
             let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
@@ -408,12 +408,11 @@ impl Running {
         let mut offsets = Vec::new();
         for (partition, consumed) in consumed {
             let Some(slot) = self.assignment.find(&partition.topic, partition.partition) else { continue };
-            let Some(owned) = self.assignment.get(slot) else { continue };
+            let Some(owned) = self.assignment.get_mut(slot) else { continue };
             let safe = owned.first_buffered.map_or(*consumed, |first| first.min(*consumed));
             if owned.group != Some(safe) {
-                // Where it is not known what precedes `safe`, a tombstone there must not fail the next owner.
-                let is_after_delete = safe < owned.next || owned.previous != Previous::Other;
-                offsets.push((partition.clone(), safe, if is_after_delete { AFTER_DELETE } else { "" }.to_owned()));
+                owned.table_offsets.extend(self.tables.values().filter_map(|table| table.table_offset(slot)));
+                offsets.push((partition.clone(), safe, owned.metadata(safe)));
                 self.offered.push((slot, safe));
             }
         }

@@ -149,7 +149,7 @@ impl Mapper {
 
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
         let header = event.other_key()?;
-        // `SimpleHeaderConverter` guesses types, and takes the base64 of a binary key for a string.
+        // A header converter that guesses types takes the base64 of a binary key for a string.
         let untyped = Datum::new(header.value, None);
         self.key_of_object(header, keys).or_else(|_| self.key_of_object(untyped, keys)).ok()?
     }

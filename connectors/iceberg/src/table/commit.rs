@@ -11,14 +11,17 @@ use super::{
 };
 use crate::{
     assignment::Assignment,
-    error::Failure,
+    error::{Failure, restart},
     index::{Location, Lookup},
     offsets::history,
     row::MoveId,
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, Done, Progress};
-use levada_iceberg::{Change, DataFile, Error, Maintenance, catalog::CatalogError};
+use levada_iceberg::{
+    Change, DataFile, Error, Maintenance,
+    catalog::{CatalogError, LoadedTable},
+};
 use roaring::RoaringTreemap;
 use std::{
     collections::{BTreeMap, HashSet, btree_map},
@@ -33,6 +36,8 @@ const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Durati
 const MIN_RETRIES: u32 = 4;
 /// After this long, building the index pauses, so that the call stays within `task.call.timeout.ms`.
 const MAX_INDEXING: Duration = Duration::from_secs(60);
+/// From this many operations, a task writes its files before it waits for its turn.
+const LARGE_COMMIT: usize = if cfg!(test) { 4 } else { 10_000 };
 /// The input of one rewrite, which runs on the task's thread.
 const MAX_REWRITE_BYTES: u64 = 64 << 20;
 
@@ -47,6 +52,15 @@ struct Draft {
     obsolete: Vec<DataFile>,
     /// Whether a commit that may have been applied has named any of these files. None is deleted then.
     is_exposed: bool,
+}
+
+/// What a commit of the draft's files consists of.
+struct Prepared {
+    /// The number of operations that it covers.
+    ready: usize,
+    is_keyed: bool,
+    remove_all: bool,
+    departures: Vec<(MoveId, Source)>,
 }
 
 /// How an attempt ended.
@@ -77,6 +91,12 @@ impl Target {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<bool, Failure> {
+        if self.buffer.operations.len() >= LARGE_COMMIT && Arc::strong_count(&self.turns) > 1 {
+            self.reload(services, assignment)?;
+            self.prepare(draft, services, assignment)?;
+        }
+        let turns = Arc::clone(&self.turns);
+        let _turn = turns.wait(services.context.cancelled());
         let (started, mut retries) = (Instant::now(), 0);
         loop {
             self.reload(services, assignment)?;
@@ -104,7 +124,13 @@ impl Target {
         }
     }
 
-    fn attempt(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<Outcome, Failure> {
+    /// Writes the files that the draft lacks. `None` if there is nothing to commit yet.
+    fn prepare(
+        &mut self,
+        draft: &mut Draft,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<Option<Prepared>, Failure> {
         let is_keyed = self.assign_keys_to_appends()?;
         let (mut ready, found) = self.find_rows(services)?;
         let mut plan = plan::plan(&self.buffer.operations, ready, &found);
@@ -114,11 +140,29 @@ impl Target {
         }
         drop(found);
         if ready == 0 && plan.departures.is_empty() {
-            return Ok(Outcome::Waiting);
+            return Ok(None);
+        }
+        // Another task may have made its first commit since the truncate event was buffered.
+        let truncates = self.buffer.operations[..ready].iter().filter(|operation| operation.kind == Kind::Truncate);
+        let mut sources = truncates.filter_map(|operation| assignment.get(operation.slot));
+        if !services.settings.keys.unordered_truncate
+            && sources.any(|owned| self.offsets.has_other_than(&owned.partition))
+        {
+            let reason =
+                "a truncate event has no order relative to the records that another topic partition has written";
+            return Err(restart(reason.to_owned()).into());
         }
         self.reject_unresolved(&plan.unresolved, services)?;
         let (remove_all, departures) = (plan.truncates, std::mem::take(&mut plan.departures));
         self.write_files(plan, is_keyed, draft, services)?;
+        Ok(Some(Prepared { ready, is_keyed, remove_all, departures }))
+    }
+
+    fn attempt(&mut self, draft: &mut Draft, services: &Services, assignment: &Assignment) -> Result<Outcome, Failure> {
+        let Some(Prepared { ready, is_keyed, remove_all, departures }) = self.prepare(draft, services, assignment)?
+        else {
+            return Ok(Outcome::Waiting);
+        };
         // No offset may pass a record that is not safe in the dead letter queue.
         services.context.flush_reports()?;
         let table = loaded(self.table.as_ref())?;
@@ -301,6 +345,15 @@ impl Target {
     pub(super) fn maintain(&mut self, services: &Services) -> Result<(), Failure> {
         let keys = &services.settings.keys;
         let Some(table) = self.table.as_mut().filter(|_| keys.rewrite || keys.expire) else { return Ok(()) };
+        let _turn = self.turns.wait(services.context.cancelled());
+        if Arc::strong_count(&self.turns) > 1 {
+            // Others may have committed during the wait. The next commit reports a table that was replaced.
+            let LoadedTable { metadata, storage, .. } = services.catalog.load_table(&self.ident)?;
+            if metadata.table_uuid != table.metadata().table_uuid {
+                return Ok(());
+            }
+            table.refresh(metadata, storage)?;
+        }
         let options = Maintenance {
             branch: &self.branch,
             now_ms: now_ms(),

@@ -11,6 +11,7 @@ mod plan;
 mod services;
 mod sink;
 mod target;
+mod turns;
 mod write;
 
 pub(crate) use services::{Services, now_ms};

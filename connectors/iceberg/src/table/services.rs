@@ -2,8 +2,10 @@
 
 use crate::{config::Settings, index::Pages};
 use levada_connector_api::SinkTaskContext;
-use levada_iceberg::catalog::Catalog;
+use levada_iceberg::catalog::{Catalog, TableIdent};
+use parking_lot::Mutex;
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -14,6 +16,8 @@ pub(crate) struct Services {
     pub catalog: Arc<dyn Catalog>,
     pub context: Arc<dyn SinkTaskContext>,
     pub pages: Arc<Pages>,
+    /// The name by which the task writes to each table UUID and branch.
+    pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
 }
 
 /// The time of a snapshot.

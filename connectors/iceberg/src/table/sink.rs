@@ -111,6 +111,11 @@ impl TableSink {
         self.target.as_ref()?.cursors.get(&slot)?.committed
     }
 
+    /// Like [`Self::committed_offset`], with the table's fingerprint.
+    pub(crate) fn table_offset(&self, slot: Slot) -> Option<(u32, i64)> {
+        Some((self.target.as_ref()?.fingerprint, self.committed_offset(slot)?))
+    }
+
     /// Partitions were added, whose offsets only a load can tell.
     pub(crate) fn mark_stale(&mut self) {
         (self.is_stale, self.missing_since) = (true, None);

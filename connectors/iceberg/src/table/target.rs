@@ -1,10 +1,10 @@
 //! A table that exists: what the task knows of it, and how each load is reconciled with the buffer.
 
-use super::{Services, buffer::Buffer};
+use super::{Services, buffer::Buffer, turns::Turns};
 use crate::{
     assignment::{Assignment, Slot},
     config::TableSettings,
-    error::{Failure, restart},
+    error::{Failure, Rejection, restart},
     index::KeyIndex,
     offsets::{self, Offsets},
     row::Mapper,
@@ -15,6 +15,7 @@ use levada_iceberg::{
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How far the table is in one partition.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,9 @@ pub(super) struct Target {
     pub branch: String,
     pub offsets_key: String,
     uuid: String,
+    /// Stands for the table and branch in the metadata of the group's offsets.
+    pub fingerprint: u32,
+    pub turns: Arc<Turns>,
     /// The metadata of the last load, unless it was released to save memory.
     pub table: Option<Table>,
     pub offsets: Offsets,
@@ -58,7 +62,17 @@ impl Target {
         services: &Services,
     ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
+        let uuid = &loaded.metadata.table_uuid;
+        // Both names would share one set of offsets, so the commit of one would drop the other's records.
+        let mut names = services.names.lock();
+        let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| ident.clone());
+        if *other != ident {
+            let reason = format!("it is the same table as {other}; route the records of one table by one name");
+            return Err(Rejection::new(reason).into());
+        }
         Ok(Self {
+            fingerprint: xxh3_64(format!("{ident}/{}", settings.branch).as_bytes()) as u32,
+            turns: Turns::of(uuid),
             ident,
             branch: settings.branch.clone(),
             offsets_key: offsets::key(services.context.connector(), &settings.branch),
@@ -151,7 +165,10 @@ impl Target {
             let seen = self.cursors.get(&slot).and_then(|cursor| cursor.committed);
             match offsets.get(&owned.partition) {
                 Some(stored) => {
-                    let begins_at = seen.or(owned.start.filter(|_| stored.lost_until.is_some()));
+                    // A table that is restored from a backup does not know what it had, but the group does.
+                    let had = owned.table_offsets.get(&self.fingerprint).copied();
+                    let has_lost = stored.lost_until.is_some() || had > Some(stored.next);
+                    let begins_at = seen.or(owned.start.filter(|_| has_lost));
                     rewinds.extend((Some(stored.next) < begins_at).then_some((slot, stored.next)));
                 }
                 None if seen.is_some() => {

@@ -233,3 +233,27 @@ fn more_key_changes_than_a_summary_notes_take_several_commits() {
     write(&mut run, changes().map(|[.., insert]| SinkRecord { partition: 1, ..insert }).collect());
     assert_eq!(warehouse.rows(TABLE), (1000..1600).map(|id| format!("{id}|eu|long")).collect::<Vec<_>>());
 }
+
+#[test]
+fn a_buffered_truncate_does_not_delete_what_another_task_has_committed_since() {
+    let (warehouse, group) = (Warehouse::new(), GroupOffsets::new());
+    warehouse.create(TABLE, &[("id", true, Type::Int)], &[1]);
+    let (mut first, mut second) = (warehouse.start(&[], &group), warehouse.task(&[]));
+    second.open(&[partition(1)], &[partition(1)], &group).unwrap();
+    let insert = |id| vec![SinkRecord { partition: 1, ..change("c", id, "eu", "x", 0) }];
+    put(&mut second, insert(1)).unwrap();
+    put(&mut first, vec![change("t", 0, "", "", 0)]).unwrap();
+    write(&mut second, insert(3));
+    assert!(first.pre_commit().unwrap_err().message.contains("truncate"));
+    assert_eq!(warehouse.rows(TABLE).len(), 2);
+}
+
+#[test]
+fn heartbeats_and_transaction_markers_without_schemas_are_skipped() {
+    let warehouse = Warehouse::new();
+    let marker = json!({ "status": "BEGIN", "id": "1", "event_count": null, "data_collections": null, "ts_ms": 5 });
+    let heartbeat = plain(json!({ "serverName": "shop" }), json!({ "ts_ms": 5 }));
+    let records = vec![heartbeat, plain(json!({ "id": "1" }), marker), plain(json!(null), json!({ "ts_ms": 6 }))];
+    write(&mut warehouse.start(&[], &GroupOffsets::new()), records);
+    assert_eq!(warehouse.rows(TABLE), ["6"]);
+}

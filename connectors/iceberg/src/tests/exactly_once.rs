@@ -197,3 +197,30 @@ fn a_branch_has_its_own_rows_and_offsets() {
     assert_eq!(warehouse.rows(TABLE), ["0"]);
     assert_eq!(warehouse.rows_of_branch(TABLE, "audit"), ["0", "5", "6"]);
 }
+
+#[test]
+fn a_table_that_is_restored_from_a_backup_is_written_again() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(&[], &group);
+    deliver(&mut run, 0..2, &mut group);
+    let (snapshot, updates) =
+        (warehouse.snapshots(TABLE)[0], warehouse.table(TABLE).unwrap().metadata().properties.clone());
+    deliver(&mut run, 2..4, &mut group);
+    assert!(warehouse.start(&[], &group).context.seeks().is_empty());
+    warehouse.roll_back(TABLE, snapshot);
+    warehouse.update(TABLE, TableUpdate::SetProperties { updates });
+    assert_eq!(warehouse.start(&[], &group).context.seeks(), [(partition(0), 2)]);
+}
+
+#[test]
+fn a_second_name_of_a_table_is_rejected() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(DYNAMIC, &GroupOffsets::new());
+    run.put(&numbers(0..1)).unwrap();
+    let table = warehouse.table(TABLE).unwrap();
+    let directory = std::path::Path::new(table.metadata().location.trim_start_matches("file:"));
+    std::os::unix::fs::symlink(directory, directory.with_file_name("alias")).unwrap();
+    let record = SinkRecord { topic: "alias".into(), original_topic: Some(TOPIC.into()), ..numbers(1..2).remove(0) };
+    let error = run.put(&[record]).unwrap_err();
+    assert!(error.message.contains("the same table as db.t"), "{error}");
+}
