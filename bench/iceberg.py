@@ -27,7 +27,7 @@ from measure import (
 # isort: split
 import admin
 import iceberg_readers
-from iceberg_sink import CLASS, UPSERT
+from iceberg_sink import CLASS, LAST_100_SNAPSHOTS, UPSERT
 
 PARTITIONS = 2
 LIMIT = 1800.0
@@ -146,7 +146,7 @@ def scans(keys: int, commits: int) -> None:
         once.wait()
     with on_levada("aged") as aged:
         aged.produce(range(keys))
-        aged.start(20, UPSERT)
+        aged.start(20, {**UPSERT, **LAST_100_SNAPSHOTS})
         for commit in range(commits):
             aged.wait(0.005)
             aged.produce(((commit * 100 + number) * STRIDE % keys for number in range(100)), commit + 1)

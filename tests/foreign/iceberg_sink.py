@@ -10,6 +10,9 @@ import levada
 
 CLASS = "org.apache.iceberg.connect.IcebergSinkConnector"
 UPSERT = {"iceberg.tables.upsert-mode-enabled": "true", "iceberg.tables.default-id-columns": "id"}
+# The default keeps 100 snapshots too, but also all of the last minute, which are hundreds when commits follow without a pause.
+LAST_100_SNAPSHOTS = {"iceberg.tables.auto-create-props.history.expire.min-snapshots-to-keep": "100",
+                      "iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms": "1"}
 
 
 class Sink:

@@ -20,7 +20,7 @@ import iceberg_servers
 import levada
 from iceberg_readers import Warehouse, with_duckdb, with_java, with_pyiceberg
 from iceberg_servers import BUCKET, Response, proxy
-from iceberg_sink import UPSERT, Sink
+from iceberg_sink import LAST_100_SNAPSHOTS, UPSERT, Sink
 
 SECRET = "hush-7f3a"
 
@@ -380,7 +380,7 @@ def test_local_paths_obey_the_nodes_restrictions(daemons, local, scratch, unique
 def test_a_thousand_commits_leave_few_files(sinks, scratch):
     """The time of a scan follows from the files that it opens; `make bench` measures it."""
     model = Model()
-    sink = sinks(Warehouse(str(scratch)), partitions=1).start({**UPSERT, "iceberg.control.commit.interval-ms": "10"})
+    sink = sinks(Warehouse(str(scratch)), partitions=1).start({**UPSERT, **LAST_100_SNAPSHOTS, "iceberg.control.commit.interval-ms": "10"})
     for _ in range(1000):
         sink.write(model.changes())
     sink.delete()
