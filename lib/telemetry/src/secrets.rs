@@ -22,6 +22,8 @@ const MOST: usize = 4096;
 const LEAST_BASE64: usize = 6;
 /// Longest value whose quoted forms are remembered too: they can be many times its size.
 const LONGEST_QUOTED: usize = 8 * 1024;
+/// Most lines of one secret that are hidden separately. A PEM key of 8192 bits has about 100.
+const MOST_LINES: usize = 256;
 
 static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
 
@@ -38,6 +40,8 @@ struct Known {
     /// The value as it stands in texts that were quoted on their way here, if it looks otherwise there.
     quoted: Vec<String>,
     base64: Vec<String>,
+    /// The lines of a value that has several. A plugin's output is logged line by line, and indented in its status.
+    lines: Vec<String>,
     /// Whether its key is one for secrets.
     secret: bool,
     /// When it was last added, in the count of [`Masks::added`].
@@ -84,7 +88,8 @@ impl Masks {
         let is_short = value.len() <= LONGEST_QUOTED;
         let (quoted, base64) = if is_short { (quoted(value), base64_forms(value)) } else { Default::default() };
         let at = self.known.partition_point(|known| known.value.len() >= value.len());
-        self.known.insert(at, Known { value: value.to_owned(), quoted, base64, secret, added: self.added });
+        let lines = lines_to_hide(value);
+        self.known.insert(at, Known { value: value.to_owned(), quoted, base64, lines, secret, added: self.added });
     }
 
     /// The text with each of the values hidden.
@@ -102,8 +107,23 @@ impl Masks {
                 }
             }
         }
+        // Last, since hiding a line that two secrets share would keep the second from matching as a whole.
+        for line in self.known.iter().filter(|known| known.secret).flat_map(|known| &known.lines) {
+            if masked.contains(line.as_str()) {
+                masked = Cow::Owned(masked.replace(line.as_str(), HIDDEN));
+            }
+        }
         masked
     }
+}
+
+/// The lines of a multi-line value, without short ones and PEM boundaries.
+fn lines_to_hide(value: &str) -> Vec<String> {
+    if !value.contains('\n') {
+        return Vec::new();
+    }
+    let lines = value.lines().map(str::trim).filter(|line| line.len() >= LEAST_OPEN && !line.starts_with("-----"));
+    lines.take(MOST_LINES).map(str::to_owned).collect()
 }
 
 /// What base64 makes of `value` inside a longer text, such as the `user:password` of a Basic header that a server echoes: for each of
@@ -201,6 +221,18 @@ mod tests {
         add("abc", true);
         assert_eq!(masked("a hush-hush b hush-hush-more c abc"), "a [hidden] b [hidden] c abc");
         assert!(matches!(masked("nothing"), Cow::Borrowed(_)));
+    }
+
+    #[test]
+    fn each_line_of_a_secret_is_hidden() {
+        let (mut masks, key) =
+            (Masks::default(), "-----BEGIN KEY-----\r\nMIIEvQIBADAN\r\nBgkqhkiG\r\n-----END KEY-----");
+        masks.add(key, true);
+        assert_eq!(masks.masked(key), "[hidden]");
+        assert_eq!(
+            masks.masked("-----BEGIN KEY-----\n\tMIIEvQIBADAN\n\tBgkqhkiG"),
+            "-----BEGIN KEY-----\n\t[hidden]\n\t[hidden]"
+        );
     }
 
     /// Each layer that a text goes through on its way to the log quotes it once more.
