@@ -8,7 +8,7 @@ use super::{
 use crate::{
     description::ClassKind,
     host::Host,
-    protocol::{Message, Reply, decode, millis, payload, unknown_method},
+    protocol::{Message, Reply, decode, is_host_failure, millis, payload, unknown_method},
     supervisor::Listener,
 };
 use levada_connector_api::{
@@ -51,10 +51,11 @@ impl ConnectorProxy {
         self.object.call("preview", params, data)
     }
 
-    /// False unless the connector says yes.
+    /// Whether the connector says yes. Also true if the child has died: the next call then fails with that cause and is restarted,
+    /// whereas a no would be reported as an invalid configuration, which is not.
     fn supports(&self, method: &'static str, config: &Config) -> bool {
         let outcome = self.object.query::<Option<bool>>(method, json!({ "config": config }));
-        self.object.logged(method, outcome) == Some(Some(true))
+        outcome.as_ref().is_err_and(is_host_failure) || self.object.logged(method, outcome) == Some(Some(true))
     }
 }
 

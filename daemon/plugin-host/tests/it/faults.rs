@@ -6,7 +6,7 @@ use crate::{
     recorder::Recorder,
 };
 use levada_connector_api::{
-    ConnectorError, ErrorKind, Value,
+    ConnectorError, ErrorKind, ExactlyOnceSupport, Value,
     testkit::{config, record},
 };
 use levada_plugin_host::{Host, HostSpec, Limits, Load, Program, is_host_failure};
@@ -35,6 +35,8 @@ fn failure_of(class: &str, is_cancelled: bool, limit: impl FnOnce(&mut Limits)) 
     eventually(|| log.raised.lock().len() == 2);
     assert!(log.raised.lock().iter().all(|raised| raised.message == error.message));
     assert_eq!(connector.task_configs(1).unwrap_err().message, error.message);
+    // A dead child must not look like a configuration that rules out exactly-once.
+    assert_eq!(connector.exactly_once_support(&config([("trigger", "/")])), ExactlyOnceSupport::Supported);
     let unborn = connector.task().start(log as _, config([("trigger", "/")]));
     assert_eq!(unborn.unwrap_err().message, error.message);
     error.message
