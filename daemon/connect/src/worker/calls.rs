@@ -1,7 +1,7 @@
 //! Calls into plugin code that can't hold up anything else.
 
 use super::Failure;
-use crate::task::AbandonedThreads;
+use crate::{plugin::Placement, task::AbandonedThreads};
 use levada_connector_api::ConnectorError;
 use levada_env::time::{self, Duration};
 use levada_telemetry::secrets;
@@ -17,6 +17,8 @@ use std::{
 const RUNNING: u8 = 0;
 const DONE: u8 = 1;
 const ABANDONED: u8 = 2;
+/// The most requests to a plugin process in one call: `hello`, `create`, two about transactions, and `task`.
+const MAX_PROCESS_REQUESTS: u32 = 5;
 
 /// Makes calls on threads of their own, with a deadline (invariant 10).
 #[derive(Clone, Debug)]
@@ -25,12 +27,14 @@ pub struct PluginCalls {
     timeout: Duration,
     /// The key that sets `timeout`, for texts.
     key: &'static str,
+    /// How many times `timeout` a call may last.
+    requests: u32,
 }
 
 impl PluginCalls {
     /// Calls that may last `timeout` (`plugin.call.timeout.ms`); threads that hang longer are counted in `abandoned`.
     pub fn new(abandoned: Arc<AbandonedThreads>, timeout: Duration) -> Self {
-        Self { abandoned, timeout, key: "plugin.call.timeout.ms" }
+        Self { abandoned, timeout, key: "plugin.call.timeout.ms", requests: 1 }
     }
 
     /// Calls with the same deadline whose hanging threads do not count against the worker's limit. The caller bounds their number.
@@ -38,9 +42,15 @@ impl PluginCalls {
         Self { abandoned: Arc::new(AbandonedThreads::new(usize::MAX)), ..self.clone() }
     }
 
+    /// Calls to a connector in `placement`. A plugin process has the deadline for each request, and is killed when it misses one.
+    /// That must come first, since only its failure names the cause and is restarted.
+    pub(super) fn in_placement(&self, placement: Placement) -> Self {
+        Self { requests: if placement.is_isolated() { MAX_PROCESS_REQUESTS } else { 1 }, ..self.clone() }
+    }
+
     /// Calls that load libraries (`plugin.scan.timeout.ms`).
     pub fn of_scan(abandoned: Arc<AbandonedThreads>, timeout: Duration) -> Self {
-        Self { abandoned, timeout, key: "plugin.scan.timeout.ms" }
+        Self { abandoned, timeout, key: "plugin.scan.timeout.ms", requests: 1 }
     }
 
     /// Calls `body` and waits for what it gives. A panic and a missed deadline are failures like any other.
@@ -71,7 +81,7 @@ impl PluginCalls {
         if let Err(cause) = thread {
             return Err(Failure::connect(format!("could not start a thread for {what}: {cause}")));
         }
-        match time::timeout(self.timeout, receive).await {
+        match time::timeout(self.timeout.saturating_mul(self.requests), receive).await {
             // What the plugin says of its configuration is shown (invariant 12).
             Ok(Ok(outcome)) => {
                 outcome.map_err(|failure| Failure { trace: secrets::masked(&failure.trace).into_owned() })

@@ -102,7 +102,7 @@ impl ConnectWorker {
                 Instance::Sink(connector) => NewTask::Sink(connector.task()),
             })
         };
-        let task = self.calls.call("task", make).await?;
+        let task = self.calls.in_placement(launch.plugin.placement).call("task", make).await?;
         let stages = PluginStages::for_task(&launch.registry);
         let handle = match task {
             NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, &stages, unresolved)?,
@@ -237,7 +237,8 @@ impl Worker for ConnectWorker {
             // Within the deadline of the connector's own call.
             let context =
                 super::connector::with_offsets(context, Arc::clone(&self.offsets), self.options.call_timeout / 2);
-            let started = PluginConnector::start(context, plugin, stored, self.calls.clone()).await?;
+            let calls = self.calls.in_placement(plugin.placement);
+            let started = PluginConnector::start(context, plugin, stored, calls).await?;
             Ok(Box::new(started) as Box<dyn RunningConnector>)
         })
     }
