@@ -99,6 +99,8 @@ pub struct Child {
     /// The streams that are still open.
     streams: Vec<(Stream, File)>,
     is_reaped: bool,
+    /// See [`kill_group_on_close`].
+    _lifeline: Option<[OwnedFd; 2]>,
 }
 
 impl Child {
@@ -129,7 +131,10 @@ impl Child {
         let stderr = process.stderr.take().map(|pipe| (Stream::Stderr, File::from(OwnedFd::from(pipe))));
         // When the machine runs out of memory, the kernel should choose the child. This is only a preference.
         let _ = fs::write(format!("/proc/{}/oom_score_adj", process.id()), "1000");
-        Ok((Self { process, streams: stdout.into_iter().chain(stderr).collect(), is_reaped: false }, ours))
+        // Without it, the child itself still ends with this process.
+        let lifeline = kill_group_on_close(process.id()).ok();
+        let streams = stdout.into_iter().chain(stderr).collect();
+        Ok((Self { process, streams, is_reaped: false, _lifeline: lifeline }, ours))
     }
 
     /// Its process id.
@@ -236,6 +241,34 @@ fn bind_to_this_thread(command: &mut Command) {
 #[cfg(not(target_os = "linux"))]
 fn bind_to_this_thread(_command: &mut Command) {}
 
+/// Has the kernel kill a process group when the returned descriptors close, as they do when this process is killed. The parent
+/// death signal reaches only the child, and not the processes that it has started.
+///
+/// Closing one end of a pipe signals the owner of the other. Both are set up, since either may close first.
+#[cfg(target_os = "linux")]
+fn kill_group_on_close(group: u32) -> io::Result<[OwnedFd; 2]> {
+    const F_SETSIG: libc::c_int = 10;
+    let (reader, writer) = io::pipe()?;
+    let ends = [OwnedFd::from(reader), OwnedFd::from(writer)];
+    let settings =
+        [(libc::F_SETOWN, -(group as libc::c_int)), (F_SETSIG, libc::SIGKILL), (libc::F_SETFL, libc::O_ASYNC)];
+    for end in &ends {
+        for (command, value) in settings {
+            // SAFETY: the descriptor is open, and each of these commands takes an integer.
+            if unsafe { libc::fcntl(end.as_raw_fd(), command, value) } < 0 {
+                return Err(io::Error::last_os_error());
+            }
+        }
+    }
+    Ok(ends)
+}
+
+/// Only Linux lets the owner choose the signal.
+#[cfg(not(target_os = "linux"))]
+fn kill_group_on_close(_group: u32) -> io::Result<[OwnedFd; 2]> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// In a child: takes the socket to the parent, and leaves `/dev/null` as standard input.
 pub fn take_parent_socket() -> io::Result<Socket> {
     let socket = Socket::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -269,4 +302,19 @@ pub fn private_copy(path: &Path) -> io::Result<PathBuf> {
 #[cfg(not(target_os = "linux"))]
 pub fn private_copy(_path: &Path) -> io::Result<PathBuf> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closing_either_end_of_the_lifeline_kills_the_group() {
+        for first in [0, 1] {
+            let mut child = Command::new("sleep").arg("30").process_group(0).spawn().unwrap();
+            let mut ends = Vec::from(kill_group_on_close(child.id()).unwrap());
+            drop(ends.remove(first));
+            assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));
+        }
+    }
 }
