@@ -168,7 +168,9 @@ public class Source extends SourceConnector {
                     journal.note("json " + new String(apache.fromConnectData("", sample.schema(), sample), StandardCharsets.UTF_8));
                 }
             }
-            TransactionContext transactions = "endless-transaction".equals(config.get("fault")) ? null : context.transactionContext();
+            // The endless transaction begins in the middle of a poll.
+            boolean isEndless = n >= 10 && "endless-transaction".equals(config.get("fault"));
+            TransactionContext transactions = isEndless ? null : context.transactionContext();
             if (transactions != null && n % 10 == 4) {
                 transactions.abortTransaction(record);
             } else if (transactions != null && n % 10 == 9) {

@@ -62,7 +62,12 @@ final class Acknowledgements {
             retained.add(new Retained(batch.records().iterator(), bytes));
             retainedBytes += bytes;
         }
-        openTransactionBytes = definesTransactions && batch.transactionEnds().isEmpty() ? openTransactionBytes + bytes : 0;
+        if (!definesTransactions || batch.endsWithTransaction()) {
+            openTransactionBytes = 0;
+        } else {
+            // A batch is retained whole, so all of it counts for a transaction that begins inside it.
+            openTransactionBytes = bytes + (batch.transactionEnds().isEmpty() ? openTransactionBytes : 0);
+        }
     }
 
     /** Handles {@code records_committed}. As in Kafka Connect, an exception of the task is only logged. */

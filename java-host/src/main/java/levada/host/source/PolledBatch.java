@@ -41,6 +41,11 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
         return parts;
     }
 
+    /** Whether a transaction ends after the last record. */
+    boolean endsWithTransaction() {
+        return !transactionEnds.isEmpty() && transactionEnds.get(transactionEnds.size() - 1).get("after").equals(records.size());
+    }
+
     Response toResponse() {
         return new Response(transactionEnds.isEmpty() ? null : Json.object("transaction_ends", transactionEnds), data);
     }
