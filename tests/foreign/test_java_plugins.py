@@ -66,7 +66,7 @@ class Probe:
 def probe(worker, unique, scratch):
     def create(kind, topic, **more):
         name = unique(kind.lower())
-        config = {"connector.class": f"probe.{kind}", "topic" if kind == "Source" else "topics": topic, "journal": str(scratch / name),
+        config = {"connector.class": f"probe.{kind}", "topics" if kind == "Sink" else "topic": topic, "journal": str(scratch / name),
                   "key.converter": connect.STRING, "value.converter": connect.STRING, **more}
         response = worker.create(name, config)
         assert response.status == 201, response
@@ -158,6 +158,13 @@ def test_a_source_gets_positions_offsets_logs_and_metrics(node, worker, probe, t
     worker.put(f"/connectors/{source.name}/resume")
     assert source.wait_for("start ", 2) == ["0 own loader true", "18 own loader true"]
     assert source.lines("connector offset ") == ["null", "{next=18}"]
+
+
+def test_a_source_without_commit_record_acknowledges_only_what_is_written(node, probe, topic):
+    source = probe("Queue", topic)
+    source.wait_for("acknowledged ", 3)
+    source.stop()
+    assert int(source.lines("acknowledged ")[-1]) <= len(values(node, topic))
 
 
 def test_a_source_commits_and_aborts_its_own_transactions(node, probe, topic):

@@ -6,6 +6,7 @@ import java.util.ArrayDeque;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Queue;
+import java.util.concurrent.atomic.AtomicLong;
 import levada.host.batch.Input;
 import levada.host.rpc.Failure;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -20,6 +21,7 @@ final class Acknowledgements {
     private static final Logger LOG = LoggerFactory.getLogger(Acknowledgements.class);
     /** An estimate of the heap that a record needs beside its data: its objects, headers and offset map. */
     private static final long BYTES_PER_RECORD = 768;
+    private static final int OUTCOME_BYTES = 24;
 
     private record Retained(Iterator<SourceRecord> records, long bytes) {}
 
@@ -30,6 +32,8 @@ final class Acknowledgements {
     private final boolean retains;
     private final Queue<Retained> retained = new ArrayDeque<>();
     private final long maxBytes = Runtime.getRuntime().maxMemory() / 3;
+    /** Records that {@code poll} has returned and the node has not reported as committed. */
+    private final AtomicLong uncommitted = new AtomicLong();
     private long retainedBytes;
     private long openTransactionBytes;
 
@@ -44,6 +48,23 @@ final class Acknowledgements {
     /** Whether the task implements either call. */
     boolean areWanted() {
         return retains || implementation("commit") != null;
+    }
+
+    /**
+     * Whether {@code commit} must wait for all polled records. Without {@code commitRecord}, a task can only acknowledge all that it
+     * has returned. One that defines transactions needs further polls to end them, so it cannot wait.
+     */
+    boolean isCumulative() {
+        return !retains && !definesTransactions;
+    }
+
+    /** Called on the task's thread. */
+    void polled(int records) {
+        uncommitted.addAndGet(records);
+    }
+
+    boolean hasUncommitted() {
+        return uncommitted.get() > 0;
     }
 
     /** Whether polling must wait for acknowledgements. */
@@ -72,6 +93,7 @@ final class Acknowledgements {
 
     /** Handles {@code records_committed}. As in Kafka Connect, an exception of the task is only logged. */
     void recordsCommitted(List<String> topics, Input outcomes) {
+        uncommitted.addAndGet(-outcomes.remaining() / OUTCOME_BYTES);
         while (retains && outcomes.remaining() > 0) {
             int topic = outcomes.i32();
             int partition = outcomes.i32();

@@ -3,6 +3,7 @@ package levada.host.source;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -27,6 +28,8 @@ import org.apache.kafka.connect.source.SourceTask;
 public final class HostedSourceTask implements HostedObject {
     /** How long {@code stop} waits for the last {@code poll}: less than {@code task.shutdown.graceful.timeout.ms}. */
     private static final long LAST_POLL_TIMEOUT_MS = 2000;
+    /** How long a cumulative {@code commit} waits for a running {@code poll}, which may have received records already. */
+    private static final long COMMIT_POLL_TIMEOUT_MS = 1000;
     private static final long FULL_WAIT_MS = 10;
 
     private final Peer peer;
@@ -37,6 +40,7 @@ public final class HostedSourceTask implements HostedObject {
     private SourceTask task;
     private Transactions transactions;
     private Acknowledgements acknowledgements;
+    private boolean isCommitDue;
     private boolean needsStop;
 
     public HostedSourceTask(Peer peer, Function<Map<String, String>, SourceTask> factory) {
@@ -57,9 +61,15 @@ public final class HostedSourceTask implements HostedObject {
             case "poll" -> {
                 return poll(request.param("max_wait_ms").longValue());
             }
-            case "records_committed" -> acknowledgements.recordsCommitted(
-                    request.param("topics").items().stream().map(JsonValue::text).toList(), new Input(request.data()));
-            case "offsets_flushed" -> acknowledgements.offsetsFlushed();
+            case "records_committed" -> {
+                acknowledgements.recordsCommitted(
+                        request.param("topics").items().stream().map(JsonValue::text).toList(), new Input(request.data()));
+                commitIfDue();
+            }
+            case "offsets_flushed" -> {
+                isCommitDue = true;
+                commitIfDue();
+            }
             case "stop" -> stop();
             case "acknowledged", "committed", "suspend" -> {
                 // Java has no such calls.
@@ -97,7 +107,7 @@ public final class HostedSourceTask implements HostedObject {
     }
 
     private Response poll(long maxWaitMs) throws InterruptedException {
-        if (acknowledgements.isFull()) {
+        if (acknowledgements.isFull() || isCommitDue && poller.isDrained()) {
             Thread.sleep(Math.min(maxWaitMs, FULL_WAIT_MS));
             return Response.EMPTY;
         }
@@ -110,8 +120,26 @@ public final class HostedSourceTask implements HostedObject {
     }
 
     private List<PolledBatch> pollTask() throws InterruptedException {
-        List<SourceRecord> records = task.poll();
-        return PolledBatch.encode(records == null ? List.of() : records, transactions, peer.connection().maxDataBytes() / 4);
+        List<SourceRecord> records = Objects.requireNonNullElse(task.poll(), List.of());
+        acknowledgements.polled(records.size());
+        return PolledBatch.encode(records, transactions, peer.connection().maxDataBytes() / 4);
+    }
+
+    /** The node discards its last poll when the task stops, so a cumulative commit must not cover records that are not written yet. */
+    private void commitIfDue() throws InterruptedException {
+        if (!isCommitDue) {
+            return;
+        }
+        if (acknowledgements.isCumulative()) {
+            if (!acknowledgements.hasUncommitted()) {
+                poller.awaitIdle(COMMIT_POLL_TIMEOUT_MS);
+            }
+            if (acknowledgements.hasUncommitted()) {
+                return;
+            }
+        }
+        isCommitDue = false;
+        acknowledgements.offsetsFlushed();
     }
 
     private void stop() throws InterruptedException {

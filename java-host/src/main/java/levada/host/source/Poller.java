@@ -10,7 +10,7 @@ import levada.host.rpc.Failure;
 
 /**
  * Gives a task's {@code poll}, which may block for ever, a time limit. A call that exceeds it keeps running, and a later request
- * gets its result. There is no read-ahead, because some tasks take {@code commit} to cover all that they have returned.
+ * gets its result.
  */
 final class Poller {
     /** Long enough for a task that has records at hand to return them. */
@@ -51,6 +51,11 @@ final class Poller {
             TimeUnit.NANOSECONDS.timedWait(this, running ? deadline - now : Math.min(untilDue, deadline - now));
         }
         return ready.remove();
+    }
+
+    /** Whether {@link #next} could only return the result of a new call. */
+    synchronized boolean isDrained() {
+        return !running && ready.isEmpty() && error == null;
     }
 
     synchronized void cancel() {
