@@ -161,6 +161,8 @@ pub(crate) fn parse_offset_key(key: &[u8]) -> Option<(String, OffsetMap)> {
     let mut parts: Vec<Value> = serde_json::from_slice(key).ok()?;
     match (parts.len(), parts.pop(), parts.pop()) {
         (2, Some(Value::Object(partition)), Some(Value::String(name))) => Some((name, partition)),
+        // Apache Connect stores a null partition, for which the Java host uses the empty one.
+        (2, Some(Value::Null), Some(Value::String(name))) => Some((name, OffsetMap::new())),
         _ => None,
     }
 }
@@ -212,6 +214,7 @@ mod tests {
         let partition: OffsetMap = serde_json::from_str(r#"{"z":1,"a":"b"}"#).unwrap();
         assert_eq!(offset_key("c", &partition), r#"["c",{"z":1,"a":"b"}]"#);
         assert_eq!(parse_offset_key(&offset_key("c", &partition)), Some(("c".into(), partition)));
+        assert_eq!(parse_offset_key(br#"["c",null]"#), Some(("c".into(), OffsetMap::new())));
     }
 
     #[test]
