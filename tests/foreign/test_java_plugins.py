@@ -120,6 +120,12 @@ def test_lists_classes_without_manifests_and_runs_their_validators(worker):
     assert set(errors) == {"count", "journal"} and "must be at least 0" in errors["count"][0]
 
 
+def test_an_exception_of_validate_leaks_no_secret(node, worker):
+    response = worker.create("leaky", {"connector.class": "probe.Source", "fault": "validate", "token": "never-stored-4711"})
+    assert response.status == 400 and "the server rejects" in response.text
+    assert "never-stored-4711" not in response.text + node.log_path.read_text()
+
+
 @pytest.mark.parametrize(("name", "reason"), [
     ("probe.Broken$Initializer", "a static initializer failed: java.lang.NumberFormatException"),
     ("probe.Broken$Dependency", "class probe.Broken$Absent is missing"),

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.config.Config;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.ConfigDef.Importance;
 import org.apache.kafka.common.config.ConfigDef.Type;
@@ -44,8 +45,16 @@ public class Source extends SourceConnector {
                 .define("count", Type.INT, 20, ConfigDef.Range.atLeast(0), Importance.LOW, "Number of records.")
                 .define("typed", Type.BOOLEAN, false, Importance.LOW, "Whether values are structs.")
                 .define("padding", Type.INT, 0, Importance.LOW, "Spaces after each string value.")
-                .define("fault", Type.STRING, "", Importance.LOW, "poll, heap, raise or endless-transaction.")
+                .define("fault", Type.STRING, "", Importance.LOW, "validate, poll, heap, raise or endless-transaction.")
                 .define("token", Type.PASSWORD, null, Importance.LOW, "A secret that the task logs.");
+    }
+
+    @Override
+    public Config validate(Map<String, String> config) {
+        if ("validate".equals(config.get("fault"))) {
+            throw new ConnectException("the server rejects " + config.get("token"));
+        }
+        return super.validate(config);
     }
 
     @Override

@@ -25,7 +25,8 @@ public final class Validation {
             Config result = plugins.create(className, Connector.class).validate(config);
             return describe(Objects.requireNonNull(result, className + ".validate returned null"));
         } catch (RuntimeException | LinkageError e) {
-            LOG.warn("{} failed during validation", className, e);
+            // The node masks the response. Its log masks only the secrets of connectors that were started.
+            LOG.warn("{} failed during validation with {}", className, e.getClass().getName());
             return Json.object("errors", List.of(Json.object("key", "connector.class", "message", Failure.of(e).getMessage())));
         }
     }
