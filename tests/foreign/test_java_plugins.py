@@ -66,7 +66,7 @@ class Probe:
 def probe(worker, unique, scratch):
     def create(kind, topic, **more):
         name = unique(kind.lower())
-        config = {"connector.class": f"probe.{kind}", "topic" if kind == "Source" else "topics": topic, "journal": str(scratch / name),
+        config = {"connector.class": f"probe.{kind}", "topics" if kind == "Sink" else "topic": topic, "journal": str(scratch / name),
                   "key.converter": connect.STRING, "value.converter": connect.STRING, **more}
         response = worker.create(name, config)
         assert response.status == 201, response
@@ -120,6 +120,12 @@ def test_lists_classes_without_manifests_and_runs_their_validators(worker):
     assert set(errors) == {"count", "journal"} and "must be at least 0" in errors["count"][0]
 
 
+def test_an_exception_of_validate_leaks_no_secret(node, worker):
+    response = worker.create("leaky", {"connector.class": "probe.Source", "fault": "validate", "token": "never-stored-4711"})
+    assert response.status == 400 and "the server rejects" in response.text
+    assert "never-stored-4711" not in response.text + node.log_path.read_text()
+
+
 @pytest.mark.parametrize(("name", "reason"), [
     ("probe.Broken$Initializer", "a static initializer failed: java.lang.NumberFormatException"),
     ("probe.Broken$Dependency", "class probe.Broken$Absent is missing"),
@@ -158,6 +164,13 @@ def test_a_source_gets_positions_offsets_logs_and_metrics(node, worker, probe, t
     worker.put(f"/connectors/{source.name}/resume")
     assert source.wait_for("start ", 2) == ["0 own loader true", "18 own loader true"]
     assert source.lines("connector offset ") == ["null", "{next=18}"]
+
+
+def test_a_source_without_commit_record_acknowledges_only_what_is_written(node, probe, topic):
+    source = probe("Queue", topic)
+    source.wait_for("acknowledged ", 3)
+    source.stop()
+    assert int(source.lines("acknowledged ")[-1]) <= len(values(node, topic))
 
 
 def test_a_source_commits_and_aborts_its_own_transactions(node, probe, topic):
