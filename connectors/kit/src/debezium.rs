@@ -1,6 +1,8 @@
 //! Recognizes Debezium's change events, and the values that they omit.
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Value};
+use levada_java::decimal::unscaled_from_i128;
 use md5::{Digest as _, Md5};
 
 /// The header that names the fields which the CDC source was not sent.
@@ -32,6 +34,8 @@ pub struct Placeholder {
     pub object: Str,
     /// As the only element of a `uuid[]`: Java's `UUID.nameUUIDFromBytes` of the bytes.
     uuid: Str,
+    /// As the only element of a `bytea[]` in JSON without a schema.
+    base64: Str,
 }
 
 /// Names of fields that the source was not sent, where nothing in their places tells so: of the header that our source
@@ -56,7 +60,8 @@ impl Placeholder {
         let text = Str::from(String::from_utf8_lossy(&bytes).into_owned());
         let quoted = serde_json::Value::from(text.as_str());
         let uuid = uuid::Builder::from_md5_bytes(Md5::digest(&bytes).into()).into_uuid().to_string().into();
-        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes, uuid }
+        let base64 = BASE64_STANDARD.encode(&bytes).into();
+        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes, uuid, base64 }
     }
 
     /// Whether it is what stands there: as text, as bytes, or in the list or map that its schema asks for.
@@ -73,18 +78,33 @@ impl Placeholder {
 
     fn is_list(&self, items: &[Value]) -> bool {
         if let [item @ (Value::String(_) | Value::Bytes(_))] = items {
-            return self.is(item) || as_text(item) == Some(self.uuid.as_str());
+            return self.is(item)
+                || as_text(item).is_some_and(|text| text == self.uuid.as_str() || text == self.base64.as_str());
         }
-        let code = |item: &Value| match item {
-            Value::Int16(code) => i64::from(*code),
-            Value::Int32(code) => i64::from(*code),
-            Value::Int64(code) => *code,
-            _ => i64::MIN,
-        };
         let bytes = &self.bytes;
         items.len() == bytes.len()
             && !bytes.is_empty()
-            && items.iter().zip(bytes.iter()).all(|(item, byte)| code(item) == i64::from(*byte as i8))
+            && items.iter().zip(bytes.iter()).all(|(item, byte)| is_code(item, *byte as i8))
+    }
+}
+
+/// Whether an element of a numeric array is one byte of the placeholder.
+fn is_code(item: &Value, code: i8) -> bool {
+    match item {
+        Value::Int16(number) => *number == i16::from(code),
+        Value::Int32(number) => *number == i32::from(code),
+        Value::Int64(number) => *number == i64::from(code),
+        Value::Float32(number) => number.to_bits() == f32::from(code).to_bits(),
+        Value::Float64(number) => number.to_bits() == f64::from(code).to_bits(),
+        // A decimal, whose scale only the schema has.
+        Value::Bytes(unscaled) => {
+            (0..=36).any(|scale| unscaled[..] == unscaled_from_i128(i128::from(code) * 10_i128.pow(scale))[..])
+        }
+        // A `VariableScaleDecimal`.
+        Value::Struct(decimal) => {
+            matches!(&decimal.values[..], [Value::Int32(0), unscaled @ Value::Bytes(_)] if is_code(unscaled, code))
+        }
+        _ => false,
     }
 }
 
@@ -107,6 +127,12 @@ mod tests {
         assert!(placeholder.is(&Value::Bytes("ab".into())));
         assert!(list(vec![Value::string("ab")]) && !list(vec![Value::string("ab"), Value::string("ab")]));
         assert!(list(vec![Value::Int32(97), Value::Int32(98)]) && !list(vec![Value::Int32(97)]));
+        assert!(list(vec![Value::Float32(97.0), Value::Float32(98.0)]));
+        assert!(list(vec![Value::Float64(97.0), Value::Float64(98.0)]));
+        assert!(!list(vec![Value::Float64(97.0), Value::Float64(98.5)]));
+        let decimal = |unscaled| Value::Bytes(unscaled_from_i128(unscaled).into());
+        assert!(list(vec![decimal(9700), decimal(9800)]) && !list(vec![decimal(9700), decimal(9801)]));
+        assert!(list(vec![Value::string("YWI=")]));
         let uuids = Value::Array(vec![Value::string("b68a35a7-17ad-35b3-af2a-ae46edb4545a")]);
         assert!(Placeholder::new("__debezium_unavailable_value").is(&uuids) && !placeholder.is(&uuids));
         let in_hex = Placeholder::new("hex:6162");
