@@ -10,6 +10,8 @@ struct Entry {
     committed: Option<i64>,
     /// Only the beginning is consumed, nothing was put.
     begun: bool,
+    /// Records below `committed` are read again, so reaching it does not mean that the task has made them durable.
+    is_rewound: bool,
 }
 
 /// Consumed and committed offsets of the owned partitions.
@@ -28,6 +30,7 @@ impl Offsets {
                 consumed: None,
                 committed: added.offset,
                 begun: false,
+                is_rewound: false,
             });
         }
     }
@@ -53,6 +56,7 @@ impl Offsets {
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) else { return false };
         entry.consumed = entry.consumed.and(Some(offset));
+        entry.is_rewound |= Some(offset) < entry.committed;
         true
     }
 
@@ -85,7 +89,9 @@ impl Offsets {
 
     /// Whether something was put that isn't committed.
     pub(super) fn is_dirty(&self) -> bool {
-        self.entries.iter().any(|entry| entry.consumed.is_some() && entry.consumed != entry.committed)
+        self.entries
+            .iter()
+            .any(|entry| entry.consumed.is_some() && (entry.consumed != entry.committed || entry.is_rewound))
     }
 
     /// Of a task's answer to `pre_commit` what may be committed: owned partitions, no further than
@@ -111,7 +117,7 @@ impl Offsets {
     pub(super) fn committed(&mut self, offsets: &[(TopicPartition, i64)]) {
         for (partition, offset) in offsets {
             if let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) {
-                entry.committed = Some(*offset);
+                (entry.committed, entry.is_rewound) = (Some(*offset), false);
             }
         }
     }
@@ -158,6 +164,16 @@ mod tests {
         offsets.committed(&[(partition(0), 8)]);
         assert!(offsets.is_dirty());
         offsets.committed(&[(partition(0), 10)]);
+        assert!(!offsets.is_dirty());
+    }
+
+    #[test]
+    fn records_that_are_read_again_need_a_commit() {
+        let mut offsets = offsets();
+        assert!(offsets.seek(&partition(0), 2) && !offsets.is_dirty());
+        offsets.put(&partition(0), 5);
+        assert!(offsets.is_dirty());
+        offsets.committed(&[(partition(0), 5)]);
         assert!(!offsets.is_dirty());
     }
 
