@@ -5,7 +5,7 @@ use super::{
     columns::{self, Column, Levels, Node},
 };
 use crate::{
-    Content, DataFile, Error, Field, Result, Schema,
+    Content, DataFile, Error, Field, Result, Schema, Type,
     data_file::PARQUET,
     properties::{MetricsMode, Properties},
     storage::{Storage, StorageError, Upload},
@@ -17,7 +17,7 @@ use parquet::{
         properties::{EnabledStatistics, WriterProperties},
         writer::SerializedFileWriter,
     },
-    schema::types::ColumnPath,
+    schema::types::{ColumnPath, SchemaDescriptor},
 };
 use std::{io::Write, sync::Arc};
 
@@ -60,6 +60,13 @@ impl DataWriter {
                 // Fields inside lists and maps have no full name, and readers use no metrics of them.
                 if let Some(name) = schema.full_name(column.id) {
                     column.mode = properties.metrics(&name, index)?;
+                }
+            }
+            // Java compares a row group's bounds of UUIDs as signed numbers, and would skip matching rows.
+            let descriptor = SchemaDescriptor::new(Arc::clone(&root));
+            for (column, leaf) in columns.iter().zip(descriptor.columns()) {
+                if column.kind == Type::Uuid {
+                    settings = settings.set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None);
                 }
             }
         } else {

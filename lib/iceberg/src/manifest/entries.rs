@@ -4,7 +4,9 @@ use super::{
     avro::{self, Encoder, Record, id_map, optional, required},
     list::{Counts, Manifest, PartitionSummary},
 };
-use crate::{Content, DataFile, Error, Field, Metrics, Partition, Result, Schema, Snapshot, TableMetadata, literal};
+use crate::{
+    Content, DataFile, Error, Field, Metrics, Partition, Result, Schema, Snapshot, TableMetadata, Type, literal,
+};
 use bytes::Bytes;
 use levada_connector_api::Value;
 use serde_json::{Value as Json, json};
@@ -193,6 +195,9 @@ impl<'a> ManifestWriter<'a> {
         let oldest = entries.iter().filter(|entry| entry.is_live()).map(|entry| entry.sequence_number).min();
         let summaries =
             self.partition.iter().zip(&mut self.partitions).map(|(field, seen)| summary(field, &std::mem::take(seen)));
+        let summaries: Vec<_> = summaries.collect();
+        // Readers disagree about the order of UUIDs, and a summary without bounds would mean that all values are null.
+        let is_ordered = self.partition.iter().all(|field| field.kind != Type::Uuid);
         let manifest = Manifest {
             path,
             length: content.len() as u64,
@@ -202,7 +207,7 @@ impl<'a> ManifestWriter<'a> {
             min_sequence_number: oldest.unwrap_or(snapshot.sequence_number),
             added_snapshot_id: snapshot.snapshot_id,
             counts: Some(count(&entries)),
-            partitions: Some(summaries.collect()),
+            partitions: is_ordered.then_some(summaries),
             key_metadata: None,
         };
         Ok((manifest, entries, content))

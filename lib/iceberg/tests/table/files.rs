@@ -3,6 +3,7 @@
 use crate::fixture::{Fixture, Random, key_value_schema, read_all};
 use bytes::Bytes;
 use levada_connector_api::{Schema as ConnectSchema, SchemaType, Value};
+use levada_formats::{ReadLimits, RecordReader, avro::AvroReader, parquet_footer};
 use levada_iceberg::*;
 use std::sync::Arc;
 
@@ -156,6 +157,23 @@ fn metrics_cover_all_row_groups_and_leave_out_nan() {
     let bounds = |all: [&[u8]; 4]| [1, 2, 3, 5].into_iter().zip(all.map(Bytes::copy_from_slice)).collect::<Vec<_>>();
     assert_eq!(metrics.lower_bounds, bounds([&(-0.0_f64).to_le_bytes(), b"aaaaaaaaaaaaaaaa", &[0xff], &[0xff, 0x38]]));
     assert_eq!(metrics.upper_bounds, bounds([&[0; 8], "éééééééééééééééê".as_bytes(), &[1, 0], &[3]]));
+}
+
+#[test]
+fn uuids_have_no_bounds_in_row_groups_or_manifest_lists() {
+    let schema = Schema::new(vec![optional(1, "id", Type::Int), optional(2, "token", Type::Uuid)], Vec::new());
+    let mut fixture = Fixture::new(schema, &[(2, Transform::Identity)], &[]);
+    let added = fixture.write(&[vec![Value::Int32(1), Value::Bytes(Bytes::from_static(&[0xf0; 16]))]]);
+    fixture.commit(MAIN_BRANCH, Change { added, ..Change::default() });
+    let content = Bytes::from(std::fs::read(&fixture.stored("data", "")[0]).unwrap());
+    let footer = parquet_footer(&content, ReadLimits::default()).unwrap();
+    assert_eq!([0, 1].map(|index| footer.row_group(0).column(index).statistics().is_some()), [true, false]);
+
+    let list = fixture.table.metadata().head(MAIN_BRANCH).unwrap().manifest_list.as_ref().unwrap();
+    let file = std::fs::File::open(list).unwrap();
+    let mut reader = AvroReader::with_limits(Box::new(file), ReadLimits::default()).unwrap();
+    let Some((_, Value::Struct(manifest))) = reader.next().unwrap() else { panic!("the list has no manifest") };
+    assert!(manifest.values[13].is_null(), "the field `partitions` is set");
 }
 
 #[test]
