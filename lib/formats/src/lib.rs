@@ -36,7 +36,10 @@ pub use error::{FormatError, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
-pub use parquet::{ByteValues, ParquetCodec, ParquetOptions, ParquetReader, Unsigned64, parquet_footer, without_panic};
+pub use parquet::{
+    ByteValues, ParquetCodec, ParquetOptions, ParquetReader, Unsigned64, check_parquet_pages, parquet_footer,
+    without_panic,
+};
 pub use read::{Datum, ReadFormat, RecordReader, XZ_MEMORY_KIB, detected, value_of};
 pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize};
 pub use typing::Typing;

@@ -102,11 +102,7 @@ pub(super) fn check_row_group(read_at: &ReadAt, group: &dyn RowGroupReader, limi
     let (mut page_bytes, mut row_values, mut list_bytes, mut row_bytes) = (0, 0, 0_u64, 0);
     for (index, chunk) in group.metadata().columns().iter().enumerate() {
         let column = chunk.column_descr();
-        let pages = PageSizes::of(read_at, chunk)?;
-        if pages.largest.max(pages.dictionary) > limits.buffer_bytes(16) as u64 {
-            let what = format!("a page of column {}", column.path());
-            return Err(ReadLimits::exceeded(what, limits.buffer_bytes(16), "bytes"));
-        }
+        let pages = check_pages(read_at, chunk, limits)?;
         // One page of each column is in memory at any time.
         page_bytes += pages.largest + pages.dictionary;
         if page_bytes > limits.buffer_bytes(64) as u64 {
@@ -131,9 +127,19 @@ pub(super) fn check_row_group(read_at: &ReadAt, group: &dyn RowGroupReader, limi
     Ok((BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS) as usize)
 }
 
+/// Checks that no page of a column chunk declares an excessive size.
+pub(super) fn check_pages(read_at: &ReadAt, chunk: &ColumnChunkMetaData, limits: ReadLimits) -> Result<PageSizes> {
+    let pages = PageSizes::of(read_at, chunk)?;
+    if pages.largest.max(pages.dictionary) > limits.buffer_bytes(16) as u64 {
+        let what = format!("a page of column {}", chunk.column_descr().path());
+        return Err(ReadLimits::exceeded(what, limits.buffer_bytes(16), "bytes"));
+    }
+    Ok(pages)
+}
+
 /// The decompressed sizes that the page headers of a column chunk declare.
 #[derive(Default)]
-struct PageSizes {
+pub(super) struct PageSizes {
     dictionary: u64,
     largest: u64,
     /// The largest average of any data page.

@@ -10,6 +10,6 @@ mod thrift;
 mod writer;
 
 pub use byte_values::ByteValues;
-pub use reader::{ParquetReader, Unsigned64, parquet_footer, without_panic};
+pub use reader::{ParquetReader, Unsigned64, check_parquet_pages, parquet_footer, without_panic};
 pub(crate) use writer::ParquetWriter;
 pub use writer::{ParquetCodec, ParquetOptions};

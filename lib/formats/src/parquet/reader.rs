@@ -80,6 +80,16 @@ pub fn parquet_footer(tail: &Bytes, limits: ReadLimits) -> Result<ParquetMetaDat
     without_panic(|| ParquetMetaDataReader::new().parse_and_finish(tail).map_err(damaged))
 }
 
+/// Checks the sizes that the pages of `chunk` declare, which the library would allocate. `content` is the chunk's byte range.
+pub fn check_parquet_pages(content: &Bytes, chunk: &ColumnChunkMetaData, limits: ReadLimits) -> Result<()> {
+    without_panic(|| {
+        let (shared, first) = (content.clone(), chunk.byte_range().0);
+        let read_at: Box<ReadAt> =
+            Box::new(move |start| Ok(Box::new(shared.get_read(start - first)?) as Box<dyn Read>));
+        bounds::check_pages(&*read_at, chunk, limits).map(drop)
+    })
+}
+
 /// Turns a panic of the Parquet library, which asserts on the contents of files, into an error.
 pub fn without_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| {

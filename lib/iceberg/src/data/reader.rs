@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{DataFile, Error, Field, Result, TableMetadata, storage::Storage};
 use levada_connector_api::Value;
-use levada_formats::{FormatError, ReadLimits, parquet_footer, without_panic};
+use levada_formats::{FormatError, ReadLimits, check_parquet_pages, parquet_footer, without_panic};
 use parquet::file::metadata::ParquetMetaData;
 use std::{ops::Range, sync::Arc};
 
@@ -162,6 +162,8 @@ impl RowReader {
             let chunk = group.column(*column);
             let bytes = windows.iter().find_map(|window| window.slice(range.start, range.end - range.start));
             let window = Window { start: range.start, bytes: bytes.unwrap_or_default() };
+            check_parquet_pages(&window.bytes, chunk, ReadLimits::default())
+                .map_err(|cause| Error::corrupt(&self.path, cause))?;
             self.cursors.push(decode(&self.path, || Cursor::new(window, chunk, rows, *conversion))?);
             plain_bytes = plain_bytes.saturating_add(chunk.uncompressed_size() as u64);
         }

@@ -249,3 +249,18 @@ fn any_damaged_byte_gives_rows_or_an_error() {
     });
     assert!(rejected.count() > whole.len() / 2);
 }
+
+#[test]
+fn a_dictionary_that_declares_billions_of_values_is_rejected() {
+    let schema = Schema::new(vec![optional(1, "text", Type::String)], Vec::new());
+    let fixture = Fixture::new(schema.clone(), &[], &[("write.parquet.compression-codec", "uncompressed")]);
+    let file = fixture.write(&[vec![Value::string("abcdefghij")]]).remove(0);
+    let path = fixture.stored("data", "").remove(0);
+    let mut content = std::fs::read(&path).unwrap();
+    // A dictionary page of 14 bytes with one value becomes one of 10 bytes with `i32::MAX` values.
+    assert_eq!(&content[4..18], b"\x15\x04\x15\x1c\x15\x1c\x4c\x15\x02\x15\x00\x12\x00\x00");
+    content[4..22].copy_from_slice(b"\x15\x04\x15\x14\x15\x14\x4c\x15\xfe\xff\xff\xff\x0f\x15\x00\x12\x00\x00");
+    std::fs::write(&path, content).unwrap();
+    let error = read_all(&fixture.table, &file, &schema.fields).unwrap_err();
+    assert!(error.to_string().contains("a page of column"), "{error}");
+}
