@@ -3,6 +3,7 @@
 use crate::fixture::{Fixture, Random, key_value_schema, read_all};
 use bytes::Bytes;
 use levada_connector_api::{Schema as ConnectSchema, SchemaType, Value};
+use levada_formats::{ReadLimits, RecordReader, avro::AvroReader, parquet_footer};
 use levada_iceberg::*;
 use std::sync::Arc;
 
@@ -159,6 +160,23 @@ fn metrics_cover_all_row_groups_and_leave_out_nan() {
 }
 
 #[test]
+fn uuids_have_no_bounds_in_row_groups_or_manifest_lists() {
+    let schema = Schema::new(vec![optional(1, "id", Type::Int), optional(2, "token", Type::Uuid)], Vec::new());
+    let mut fixture = Fixture::new(schema, &[(2, Transform::Identity)], &[]);
+    let added = fixture.write(&[vec![Value::Int32(1), Value::Bytes(Bytes::from_static(&[0xf0; 16]))]]);
+    fixture.commit(MAIN_BRANCH, Change { added, ..Change::default() });
+    let content = Bytes::from(std::fs::read(&fixture.stored("data", "")[0]).unwrap());
+    let footer = parquet_footer(&content, ReadLimits::default()).unwrap();
+    assert_eq!([0, 1].map(|index| footer.row_group(0).column(index).statistics().is_some()), [true, false]);
+
+    let list = fixture.table.metadata().head(MAIN_BRANCH).unwrap().manifest_list.as_ref().unwrap();
+    let file = std::fs::File::open(list).unwrap();
+    let mut reader = AvroReader::with_limits(Box::new(file), ReadLimits::default()).unwrap();
+    let Some((_, Value::Struct(manifest))) = reader.next().unwrap() else { panic!("the list has no manifest") };
+    assert!(manifest.values[13].is_null(), "the field `partitions` is set");
+}
+
+#[test]
 fn columns_are_matched_by_id_and_promoted() {
     let items = |field| list(4, Type::Struct(vec![field]));
     let old = vec![
@@ -230,4 +248,19 @@ fn any_damaged_byte_gives_rows_or_an_error() {
         read_all(&fixture.table, &file, &schema.fields).is_err()
     });
     assert!(rejected.count() > whole.len() / 2);
+}
+
+#[test]
+fn a_dictionary_that_declares_billions_of_values_is_rejected() {
+    let schema = Schema::new(vec![optional(1, "text", Type::String)], Vec::new());
+    let fixture = Fixture::new(schema.clone(), &[], &[("write.parquet.compression-codec", "uncompressed")]);
+    let file = fixture.write(&[vec![Value::string("abcdefghij")]]).remove(0);
+    let path = fixture.stored("data", "").remove(0);
+    let mut content = std::fs::read(&path).unwrap();
+    // A dictionary page of 14 bytes with one value becomes one of 10 bytes with `i32::MAX` values.
+    assert_eq!(&content[4..18], b"\x15\x04\x15\x1c\x15\x1c\x4c\x15\x02\x15\x00\x12\x00\x00");
+    content[4..22].copy_from_slice(b"\x15\x04\x15\x14\x15\x14\x4c\x15\xfe\xff\xff\xff\x0f\x15\x00\x12\x00\x00");
+    std::fs::write(&path, content).unwrap();
+    let error = read_all(&fixture.table, &file, &schema.fields).unwrap_err();
+    assert!(error.to_string().contains("a page of column"), "{error}");
 }
