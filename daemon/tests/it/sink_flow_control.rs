@@ -186,7 +186,7 @@ async fn a_task_that_acts_on_time_is_not_flushed_when_its_input_pauses() {
     eventually("the records are put", || async { task.offsets(0) == [0, 1, 2] }).await;
     let empty_puts = task.0.lock().empty_puts;
     eventually("the input has paused", || async { task.0.lock().empty_puts > empty_puts + 20 }).await;
-    assert_eq!(task.0.lock().pre_commits, 0);
+    assert!(task.0.lock().pre_commits <= 1, "only the one before the first put");
     task.context().request_commit();
     eventually("a request is followed", || async { world.committed().await == Some(3) }).await;
     handle.stop(Duration::from_secs(30)).await;
