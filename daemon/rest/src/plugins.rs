@@ -182,7 +182,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         by: location(&other.by),
     });
     let refused = registry
-        .refused()
+        .skipped()
         .iter()
         .map(|file| RejectedLibrary { path: file.path.to_string_lossy().into_owned(), reason: file.reason.clone() });
     Json(PluginCatalog {

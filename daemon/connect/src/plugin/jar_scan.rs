@@ -2,7 +2,7 @@
 //! (invariant 9). Blocks.
 
 use super::{
-    Origin, Placement, PluginSettings, Refused,
+    Origin, Placement, PluginSettings, SkippedFile,
     artifact::Artifact,
     bundle::Bundle,
     changes::{Failed, Found},
@@ -22,7 +22,7 @@ pub(super) struct JarScan {
     /// Locations in the order of `plugin.path`.
     pub(super) found: Vec<Found>,
     /// What is wrong with whole entries of `plugin.path`.
-    pub(super) notes: Vec<Refused>,
+    pub(super) notes: Vec<SkippedFile>,
     /// The descriptions of the present locations.
     pub(super) cache: JarCache,
 }
@@ -94,7 +94,7 @@ impl JarScan {
         for entry in &settings.path {
             if locations.iter().any(|location| location.path.starts_with(entry)) {
                 let reason = format!("its Java plugins are not available: {reason}");
-                self.notes.push(Refused { path: entry.clone(), reason });
+                self.notes.push(SkippedFile { path: entry.clone(), reason });
             }
         }
         for Location { path, revision, .. } in locations {
@@ -114,11 +114,11 @@ fn scan_failure(error: &str) -> String {
 }
 
 /// Detects that `plugin.path` names a plugin's own directory, where jars without a plugin lie beside the plugin's.
-fn own_directory_note(entry: &Path, locations: &[Location], found: &[Found]) -> Option<Refused> {
+fn own_directory_note(entry: &Path, locations: &[Location], found: &[Found]) -> Option<SkippedFile> {
     let archives: Vec<_> = locations.iter().zip(found).filter(|(location, _)| location.is_archive_in(entry)).collect();
     let is_useless = |found: &Found| matches!(found, Found::Bundle(bundle) if bundle.classes().is_empty());
     let useless = archives.iter().filter(|(_, found)| is_useless(found)).count();
-    (archives.len() > 1 && useless > 0).then(|| Refused {
+    (archives.len() > 1 && useless > 0).then(|| SkippedFile {
         path: entry.to_owned(),
         reason: format!(
             "{useless} of its {} jars have no usable plugin. Each jar directly in a directory of plugin.path is loaded alone, without \

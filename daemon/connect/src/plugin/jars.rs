@@ -2,7 +2,7 @@
 //!
 //! Each direct child of a directory is one location, with one class loader. Blocks.
 
-use super::{Refused, artifact::Revision};
+use super::{SkippedFile, artifact::Revision};
 use levada_env::{Disk, FileIdentity, disk::FileKind};
 use std::{
     collections::HashSet,
@@ -35,8 +35,8 @@ pub(super) fn is_archive(path: &Path) -> bool {
 }
 
 /// The locations of `entries` in order, and those that cannot be read. The search for libraries reports unreadable entries.
-pub(super) fn locations(disk: &dyn Disk, entries: &[PathBuf]) -> (Vec<Location>, Vec<Refused>) {
-    let (mut found, mut refused) = (Vec::<Location>::new(), Vec::new());
+pub(super) fn locations(disk: &dyn Disk, entries: &[PathBuf]) -> (Vec<Location>, Vec<SkippedFile>) {
+    let (mut found, mut skipped) = (Vec::<Location>::new(), Vec::new());
     for entry in entries {
         let children = match disk.read_dir(entry) {
             Ok(children) => children.iter().map(|child| entry.join(&child.name)).collect(),
@@ -48,16 +48,16 @@ pub(super) fn locations(disk: &dyn Disk, entries: &[PathBuf]) -> (Vec<Location>,
                 Ok(Some(_)) if found.len() == MAX_LOCATIONS => {
                     let reason =
                         format!("plugin.path holds more than {MAX_LOCATIONS} Java plugins; the rest were not scanned");
-                    refused.push(Refused { path, reason });
-                    return (found, refused);
+                    skipped.push(SkippedFile { path, reason });
+                    return (found, skipped);
                 }
                 Ok(Some(location)) if found.iter().all(|known| known.path != path) => found.push(location),
                 Ok(_) => {}
-                Err(cause) => refused.push(Refused { path, reason: format!("it cannot be read: {cause}") }),
+                Err(cause) => skipped.push(SkippedFile { path, reason: format!("it cannot be read: {cause}") }),
             }
         }
     }
-    (found, refused)
+    (found, skipped)
 }
 
 /// `None` if `path` holds no Java code.
@@ -150,7 +150,7 @@ mod tests {
         symlink(at("p/b"), at("p/b/lib/loop")).unwrap();
         symlink(at("elsewhere"), at("p/f")).unwrap();
         symlink(at("missing"), at("p/g.jar")).unwrap();
-        let (found, refused) = locations(&RealDisk::new(), &[at("p"), at("alone.jar"), at("nowhere"), at("p/a.jar")]);
+        let (found, skipped) = locations(&RealDisk::new(), &[at("p"), at("alone.jar"), at("nowhere"), at("p/a.jar")]);
         let found: Vec<_> = found.into_iter().map(|location| (location.path, location.class_path)).collect();
         let expected = [
             (at("p/a.jar"), vec![at("p/a.jar")]),
@@ -160,7 +160,7 @@ mod tests {
             (at("alone.jar"), vec![at("alone.jar")]),
         ];
         assert_eq!(found, expected);
-        assert_eq!(refused.iter().map(|file| &file.path).collect::<Vec<_>>(), [&at("p/g.jar")]);
+        assert_eq!(skipped.iter().map(|file| &file.path).collect::<Vec<_>>(), [&at("p/g.jar")]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Fills a registry from the built-in connectors and `plugin.path`, at the start and at each reload.
 
 use super::{
-    Change, Hangs, JavaSettings, Origin, Placement, Plugin, ProcessSettings, Refused, Registry, Scanned, Scanner,
+    Change, Hangs, JavaSettings, Origin, Placement, Plugin, ProcessSettings, Registry, Scanned, Scanner, SkippedFile,
     artifact::{Artifact, Revision},
     bundle::Bundle,
     changes::{Failed, Found, Plan},
@@ -190,28 +190,28 @@ impl Loader {
         }
     }
 
-    fn assemble(&self, mut bundles: Vec<Arc<Bundle>>, failed: Vec<Failed>, notes: Vec<Refused>) -> Registry {
+    fn assemble(&self, mut bundles: Vec<Arc<Bundle>>, failed: Vec<Failed>, notes: Vec<SkippedFile>) -> Registry {
         let mut registry = self.built_in.clone();
         // The first hints are shown, and these are about whole directories.
         for note in notes {
-            registry.refuse_with_hint(note);
+            registry.skip_with_hint(note);
         }
         for file in &failed {
             for class in &file.classes {
                 registry.add_unusable(class, file.path(), &file.reason);
             }
-            let refused = Refused { path: file.path().to_owned(), reason: file.reason.clone() };
+            let skipped = SkippedFile { path: file.path().to_owned(), reason: file.reason.clone() };
             if matches!(file.origin, Origin::Jar(_)) {
-                registry.refuse_with_hint(refused);
+                registry.skip_with_hint(skipped);
             } else {
-                registry.refuse(refused);
+                registry.skip(skipped);
             }
         }
         bundles.sort_by_key(|bundle| bundle.artifact.jvm.is_some());
         for bundle in bundles {
             if bundle.classes().is_empty() && bundle.rejected.is_empty() {
                 let reason = "it has no connector, transform, predicate or converter".to_owned();
-                registry.refuse(Refused { path: bundle.path().to_owned(), reason });
+                registry.skip(SkippedFile { path: bundle.path().to_owned(), reason });
             }
             registry.add_bundle(bundle);
         }
@@ -229,7 +229,7 @@ impl Registry {
         for other in self.superseded() {
             tracing::info!(class = other.class, version = other.version, origin = ?other.origin, by = ?other.by, "superseded plugin");
         }
-        for skipped in self.refused() {
+        for skipped in self.skipped() {
             tracing::warn!(path = %skipped.path.display(), reason = skipped.reason, "skipped in plugin.path");
         }
     }

@@ -32,5 +32,5 @@ pub use java::{JavaSettings, host_files};
 pub use loader::{LoadError, Loader, PluginSettings};
 pub use placement::{MIN_MEMORY_BYTES, Placement};
 pub use processes::ProcessSettings;
-pub use registry::{NotFound, Refused, Registry, Superseded};
+pub use registry::{NotFound, Registry, SkippedFile, Superseded};
 pub use report::ScannedClass;

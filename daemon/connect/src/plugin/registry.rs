@@ -12,7 +12,7 @@ use std::{
 
 /// A file of `plugin.path` that gave no plugin, or one of whose classes cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct SkippedFile {
     /// The file.
     pub path: PathBuf,
     /// Why.
@@ -73,7 +73,7 @@ pub struct Registry {
     jars: Vec<Arc<Plugin>>,
     components: Vec<Arc<Component>>,
     superseded: Vec<Superseded>,
-    refused: Vec<Refused>,
+    skipped: Vec<SkippedFile>,
     /// Class, file and reason.
     unusable: Vec<(String, PathBuf, String)>,
     /// What may keep a jar's classes from being found.
@@ -126,7 +126,7 @@ impl Registry {
             match rivals.iter().find(|known| known.info.class == *class).and_then(|known| known.origin.path()) {
                 Some(first) => {
                     let reason = format!("its {class} is not used: {} comes first in plugin.path", first.display());
-                    self.refuse(Refused { path: path.to_owned(), reason });
+                    self.skip(SkippedFile { path: path.to_owned(), reason });
                 }
                 None if is_jar => self.add_jar(plugin.clone()),
                 None => self.add(plugin.clone()),
@@ -145,15 +145,15 @@ impl Registry {
             }
         }
         for (class, reason) in &bundle.rejected {
-            self.refuse(Refused { path: path.to_owned(), reason: reason.clone() });
+            self.skip(SkippedFile { path: path.to_owned(), reason: reason.clone() });
             self.add_unusable(class, path, reason);
         }
         self.bundles.push(bundle);
     }
 
     /// Notes a file that gave no plugin.
-    pub(super) fn refuse(&mut self, refused: Refused) {
-        self.refused.push(refused);
+    pub(super) fn skip(&mut self, skipped: SkippedFile) {
+        self.skipped.push(skipped);
     }
 
     /// Notes what to tell a connector that names `class`.
@@ -162,9 +162,9 @@ impl Registry {
     }
 
     /// Notes a file that gave no plugin, and that may have had any class.
-    pub(super) fn refuse_with_hint(&mut self, refused: Refused) {
-        self.hints.push(format!("{}: {}", refused.path.display(), refused.reason));
-        self.refuse(refused);
+    pub(super) fn skip_with_hint(&mut self, skipped: SkippedFile) {
+        self.hints.push(format!("{}: {}", skipped.path.display(), skipped.reason));
+        self.skip(skipped);
     }
 
     /// All connectors that are used by default: sinks, then sources, by class, as Connect lists them.
@@ -183,8 +183,8 @@ impl Registry {
     }
 
     /// Files of `plugin.path` that gave no plugin.
-    pub fn refused(&self) -> &[Refused] {
-        &self.refused
+    pub fn skipped(&self) -> &[SkippedFile] {
+        &self.skipped
     }
 
     /// What loads the next registry; `None` if this one is fixed.
