@@ -117,6 +117,20 @@ class Writer:
         levada.wait_for(lambda: target.sql(f"SELECT max(id) > {newer} FROM items", check=False) == "t", SETTLE, lambda: statuses(node))
 
 
+def test_debezium_restarts_if_mariadb_was_down_when_its_task_started(node_with, source, target):
+    node = node_with("debezium-mariadb")
+    replicate(node, source, target)
+    wait_until_equal(node, source, target)
+    source.kill9()
+    (jvm,) = java_host.jvms(node)
+    os.kill(jvm, signal.SIGKILL)
+    rest = connect.Connect(node.rest_url)
+    levada.wait_for(lambda: "Connection refused" in rest.get("/connectors/shop/status").text, SETTLE, lambda: statuses(node))
+    source.start()
+    source.sql(INSERT.format(ROWS + 1, ROWS + 10))
+    wait_until_equal(node, source, target)
+
+
 def test_debezium_for_mariadb_into_the_postgresql_sink_survives_kill_9_of_the_jvm_and_the_node(node_with, source, target):
     node = node_with("debezium-mariadb")
     replicate(node, source, target)

@@ -2,6 +2,8 @@ package levada.host.rpc;
 
 import java.io.PrintWriter;
 import java.io.StringWriter;
+import java.net.NoRouteToHostException;
+import java.net.SocketTimeoutException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
@@ -98,7 +100,12 @@ public final class Failure extends ConnectException {
     }
 
     private static boolean isTransient(Throwable error) {
-        return isRetriable(error) || error instanceof Failure failure && failure.kind == Kind.RETRIABLE;
+        return isRetriable(error) || isUnreachable(error) || error instanceof Failure failure && failure.kind == Kind.RETRIABLE;
+    }
+
+    /** Plugins such as Debezium throw no {@code RetriableException} if their server is down while the task starts. */
+    private static boolean isUnreachable(Throwable error) {
+        return error instanceof java.net.ConnectException || error instanceof NoRouteToHostException || error instanceof SocketTimeoutException;
     }
 
     private static List<Throwable> chain(Throwable error) {
