@@ -34,6 +34,8 @@ pub(crate) struct Owned {
     pub acknowledged: i64,
     /// The first record that some table may not have committed.
     pub first_buffered: Option<i64>,
+    /// The highest timestamp of the records that this task has read.
+    pub max_timestamp: Option<i64>,
     pub previous: Previous,
     /// The offsets that the tables had when the group last committed, by their fingerprints.
     pub table_offsets: BTreeMap<u32, i64>,
@@ -73,6 +75,7 @@ impl Assignment {
             next: 0,
             acknowledged: 0,
             first_buffered: None,
+            max_timestamp: None,
             previous: if added.metadata.starts_with(AFTER_DELETE) { Previous::Delete(None) } else { Previous::Other },
             table_offsets: added.metadata.split(' ').filter_map(parse_table_offset).collect(),
         };

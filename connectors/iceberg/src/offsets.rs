@@ -18,6 +18,16 @@ pub(crate) struct Position {
     /// After a rollback: the table had the records below this offset, so the group's offset may be too high.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_until: Option<i64>,
+    /// No record that the table has is newer than this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_timestamp: Option<i64>,
+}
+
+impl Position {
+    /// Whether the table has another record of this offset, because the log was truncated and has grown again.
+    pub(crate) fn has_other_record(&self, offset: i64, timestamp: i64) -> bool {
+        (self.first..self.next).contains(&offset) && self.max_timestamp.is_some_and(|max| timestamp > max)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +122,7 @@ impl Offsets {
             let topic =
                 self.topics.entry(name.clone()).or_insert_with(|| Topic { id: had.id.clone(), ..Topic::default() });
             for (partition, had) in &had.partitions {
-                let empty = Position { first: had.first, next: had.first, lost_until: None };
+                let empty = Position { first: had.first, next: had.first, lost_until: None, max_timestamp: None };
                 let position = topic.partitions.entry(*partition).or_insert(empty);
                 let reached = position.lost_until.max(had.lost_until).max(Some(had.next));
                 position.lost_until = reached.filter(|reached| *reached > position.next);
@@ -143,12 +153,24 @@ impl Offsets {
     }
 
     /// Records that the table now has the records from `first` to before `next`.
-    pub(crate) fn advance(&mut self, partition: &TopicPartition, topic_id: Option<&str>, first: i64, next: i64) {
+    pub(crate) fn advance(
+        &mut self,
+        partition: &TopicPartition,
+        topic_id: Option<&str>,
+        first: i64,
+        next: i64,
+        max_timestamp: Option<i64>,
+    ) {
         let topic = self.topics.entry(partition.topic.to_string()).or_default();
         topic.id = topic_id.map(str::to_owned).or(topic.id.take());
-        let position =
-            topic.partitions.entry(partition.partition).or_insert(Position { first, next, lost_until: None });
+        let position = topic.partitions.entry(partition.partition).or_insert(Position {
+            first,
+            next,
+            lost_until: None,
+            max_timestamp,
+        });
         position.next = next;
+        position.max_timestamp = position.max_timestamp.max(max_timestamp);
         position.lost_until = position.lost_until.filter(|reached| *reached > next);
     }
 
@@ -167,7 +189,7 @@ impl Offsets {
             let before = partitions.remove(&index);
             if let Some(next) = offset.as_ref().and_then(|offset| offset.get("kafka_offset")).and_then(number) {
                 let first = before.map_or(next, |before| before.first.min(next));
-                partitions.insert(index, Position { first, next, lost_until: None });
+                partitions.insert(index, Position { first, next, lost_until: None, max_timestamp: None });
             }
         }
         self.topics.retain(|_, topic| !topic.partitions.is_empty());

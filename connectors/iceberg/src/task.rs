@@ -267,6 +267,7 @@ impl Running {
             return Ok(());
         }
         owned.first_buffered.get_or_insert(record.offset);
+        owned.max_timestamp = owned.max_timestamp.max(Some(record.timestamp));
         self.schedule.buffered(Instant::now);
         let event = Event::of(record, &self.services.settings.keys);
         let action = event.as_ref().ok().map(|event| event.action);

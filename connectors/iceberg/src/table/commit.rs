@@ -336,7 +336,13 @@ impl Target {
             let owned = assignment
                 .get(first.slot)
                 .ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
-            offsets.advance(&owned.partition, owned.topic_id.as_deref(), first.offset, last.offset + 1);
+            offsets.advance(
+                &owned.partition,
+                owned.topic_id.as_deref(),
+                first.offset,
+                last.offset + 1,
+                owned.max_timestamp,
+            );
         }
         Ok(offsets.into_change(loaded(self.table.as_ref())?.metadata(), &self.offsets_key))
     }

@@ -188,7 +188,7 @@ impl TableSink {
         let target = self.target.as_ref();
         let offset = event.record.offset;
         if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
-            return Ok(());
+            return self.check_skipped(event.record, slot, assignment);
         }
         // A mirrored table can have such columns too.
         let is_log = |target: &Target| {
@@ -205,6 +205,24 @@ impl TableSink {
         let result = self.buffer(&mut target, event, slot, services, assignment);
         self.target = Some(target);
         result
+    }
+
+    /// A restored broker keeps its topic ids and gives new records offsets that the table has passed. Skipping them would lose them.
+    fn check_skipped(&self, record: &SinkRecord, slot: Slot, assignment: &Assignment) -> Result<(), Failure> {
+        let stored = self.target.as_ref().zip(assignment.get(slot));
+        let stored = stored.and_then(|(target, owned)| target.offsets.get(&owned.partition));
+        let Some(stored) = stored.filter(|stored| stored.has_other_record(record.offset, record.timestamp)) else {
+            return Ok(());
+        };
+        Err(Failure::Task(ConnectorError::fatal(format!(
+            "it has partition {}-{} up to offset {}, but the record at offset {} is newer than all of those; the topic \
+             has lost records, as after a restore from a backup. Stop the connector, and run `levada offsets set` to \
+             continue at that record, or `levada offsets reset` to write all records again",
+            record.original_topic(),
+            record.partition,
+            stored.next,
+            record.offset
+        ))))
     }
 
     /// `false` if there is certainly nothing to delete. A tombstone in a table that is only appended to is an error.

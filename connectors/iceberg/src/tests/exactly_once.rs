@@ -213,6 +213,19 @@ fn a_table_that_is_restored_from_a_backup_is_written_again() {
 }
 
 #[test]
+fn new_records_of_a_restored_topic_are_not_skipped() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(DYNAMIC, &group);
+    deliver(&mut run, 0..2, &mut group);
+    let backup = group.clone();
+    deliver(&mut run, 2..5, &mut group);
+    let mut run = warehouse.start(DYNAMIC, &backup);
+    run.put(&numbers(2..3)).unwrap();
+    let error = run.put(&[SinkRecord { timestamp: 1, ..numbers(3..4).remove(0) }]).unwrap_err();
+    assert!(error.kind == ErrorKind::Fatal && error.message.contains("offset 3 is newer"), "{error}");
+}
+
+#[test]
 fn a_second_name_of_a_table_is_rejected() {
     let warehouse = Warehouse::new();
     let mut run = warehouse.start(DYNAMIC, &GroupOffsets::new());
