@@ -259,7 +259,13 @@ impl TableSink {
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
         };
         let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
-        if has_skipped && loaded.metadata.snapshots.is_empty() && matches!(settings.routing, Routing::All(_)) {
+        let is_empty = loaded.metadata.snapshots.is_empty();
+        self.adopt(loaded, services, assignment)?;
+        // With routing, only the group's offsets show that earlier records went to a table of this name.
+        let has_existed = self.target.as_ref().is_some_and(|target| {
+            assignment.iter().any(|(_, owned)| owned.table_offsets.contains_key(&target.fingerprint))
+        });
+        if is_empty && (has_existed || (has_skipped && matches!(settings.routing, Routing::All(_)))) {
             let text = format!(
                 "table {} was created after the connector had begun to read, so it lacks earlier records; to write \
                  them, stop the connector and run `levada offsets reset`",
@@ -267,7 +273,7 @@ impl TableSink {
             );
             self.findings.insert("created", Problem::note(text));
         }
-        self.adopt(loaded, services, assignment)
+        Ok(())
     }
 
     fn buffer(

@@ -226,6 +226,18 @@ fn new_records_of_a_restored_topic_are_not_skipped() {
 }
 
 #[test]
+fn a_routed_table_that_is_created_again_is_reported() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(DYNAMIC, &group);
+    deliver(&mut run, 0..2, &mut group);
+    assert!(run.context.problems().is_empty());
+    warehouse.catalog.drop_table(&ident(TABLE)).unwrap();
+    let mut run = warehouse.start(DYNAMIC, &group);
+    deliver(&mut run, 2..3, &mut group);
+    assert!(run.context.problems().iter().any(|problem| problem.text.contains("lacks earlier records")));
+}
+
+#[test]
 fn a_second_name_of_a_table_is_rejected() {
     let warehouse = Warehouse::new();
     let mut run = warehouse.start(DYNAMIC, &GroupOffsets::new());
