@@ -163,7 +163,13 @@ class Load:
     def check(self, bootstrap):
         """Every record is there once and in order."""
         for partition in range(self.partitions):
-            assert read_all(bootstrap, self.topic, partition) == list(range(partition, self.sent, self.partitions))
+            read, sent = read_all(bootstrap, self.topic, partition), list(range(partition, self.sent, self.partitions))
+            assert read == sent, f"partition {partition}: {difference(read, sent)}"
+
+
+def difference(read, sent):
+    missing, repeated = sorted(set(sent) - set(read)), [value for value, count in collections.Counter(read).items() if count > 1]
+    return f"read {len(read)} of {len(sent)}; {len(missing)} missing, such as {missing[:5]}; {len(repeated)} repeated, such as {repeated[:5]}"
 
 
 def end_offset(bootstrap, topic, index):

@@ -1,10 +1,12 @@
 """A PostgreSQL server of one's own, from Debian's package, on a free loopback port; ended by its pid."""
+import contextlib
 import glob
 import os
 import pwd
 import shutil
 import signal
 import subprocess
+import tempfile
 
 
 import levada
@@ -70,3 +72,14 @@ class Server:
 
 
 __all__ = ["BIN", "Server"]
+
+
+@contextlib.contextmanager
+def temporary_server(**settings):
+    """A server in a new directory that the user postgres can reach. Both end with the block."""
+    with tempfile.TemporaryDirectory(prefix="levada-pg-") as home:
+        server = Server(home, **settings)
+        try:
+            yield server
+        finally:
+            server.stop()

@@ -1,8 +1,6 @@
 """Resending dead letter records never puts an old state over a newer one, and unsent records stay visible."""
 import json
-import shutil
 import subprocess
-import tempfile
 
 import pytest
 import requests
@@ -17,13 +15,10 @@ ROWS = "SELECT string_agg(id || '=' || v, ' ' ORDER BY id) FROM items"
 
 @pytest.fixture
 def server():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    for database in ("shop", "copy"):
-        server.sql(f"CREATE DATABASE {database}")
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        for database in ("shop", "copy"):
+            server.sql(f"CREATE DATABASE {database}")
+        yield server
 
 
 def cli(url, *arguments):

@@ -2,8 +2,6 @@
 also with filters that let them skip files by column bounds and partitions."""
 import contextlib
 import random
-import shutil
-import tempfile
 import threading
 import time
 
@@ -58,12 +56,9 @@ FILTERS = ["true", "id = 77", "id >= 400", "region = 'a/b c=%'", "name > 'a long
 
 @pytest.fixture
 def server():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home, fsync="off")
-    server.sql(f"{TABLE}; SELECT setseed(0.5); {INSERT.replace('{count}', '300')}")
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server(fsync="off") as server:
+        server.sql(f"{TABLE}; SELECT setseed(0.5); {INSERT.replace('{count}', '300')}")
+        yield server
 
 
 def connection(server):

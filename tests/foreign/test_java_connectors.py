@@ -1,10 +1,8 @@
 """Real Java connectors from Maven Central in the Java host, against real servers."""
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
-import tempfile
 import threading
 
 import pytest
@@ -44,11 +42,8 @@ def source(tmp_path):
 
 @pytest.fixture
 def target():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        yield server
 
 
 @pytest.fixture

@@ -3,9 +3,7 @@ import contextlib
 import json
 import math
 import re
-import shutil
 import subprocess
-import tempfile
 import threading
 import types
 
@@ -140,17 +138,6 @@ def test_settings_bound_the_series_per_partition_and_task(daemons, scratch):
     assert page.values("kafka_connect_worker_connector_running_task_count", connector="lines") == [1]
 
 
-@contextlib.contextmanager
-def postgres_server():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    try:
-        yield server
-    finally:
-        server.stop()
-        shutil.rmtree(home)
-
-
 def cdc_source(server, database):
     return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop", "database.hostname": "127.0.0.1",
             "database.port": str(server.port), "database.user": "postgres", "database.dbname": database}
@@ -166,7 +153,7 @@ def test_debezium_metrics_follow_snapshot_changes_and_connection(daemons):
 
         levada.wait_for(lambda: values() == [expected], 60, lambda: f"{name} is {values()}, not {expected}")
 
-    with postgres_server() as server:
+    with postgres.temporary_server() as server:
         server.sql("CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY)")
         server.sql("INSERT INTO items SELECT generate_series(1, 40)")
         assert connect.Connect(node.rest_url).create("cdc", cdc_source(server, "postgres")).status == 201
@@ -192,7 +179,7 @@ def pipeline(external, tmp_path_factory, cleanup):
     """Prometheus watching three nodes that copy a changing table to another database, which rejects one row."""
     if external:
         pytest.skip("starts Levada's own nodes")
-    directory, server = tmp_path_factory.mktemp("monitoring"), cleanup.enter_context(postgres_server())
+    directory, server = tmp_path_factory.mktemp("monitoring"), cleanup.enter_context(postgres.temporary_server())
     cluster, stop = Cluster.of_three(directory), threading.Event()
     cleanup.callback(cluster.end)
     prometheus = Prometheus(directory / "prometheus", [f"127.0.0.1:{node.rest_port}" for node in cluster.nodes.values()])

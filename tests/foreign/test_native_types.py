@@ -3,8 +3,6 @@
 import datetime
 import decimal
 import json
-import shutil
-import tempfile
 import uuid
 
 import duckdb
@@ -43,11 +41,8 @@ ROW = {
 
 @pytest.fixture
 def server():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    started = postgres.Server(home)
-    yield started
-    started.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as started:
+        yield started
 
 
 def test_other_tools_read_the_values_of_the_table(daemons, server):

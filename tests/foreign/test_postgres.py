@@ -5,9 +5,7 @@ import contextlib
 import itertools
 import json
 import random
-import shutil
 import subprocess
-import tempfile
 import threading
 import time
 
@@ -39,13 +37,10 @@ SUMMARY = "SELECT count(*) || ' rows ' || md5(string_agg(md5(t::text), '' ORDER 
 @pytest.fixture
 def server():
     """A server with two databases; its directory is one that the user postgres can reach."""
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    for database in ("shop", "copy"):
-        server.sql(f"CREATE DATABASE {database}")
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        for database in ("shop", "copy"):
+            server.sql(f"CREATE DATABASE {database}")
+        yield server
 
 
 def source(server):

@@ -5,9 +5,7 @@ import datetime
 import decimal
 import io
 import json
-import shutil
 import subprocess
-import tempfile
 
 import avro.compatibility
 import avro.schema
@@ -252,13 +250,10 @@ def test_bytes_of_another_format_are_named_with_their_converter(broker, rest, un
 @pytest.fixture
 def server():
     """A server with two databases; its directory is one that the user postgres can reach."""
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    for database in ("shop", "copy"):
-        server.sql(f"CREATE DATABASE {database}")
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        for database in ("shop", "copy"):
+            server.sql(f"CREATE DATABASE {database}")
+        yield server
 
 
 def table_source(server, **more):

@@ -3,9 +3,7 @@ import contextlib
 import datetime
 import decimal
 import json
-import shutil
 import sqlite3
-import tempfile
 
 import pytest
 
@@ -52,11 +50,8 @@ DELETE FROM items WHERE id % 11 = {{0}} % 11"""
 
 @pytest.fixture
 def source():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        yield server
 
 
 @pytest.fixture

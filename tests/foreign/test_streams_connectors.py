@@ -1,6 +1,4 @@
 """A stream application between connectors: it reads a CDC topic and writes for a sink, in each converter's format."""
-import shutil
-import tempfile
 
 import pytest
 from confluent_kafka import Producer
@@ -18,11 +16,8 @@ CUSTOMERS = 400
 
 @pytest.fixture
 def server():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        yield server
 
 
 @pytest.mark.parametrize("name", [pytest.param("json", marks=pytest.mark.long), "avro", pytest.param("json-schema", marks=pytest.mark.long), "protobuf"])

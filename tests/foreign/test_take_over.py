@@ -1,7 +1,5 @@
 """Levada takes the place of Apache Connect on Apache Kafka, and gives it back: connectors, states and offsets go on."""
 import json
-import shutil
-import tempfile
 
 import pytest
 
@@ -67,11 +65,8 @@ def test_file_connectors_go_on_with_no_line_twice(apache_kafka, workers, scratch
 
 @pytest.fixture
 def database():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        yield server
 
 
 @pytest.mark.skipif(not DEBEZIUM.exists(), reason="needs Debezium: scripts/setup-test-tools.sh bench")

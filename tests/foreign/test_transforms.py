@@ -1,8 +1,6 @@
 """The examples with transforms run on a real PostgreSQL server, and errors in expressions reach the user."""
 import decimal
 import json
-import shutil
-import tempfile
 
 import confluent_kafka
 import pytest
@@ -16,12 +14,9 @@ EXAMPLES = levada.ROOT / "examples/postgres"
 
 @pytest.fixture(scope="module")
 def database():
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    server.sql("CREATE DATABASE shop")
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        server.sql("CREATE DATABASE shop")
+        yield server
 
 
 def deploy(daemon, database, name):

@@ -6,8 +6,6 @@ import datetime
 import json
 import random
 import re
-import shutil
-import tempfile
 
 import pg8000.native
 import pyarrow as pa
@@ -37,14 +35,11 @@ PROTOBUF_TYPES = {
 @pytest.fixture
 def database():
     """A session of a new server, with its port."""
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home, fsync="off", timezone="UTC", lc_monetary="C", max_replication_slots=20, max_wal_senders=30)
-    session = pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
-    session.port = server.port
-    session.execute_simple(f"{SETUP}; CREATE SCHEMA copy")
-    yield session
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server(fsync="off", timezone="UTC", lc_monetary="C", max_replication_slots=20, max_wal_senders=30) as server:
+        session = pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
+        session.port = server.port
+        session.execute_simple(f"{SETUP}; CREATE SCHEMA copy")
+        yield session
 
 
 def query(database, sql):

@@ -8,7 +8,6 @@ import os
 import pathlib
 import re
 import shutil
-import tempfile
 import time
 
 import pytest
@@ -168,11 +167,8 @@ def test_a_failed_connector_is_mended_on_its_page(view, rest, unique, scratch):
 @pytest.fixture
 def database():
     """A PostgreSQL server, in a directory that the user postgres can reach."""
-    home = tempfile.mkdtemp(prefix="levada-pg-")
-    server = postgres.Server(home)
-    yield server
-    server.stop()
-    shutil.rmtree(home)
+    with postgres.temporary_server() as server:
+        yield server
 
 
 def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser, daemons, database):
