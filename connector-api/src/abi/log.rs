@@ -1,19 +1,12 @@
 //! Carries the `tracing` events of a library, which has its own copy of that crate, into the daemon's log.
 
 use super::{
+    forward::{Destination, Forwarder},
     layout::{Log, Slice},
     sized::copied,
 };
-use std::{
-    fmt::{self, Write as _},
-    sync::atomic::{AtomicBool, Ordering},
-};
-use tracing::{
-    Event, Level, Metadata, Subscriber,
-    field::{Field, Visit},
-    level_filters::LevelFilter,
-    span,
-};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tracing::{Level, Metadata, level_filters::LevelFilter};
 
 /// Whether this copy of the crate is the daemon's. Its events would come back to it without end.
 static IS_HOST: AtomicBool = AtomicBool::new(false);
@@ -57,57 +50,20 @@ pub(super) unsafe fn forward_to(log: *const Log) {
 }
 
 /// Forwards events down to `info`. The debug events of a connector's dependencies may hold credentials.
-struct Forwarder(Log);
-
-impl Subscriber for Forwarder {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && *metadata.level() <= Level::INFO
+impl Destination for Log {
+    fn max_level(&self) -> LevelFilter {
+        LevelFilter::INFO
     }
 
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::INFO)
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        let Some(write) = self.0.write else { return };
-        let mut line = Line::default();
-        event.record(&mut line);
-        let (metadata, message) = (event.metadata(), line.message + &line.fields);
+    fn write(&self, metadata: &Metadata<'_>, line: &str) {
+        let Some(write) = self.write else { return };
         let level = match *metadata.level() {
             Level::ERROR => 1,
             Level::WARN => 2,
             _ => 3,
         };
         // SAFETY: the table is valid for ever, and the slices live as long as the call.
-        unsafe { write(level, Slice::of(metadata.target().as_bytes()), Slice::of(message.as_bytes())) }
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
-}
-
-#[derive(Default)]
-struct Line {
-    message: String,
-    fields: String,
-}
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // Writing to a String cannot fail.
-        let _ = match field.name() {
-            "message" => write!(self.message, "{value:?}"),
-            name => write!(self.fields, " {name}={value:?}"),
-        };
+        unsafe { write(level, Slice::of(metadata.target().as_bytes()), Slice::of(line.as_bytes())) }
     }
 }
 
@@ -128,6 +84,6 @@ mod tests {
             tracing::warn!(slot = "s", rows = 3, "slot is {}", "lost");
             tracing::debug!("a detail");
         });
-        assert_eq!(*LINES.lock().unwrap(), [(2, "slot is lost slot=\"s\" rows=3".to_owned())]);
+        assert_eq!(*LINES.lock().unwrap(), [(2, "slot is lost slot=s rows=3".to_owned())]);
     }
 }

@@ -15,6 +15,7 @@
 
 pub mod batch;
 pub mod describe;
+pub mod forward;
 mod guard;
 pub mod header;
 pub mod host;
