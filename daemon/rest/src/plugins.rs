@@ -9,6 +9,7 @@ use super::{
 use axum::{Json, extract::State};
 use levada_connect::{
     plugin::{Component, ComponentKind, Origin, Plugin, Registry},
+    stages,
     validate::{self, RawConfig},
 };
 use levada_connector_api::{ConfigDef, ConnectorKind};
@@ -33,7 +34,7 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Va
         for (class, kind) in transforms.chain(predicates) {
             all.push(json!({ "class": class, "type": kind, "version": env!("CARGO_PKG_VERSION") }));
         }
-        for component in components(&rest, &registry) {
+        for component in components(&registry) {
             all.push(json!({ "class": component.class, "type": component.kind.name(), "version": component.version }));
         }
     }
@@ -41,9 +42,9 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Va
 }
 
 /// The transforms, predicates and converters of libraries and jars that no built-in one hides.
-fn components<'a>(rest: &'a RestState, registry: &'a Registry) -> impl Iterator<Item = &'a Component> {
+fn components(registry: &Registry) -> impl Iterator<Item = &Component> {
     let all = registry.components().iter().map(|component| &**component);
-    all.filter(|component| !validate::is_built_in(&*rest.converters, component.kind, &component.class))
+    all.filter(|component| !stages::is_built_in(component.kind, &component.class))
 }
 
 fn kind(plugin: &Plugin) -> &'static str {
@@ -167,7 +168,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         placement: plugin.placement.name().to_owned(),
         location: location(&plugin.origin),
     });
-    let components = components(&rest, &registry).map(|component| LoadedPlugin {
+    let components = components(&registry).map(|component| LoadedPlugin {
         class: component.class.clone(),
         aliases: component.aliases.clone(),
         kind: component.kind.name().to_owned(),

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     plugin::{Change, ComponentKind},
-    validate::Converters,
     worker::{WorkerOptions, converter_of},
 };
 use levada_connector_api::Config;
@@ -48,9 +47,8 @@ impl HerderHandle {
         // Listed after the exchange, so that no connector starts from the old registry unnoticed.
         let mut names = view.names();
         names.retain(|name| {
-            view.config_of(name).is_ok_and(|config| {
-                previous.differs_for(&next, &config, &components(&config, &self.options, &*self.converters))
-            })
+            view.config_of(name)
+                .is_ok_and(|config| previous.differs_for(&next, &config, &components(&config, &self.options)))
         });
         let restarted = self.ask(|reply| Command::PluginsChanged { names, reply }).await?;
         let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
@@ -74,7 +72,7 @@ impl Actor {
 }
 
 /// The classes of a connector's transforms, predicates and converters that are not built in.
-fn components(config: &Config, options: &WorkerOptions, converters: &dyn Converters) -> Vec<(ComponentKind, String)> {
+fn components(config: &Config, options: &WorkerOptions) -> Vec<(ComponentKind, String)> {
     let mut classes = Vec::new();
     for (list, kind) in [("transforms", ComponentKind::Transformation), ("predicates", ComponentKind::Predicate)] {
         let types = levada_transforms::aliases(config, list).into_iter();
@@ -88,6 +86,6 @@ fn components(config: &Config, options: &WorkerOptions, converters: &dyn Convert
     ] {
         classes.push((kind, converter_of(config, key, default).0));
     }
-    classes.retain(|(kind, class)| !crate::validate::is_built_in(converters, *kind, class));
+    classes.retain(|(kind, class)| !crate::stages::is_built_in(*kind, class));
     classes
 }

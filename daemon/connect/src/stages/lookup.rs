@@ -89,13 +89,18 @@ pub(crate) fn converter_kind(part: RecordPart) -> StageKind {
     if part == RecordPart::Headers { StageKind::HeaderConverter } else { StageKind::Converter }
 }
 
-fn component<'a>(registry: &'a Registry, kind: StageKind, name: &str) -> Option<&'a Arc<Component>> {
-    registry.component(kind, name).filter(|_| !match kind {
+/// Whether the daemon has a transform, predicate or converter of this name. It wins over those of libraries and jars.
+pub fn is_built_in(kind: StageKind, name: &str) -> bool {
+    match kind {
         StageKind::Transformation => levada_transforms::find(name).is_some(),
         StageKind::Predicate => levada_transforms::predicate::find(name).is_some(),
         StageKind::Converter => levada_converters::is_built_in(name, RecordPart::Value),
         StageKind::HeaderConverter => levada_converters::is_built_in(name, RecordPart::Headers),
-    })
+    }
+}
+
+fn component<'a>(registry: &'a Registry, kind: StageKind, name: &str) -> Option<&'a Arc<Component>> {
+    registry.component(kind, name).filter(|_| !is_built_in(kind, name))
 }
 
 fn code_for_request(component: &Component, connector: &Config, hosts: &RequestHosts) -> Result<Code> {

@@ -8,5 +8,5 @@ mod batch;
 mod lookup;
 
 pub(crate) use batch::{Fate, Halt, RecordFailure, StagedBatch};
-pub use lookup::password_keys;
 pub(crate) use lookup::{PluginStages, converter_kind, with_password_keys};
+pub use lookup::{is_built_in, password_keys};

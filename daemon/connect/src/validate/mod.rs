@@ -19,7 +19,7 @@ pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
-pub use plugin_checks::{is_built_in, placement_findings};
+pub use plugin_checks::placement_findings;
 pub(crate) use restrictions::reserved_topic_text;
 pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
 pub use unknown::unknown_keys;

@@ -1,7 +1,7 @@
 //! The checks of a connector's own keys, and of the keys that say where it runs.
 
-use super::{Converters, Items, base_def};
-use crate::plugin::{ComponentKind, Placement, Plugin, placement};
+use super::{Items, base_def};
+use crate::plugin::{Placement, Plugin, placement};
 use levada_connector_api::{Config, ConfigDef};
 
 /// Adds the plugin's keys, and with `asks_rules` what its own code finds.
@@ -49,14 +49,4 @@ pub fn placement_findings(plugin: &Plugin, config: &Config) -> Vec<String> {
     let errors =
         placement::errors(plugin.placement, config).into_iter().map(|error| format!("ignored: {}", error.message));
     errors.chain(placement::warning(plugin.placement, config)).collect()
-}
-
-/// Whether the daemon has a transform, predicate or converter of this name. It wins over those of libraries and jars.
-pub fn is_built_in(converters: &dyn Converters, kind: ComponentKind, name: &str) -> bool {
-    match kind {
-        ComponentKind::Transformation => levada_transforms::find(name).is_some(),
-        ComponentKind::Predicate => levada_transforms::predicate::find(name).is_some(),
-        ComponentKind::Converter => converters.converter(name).is_some(),
-        ComponentKind::HeaderConverter => converters.header_converter(name).is_some(),
-    }
 }
