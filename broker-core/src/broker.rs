@@ -404,6 +404,7 @@ async fn open_as(
         answer_memory: ResponseMemory::new(config.fetch_memory_bytes),
         sessions: FetchSessionCache::new(env.clone(), config.fetch_session_slots),
         producer_ids,
+        rejected_batches: parking_lot::Mutex::default(),
         logins: Logins::new(&env, &config.security, quorum.clone(), secret),
         authorizer: authorizer(&config.security, quorum.clone()),
         quotas: QuotaManager::new(quorum.clone()),

@@ -1,6 +1,7 @@
 //! Produce (key 0), versions 3 to 13. Batches are checked and queued in the order of the requests of a connection; the
 //! answer waits for what `acks` asks for (invariant 1).
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use levada_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
-use levada_wire::records::BatchHeader;
+use levada_wire::records::{BatchHeader, NO_PRODUCER_ID};
 
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
@@ -52,6 +53,39 @@ impl From<ReplicaError> for Refusal {
     }
 }
 
+/// The batch of an idempotent producer, which must not overtake a rejected one: see [`crate::log::RejectedBatches`].
+struct Sequenced {
+    /// A hash, since the partition may not exist yet. A collision costs one retry.
+    partition: u64,
+    header: BatchHeader,
+}
+
+impl Sequenced {
+    fn of(topic: TopicRef<'_>, data: &PartitionProduceData) -> Option<Self> {
+        let header = headers(data.records.as_deref()?).next().filter(|header| header.producer_id != NO_PRODUCER_ID)?;
+        Some(Self { partition: BuildHasherDefault::<DefaultHasher>::default().hash_one((topic, data.index)), header })
+    }
+
+    fn check(&self, services: &Services) -> Result<(), ErrorCode> {
+        services.rejected_batches.lock().check(self.partition, &self.header)
+    }
+
+    fn record_rejection(&self, services: &Services, code: ErrorCode) {
+        let is_retried = matches!(
+            code,
+            ErrorCode::NotLeaderOrFollower
+                | ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::NotEnoughReplicas
+                | ErrorCode::KafkaStorageError
+                | ErrorCode::ConcurrentTransactions
+        );
+        if is_retried {
+            services.rejected_batches.lock().record(self.partition, &self.header, code);
+        }
+    }
+}
+
 struct Topic {
     answer: TopicProduceResponse,
     slots: Vec<Slot>,
@@ -83,10 +117,16 @@ pub(super) async fn begin(
             let size = batches.len() as u64;
             let records: u64 = headers(batches).map(|header| header.records_count.max(0) as u64).sum();
             bytes += size;
-            let outcome = match blocked.map_or_else(|| admitted.take(at, index), Err) {
+            let sequenced = Sequenced::of(reference, &data);
+            let admission = blocked.map_or_else(|| admitted.take(at, index), Err);
+            let checked = sequenced.as_ref().map_or(Ok(()), |batch| batch.check(services));
+            let outcome = match admission.and_then(|guard| checked.map(|()| guard)) {
                 Err(code) => Err(Refusal::plain(code)),
                 Ok(guard) => append(services, ctx, reference, data, guard, acks, &mut frame).await,
             };
+            if let (Some(batch), Err(refusal)) = (&sequenced, &outcome) {
+                batch.record_rejection(services, refusal.code);
+            }
             if outcome.is_ok() {
                 accepted_bytes += size;
                 accepted_records += records;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_env::Env;
 use levada_tls::ClientTls;
 use levada_wire::ErrorCode;
+use parking_lot::Mutex;
 
 use super::fetch::FetchSessionCache;
 use super::metrics::Metrics;
@@ -16,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::transaction::TransactionCoordinator;
-use crate::log::LogManager;
+use crate::log::{LogManager, RejectedBatches};
 use crate::quorum::{MetadataQuorum, ProducerIdAllocator};
 use crate::replica::{Counter, ReplicaManager, TopicRef, Traffic};
 use crate::security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
@@ -61,6 +62,8 @@ pub struct Services {
     pub answer_memory: ResponseMemory,
     /// Ids for idempotent producers.
     pub producer_ids: Arc<ProducerIdAllocator>,
+    /// Batches that were rejected before they reached a log, by a hash of their topic and partition.
+    pub(crate) rejected_batches: Mutex<RejectedBatches<u64, ErrorCode>>,
     /// Counters.
     pub metrics: Arc<Metrics>,
 }

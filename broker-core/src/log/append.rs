@@ -31,13 +31,20 @@ impl Inner {
         queued: Queued,
     ) -> Result<(), (Reply, LogError)> {
         let Queued { request, reply, permit } = queued;
-        match self.try_stage(writer, chunk, &request) {
+        let header = request.batches.headers.first().filter(|_| request.origin == AppendOrigin::Client);
+        let checked = header.map_or(Ok(()), |header| writer.rejected.check((), header));
+        match checked.and_then(|()| self.try_stage(writer, chunk, &request)) {
             Ok(info) => {
                 chunk.replies.push((reply, info));
                 chunk.permits.push(permit);
                 Ok(())
             }
-            Err(error) => Err((reply, error)),
+            Err(error) => {
+                if let Some(header) = header.filter(|_| error.is_transient()) {
+                    writer.rejected.record((), header, error.clone());
+                }
+                Err((reply, error))
+            }
         }
     }
 

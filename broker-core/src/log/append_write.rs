@@ -75,6 +75,9 @@ impl Inner {
                 let cut = writer.cut_torn(&segment, position);
                 let error =
                     cut.err().map_or(failed, |error| self.write_failed("truncating after a failed write", &error));
+                for staged in chunk.batches.iter().rev() {
+                    writer.rejected.record((), &staged.header, error.clone());
+                }
                 answer(chunk.replies, Some(&error));
             }
         }

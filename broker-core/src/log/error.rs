@@ -113,6 +113,11 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Whether the same append may succeed later.
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(self, Self::FencedLeaderEpoch { .. } | Self::StorageFull { .. } | Self::Io { .. })
+    }
+
     pub(super) fn io(operation: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { operation, error: Arc::new(error) }
     }

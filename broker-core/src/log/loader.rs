@@ -130,6 +130,7 @@ pub(super) fn load(
         transactions: Transactions::of(&loaded.producers),
         writer: Mutex::new(Writer {
             producers: loaded.producers,
+            rejected: super::RejectedBatches::default(),
             since_index_entry: active_size,
             jitter_ms: 0,
             torn: false,

@@ -86,6 +86,7 @@ mod producer_snapshot;
 mod producer_state;
 mod read;
 mod recover;
+mod rejected_batches;
 mod restore_stray;
 mod retention;
 mod scrub;
@@ -123,6 +124,7 @@ pub(crate) use partition_log::LogObserver;
 pub use partition_log::{PartitionLog, TopicPartition};
 pub(crate) use producer_state::KnownProducer;
 pub(crate) use read::{FileRange, LogRead, ReadData, ReadLimits};
+pub(crate) use rejected_batches::RejectedBatches;
 pub use sync::DEFAULT_SYNCFS_MIN_FILES;
 #[cfg(test)]
 pub(crate) use sync::SyncCounts;

@@ -91,6 +91,7 @@ pub(crate) trait LogObserver: Send + Sync {
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) producers: ProducerStates,
+    pub(super) rejected: super::RejectedBatches<(), LogError>,
     /// Log bytes since the last entry of the active segment's index.
     pub(super) since_index_entry: u64,
     /// Taken off `segment.ms` for the active segment.

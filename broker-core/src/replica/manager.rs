@@ -19,7 +19,7 @@ use crate::quorum::{
 };
 
 /// How a request names a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TopicRef<'a> {
     /// By name.
     Name(&'a str),

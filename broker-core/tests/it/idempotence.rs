@@ -1,5 +1,6 @@
 //! The idempotent producer's rules (invariant 5).
 
+use levada_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use levada_wire::{ApiKey, ErrorCode, ResponseKind};
 
 use crate::support::*;
@@ -34,6 +35,23 @@ async fn gaps_and_old_epochs_are_refused() {
     assert_eq!(send(0, 1).await, ErrorCode::InvalidProducerEpoch.code());
     assert_eq!(send(1, 1).await, 0);
     assert_eq!(read_all(&*t.transport, id, 0).await.len(), 2);
+    t.broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn batches_behind_a_rejected_one_wait_for_its_retry() {
+    let t = TestBroker::start().await;
+    let id = t.create("t", 1, &[]).await;
+    let send = async |sequence: i32| {
+        produce(&*t.transport, id, 1, producer_batch(&[&sequence.to_string()], 5, 0, sequence)).await.error_code
+    };
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    assert_eq!(send(0).await, unknown);
+    let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
+    t.ask(CreatePartitionsRequest { topics, timeout_ms: 10_000, ..Default::default() }).await;
+    assert_eq!([send(1).await, send(2).await], [unknown; 2]);
+    assert_eq!([send(0).await, send(1).await, send(2).await], [0; 3]);
+    assert_eq!(read_all(&*t.transport, id, 1).await, [0, 1, 2].map(|offset| (offset, offset.to_string())));
     t.broker.shutdown().await;
 }
 

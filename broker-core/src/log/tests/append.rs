@@ -117,6 +117,21 @@ async fn an_append_under_a_passed_leader_epoch_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_does_not_overtake_one_that_came_under_a_passed_leader_epoch() {
+    let (_sim, _manager, log) = sim(16, LogConfig::default()).await;
+    log.assign_leader_epoch(4);
+    let send = async |sequence, epoch| append_under(&log, idempotent(7, 0, sequence, 2), epoch).await;
+    for (sequence, epoch) in [(0, 3), (2, 4), (4, 4)] {
+        assert!(matches!(send(sequence, epoch).await, Err(LogError::FencedLeaderEpoch { .. })), "{sequence}");
+    }
+    // Other producers go on.
+    append_under(&log, idempotent(8, 0, 6, 1), 4).await.unwrap();
+    for sequence in [0, 2, 4] {
+        assert_eq!(send(sequence, 4).await.unwrap().base_offset, i64::from(sequence) + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_append_whose_caller_left_is_done_all_the_same() {
     let (_sim, _manager, log) = sim(22, LogConfig::default()).await;
     let config = LogConfig::default();

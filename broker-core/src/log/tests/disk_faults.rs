@@ -26,6 +26,8 @@ async fn a_full_disk_refuses_appends_keeps_reads_and_resumes() {
     assert_eq!(values_from(&log, 0).await.len(), at as usize);
     sim.disk.faults(|faults| faults.capacity = None);
     levada_env::time::sleep(Duration::from_secs(1)).await;
+    let pipelined = append(&log, idempotent(5, 0, at - 19, 1)).await;
+    assert!(matches!(pipelined, Err(LogError::StorageFull { .. })), "{pipelined:?}");
     let info = append(&log, idempotent(5, 0, at - 20, 1)).await.unwrap();
     assert_eq!(
         (info.base_offset, info.duplicate),
