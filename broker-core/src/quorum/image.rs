@@ -110,7 +110,7 @@ pub struct PartitionImage {
     pub isr: Vec<i32>,
     /// The leader; -1 when nobody may lead.
     pub leader: i32,
-    /// Raised with each change of the leader and each start of it.
+    /// Raised with each change of the leader, each start of it, and each removal of a replica.
     pub leader_epoch: i32,
     /// Raised with each change of this partition.
     pub partition_epoch: i32,

@@ -105,7 +105,7 @@ impl ReplicaManager {
         match partition.notice(new, image) {
             Step::None => {}
             Step::Follow(leader) => self.fetchers.follow(partition, leader),
-            Step::Lead => partition.lead(new, image).await?,
+            Step::Lead => partition.lead(new).await?,
         }
         partition.consider_isr();
         Ok(())
@@ -116,7 +116,7 @@ impl ReplicaManager {
         let image = self.quorum.image();
         let new = image.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
         if let Some(new) = new.filter(|new| new.leader == self.config.node_id) {
-            partition.lead(new, &image).await?;
+            partition.lead(new).await?;
             // Nothing is committed before the former leader has been dropped from the eligible replicas.
             partition.consider_isr();
         }
@@ -124,7 +124,7 @@ impl ReplicaManager {
     }
 
     /// The partition is other brokers' now: its log goes.
-    fn give_up(self: &Arc<Self>, known: &Topic, partition: &Arc<Partition>) {
+    pub(super) fn give_up(self: &Arc<Self>, known: &Topic, partition: &Arc<Partition>) {
         known.unload(partition);
         let (manager, partition) = (self.clone(), partition.clone());
         tokio::spawn(async move {

@@ -41,7 +41,7 @@ impl Topic {
     pub(super) fn unload(&self, partition: &Partition) {
         partition.close();
         if let Some(place) = self.partitions.write().get_mut(partition.index() as usize) {
-            *place = None;
+            place.take_if(|listed| std::ptr::eq(&raw const **listed, partition));
         }
     }
 }
@@ -325,6 +325,10 @@ impl ReplicaManager {
         // What came while the partition was in no list.
         let newer = self.quorum.image();
         match newer.topic_by_id(topic).and_then(|topic| topic.partition(index)) {
+            Some(partition_image) if !partition_image.replicas.contains(&self.config.node_id) => {
+                self.give_up(slot, &partition);
+                return Err(ReplicaError::NotLeader);
+            }
             Some(partition_image) => self.carry_out(&partition, partition_image, &newer).await?,
             None => partition.close(),
         }

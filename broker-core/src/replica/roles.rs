@@ -138,7 +138,7 @@ impl Partition {
     }
 
     /// Takes over leadership as `new` has it, unless newer metadata has come meanwhile. A log that nobody else holds is committed as it is.
-    pub(super) async fn lead(&self, new: &PartitionImage, image: &MetadataImage) -> Result<(), LogError> {
+    pub(super) async fn lead(&self, new: &PartitionImage) -> Result<(), LogError> {
         let _turn = self.turn.lock().await;
         if self.leader_epoch() >= new.leader_epoch {
             return Ok(());
@@ -150,7 +150,11 @@ impl Partition {
         }
         let now = self.now();
         let mut replica = self.replica.lock();
-        replica.state.set_inactive(inactive(new, image));
+        // `notice` has not applied the changes of this epoch that came during the waits, and may not be called again.
+        let image = self.context.quorum.image();
+        let latest = image.topic_by_id(self.topic_id).and_then(|topic| topic.partition(self.index));
+        let new = latest.filter(|latest| latest.leader_epoch == new.leader_epoch).unwrap_or(new);
+        replica.state.set_inactive(inactive(new, &image));
         let taken = replica.state.take_in(new, log_end, self.log.durable_end_offset(), now);
         if taken != Transition::Lead || self.is_gone.load(Ordering::Acquire) {
             return Ok(());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_env::Disk as _;
 use levada_env::sim::SimEnv;
+use levada_env::time::{Duration, sleep};
 use levada_wire::records::RecordBatchBuilder;
 use uuid::Uuid;
 
@@ -21,8 +22,8 @@ use crate::log::{
     AppendOrigin, FrameRoom, LogConfig, LogError, LogManager, LogManagerOptions, PartitionLog, TopicPartition,
 };
 use crate::quorum::{
-    BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, QuorumOptions,
-    SingleNodeQuorum,
+    BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, PartitionImage, QuorumError,
+    QuorumOptions, SingleNodeQuorum,
 };
 
 const DIR: &str = "/data";
@@ -283,6 +284,30 @@ async fn who_stops_waiting_leaves_nothing_behind() {
         drop(partition.watch(reader, &signal, partition.growth_mark(reader), 1));
     }
     assert_eq!(partition.waiting(), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_applies_the_changes_that_came_while_it_took_over() {
+    let (_logs, quorum, replicas) = open(&SimEnv::new(12)).await;
+    let partition = replicas.partition(TopicRef::Id(ID), 0).await.unwrap();
+    let me = config().node_id;
+    let turn = partition.turn.lock().await;
+    for (partition_epoch, isr) in [(10, vec![me, 77]), (11, vec![me])] {
+        let state = PartitionImage {
+            replicas: vec![me, 77],
+            isr,
+            leader: me,
+            leader_epoch: 5,
+            partition_epoch,
+            ..PartitionImage::default()
+        };
+        commit(&quorum, vec![MetadataRecord::PartitionState { topic_id: ID, index: 0, partition: state }]).await;
+        sleep(Duration::from_millis(1)).await;
+    }
+    drop(turn);
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!((partition.leader_epoch(), partition.in_sync()), (5, vec![me]));
+    assert_eq!(append(&partition).await.unwrap(), 0);
 }
 
 /// A node without others.

@@ -76,7 +76,9 @@ pub(super) fn finish(old: &PartitionImage, mut new: PartitionImage) -> Option<Pa
     if new == *old {
         return None;
     }
-    if new.leader != old.leader {
+    // A removed replica deletes its log. If it is added again, its earlier fetches must not bring it into the ISR (invariant 1).
+    let removes_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
+    if new.leader != old.leader || removes_replica {
         new.leader_epoch = old.leader_epoch + 1;
     }
     new.partition_epoch = old.partition_epoch + 1;

@@ -230,6 +230,17 @@ fn a_partition_moves_once_the_new_replicas_are_in_sync_and_the_first_takes_over(
 }
 
 #[test]
+fn removing_a_follower_raises_the_leader_epoch_and_adding_one_does_not() {
+    let mut image = cluster(4, &[1, 2, 3]);
+    let epoch = partition(&image).leader_epoch;
+    image.apply_all(&[reassign(&image, &CLEAN, "t", 0, Some(&[1, 2, 4])).unwrap()]);
+    assert_eq!(partition(&image).leader_epoch, epoch);
+    image.apply_all(&[alter_isr(&image, &CLEAN, &change(&image, &[1, 2, 3, 4])).unwrap()]);
+    let now = partition(&image);
+    assert_eq!((&now.replicas[..], now.leader, now.leader_epoch), (&[1, 2, 4][..], 1, epoch + 1));
+}
+
+#[test]
 fn a_move_is_cancelled_and_a_wrong_target_refused() {
     let mut image = cluster(4, &[1, 2]);
     for wrong in [&[][..], &[1, 1], &[7]] {
