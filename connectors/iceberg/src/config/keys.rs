@@ -104,7 +104,7 @@ pub(crate) struct Keys {
     #[config(key = "iceberg.control.commit.timeout-ms", default = "30000", max = 240000, group = "Commits")]
     pub commit_timeout: Duration,
     /// Memory of each task for the rows of all its tables. A full buffer is committed early. Specific to Levada.
-    #[config(key = "buffer.memory.bytes", default = "100663296", min = 65536, group = "Commits")]
+    #[config(key = "buffer.memory.bytes", default = "67108864", min = 65536, group = "Commits")]
     pub buffer_bytes: i64,
     /// Directory of the key index; by default the node's data directory. Specific to Levada.
     #[config(key = "buffer.spill.directory", default = "", importance = "low", group = "Commits")]
