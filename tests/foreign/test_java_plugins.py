@@ -123,7 +123,8 @@ def test_lists_classes_without_manifests_and_runs_their_validators(worker):
 def test_an_exception_of_validate_leaks_no_secret(node, worker):
     response = worker.create("leaky", {"connector.class": "probe.Source", "fault": "validate", "token": "never-stored-4711"})
     assert response.status == 400 and "the server rejects" in response.text
-    assert "never-stored-4711" not in response.text + node.log_path.read_text()
+    log = node.log_path.read_text()
+    assert "never-stored-4711" not in response.text + log and "the probe validates the token [hidden]" in log
 
 
 @pytest.mark.parametrize(("name", "reason"), [

@@ -9,7 +9,7 @@ use crate::declared;
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
 use levada_connector_api::{Config, ConfigDef, config::HIDDEN};
 use parking_lot::RwLock;
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Deref, sync::Arc};
 
 /// Length from which a secret is hidden wherever it stands.
 pub const LEAST: usize = 4;
@@ -26,6 +26,25 @@ const LONGEST_QUOTED: usize = 8 * 1024;
 const MOST_LINES: usize = 256;
 
 static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
+
+static SCOPED: RwLock<Vec<Arc<Masks>>> = RwLock::new(Vec::new());
+
+/// The masks of a validation or preview. While this value lives, [`masked_plugin_output`] applies them too.
+pub struct ScopedMasks(Arc<Masks>);
+
+impl Deref for ScopedMasks {
+    type Target = Masks;
+
+    fn deref(&self) -> &Masks {
+        &self.0
+    }
+}
+
+impl Drop for ScopedMasks {
+    fn drop(&mut self) {
+        SCOPED.write().retain(|masks| !Arc::ptr_eq(masks, &self.0));
+    }
+}
 
 /// Values to hide. The process has one list; a validation has its own, since its values may never be used.
 #[derive(Default)]
@@ -68,6 +87,13 @@ impl Masks {
             masks.add(&value, !declared::is_word(&value));
         }
         masks
+    }
+
+    /// Also hides the values in what plugin processes log and print, until the result is dropped.
+    pub fn scoped(self) -> ScopedMasks {
+        let masks = Arc::new(self);
+        SCOPED.write().push(Arc::clone(&masks));
+        ScopedMasks(masks)
     }
 
     fn add(&mut self, value: &str, secret: bool) {
@@ -165,6 +191,11 @@ fn quoted(value: &str) -> Vec<String> {
 /// The text with every remembered value hidden.
 pub fn masked(text: &str) -> Cow<'_, str> {
     VALUES.read().masked(text)
+}
+
+/// Like [`masked`], and also hides the secrets of the configurations that are being validated or previewed.
+pub fn masked_plugin_output(text: &str) -> String {
+    SCOPED.read().iter().fold(masked(text).into_owned(), |text, masks| masks.masked(&text).into_owned())
 }
 
 impl Known {
@@ -293,6 +324,15 @@ mod tests {
             let shown = masks.masked(&header).into_owned();
             assert!(shown.replace(HIDDEN, "").len() <= 7, "{shown}");
         }
+    }
+
+    #[test]
+    fn scoped_masks_apply_to_plugin_output_while_they_live() {
+        let scoped = masks(&[("login", "only-validated")]).scoped();
+        assert_eq!(masked_plugin_output("got only-validated"), "got [hidden]");
+        assert_eq!(masked("got only-validated"), "got only-validated");
+        drop(scoped);
+        assert_eq!(masked_plugin_output("got only-validated"), "got only-validated");
     }
 
     #[test]

@@ -5,15 +5,15 @@ use super::{
     model::{JsonRecord, Trace, Write},
 };
 use levada_connector_api::{Config, ConfigDef};
-use levada_telemetry::secrets::{self, Masks};
+use levada_telemetry::secrets::{self, Masks, ScopedMasks};
 use serde_json::Value as Json;
 
 /// Knows the secrets of one configuration. Values of config providers are on the process's own list.
-pub(super) struct Redactor(Masks);
+pub(super) struct Redactor(ScopedMasks);
 
 impl Redactor {
     pub(super) fn new(definition: &ConfigDef, resolved: &Config) -> Self {
-        Self(Masks::of_config(definition, resolved))
+        Self(Masks::of_config(definition, resolved).scoped())
     }
 
     fn masked(&self, text: &str) -> String {

@@ -178,6 +178,7 @@ pub fn validate(
     let config = &resolved.config;
     let base = base_def(plugin.info.kind);
     let own = &plugin.info.config_def;
+    let masks = Masks::of_config(&with_password_keys(own, registry, config), config).scoped();
     let mut items = Items::default();
     items.add(base, base.validate(config));
     let stages = PluginStages::for_request(registry);
@@ -190,7 +191,6 @@ pub fn validate(
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
     slips.extend(placement::warning(default_placement, &stored));
     rules::converters(&mut items, converters, &stages, config);
-    let masks = Masks::of_config(&with_password_keys(own, registry, config), config);
     if !policy.is_offline {
         let warnings = plugin_stages::check(&mut items, &stages, config);
         slips.extend(warnings.iter().map(|warning| masks.masked(&resolved.masked(warning)).into_owned()));
@@ -229,8 +229,8 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
 pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
+    let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
     let found = plugin.info.config_def.advice(&resolved.config).into_iter();
-    let masks = Masks::of_config(&plugin.info.config_def, &resolved.config);
     found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
 }
 

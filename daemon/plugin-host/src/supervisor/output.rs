@@ -1,6 +1,7 @@
 //! What a child logs and prints: forwarded to the node's log, with the last printed lines kept for its status.
 
 use levada_env::{Instant, child::Stream};
+use levada_telemetry::secrets;
 use std::{collections::VecDeque, fmt::Write, time::Duration};
 use tracing::level_filters::LevelFilter;
 
@@ -8,6 +9,8 @@ use tracing::level_filters::LevelFilter;
 const LOGGER: &str = "plugin";
 /// The rest of a longer line is dropped.
 const MAX_LINE_BYTES: usize = 2000;
+/// So much more of a line is read, to recognize a secret that the cut would divide.
+const MASKING_MARGIN_BYTES: usize = 16 << 10;
 const MAX_LOG_MESSAGE_BYTES: usize = 64 << 10;
 /// Printed lines beyond this are counted instead of logged.
 const MAX_LINES_PER_SECOND: usize = 1000;
@@ -28,7 +31,7 @@ pub(crate) fn log_level() -> &'static str {
 
 /// Logs a `log` notification.
 pub(super) fn log(connector: &str, task: Option<usize>, level: &str, logger: &str, message: &str) {
-    let message = &message[..message.floor_char_boundary(MAX_LOG_MESSAGE_BYTES)];
+    let message = masked_prefix(message, MAX_LOG_MESSAGE_BYTES);
     let logger = &logger[..logger.floor_char_boundary(MAX_LINE_BYTES)];
     match level {
         "error" => tracing::error!(target: LOGGER, connector, task, logger, "{message}"),
@@ -37,6 +40,13 @@ pub(super) fn log(connector: &str, task: Option<usize>, level: &str, logger: &st
         "trace" => tracing::trace!(target: LOGGER, connector, task, logger, "{message}"),
         _ => tracing::info!(target: LOGGER, connector, task, logger, "{message}"),
     }
+}
+
+/// Masks first, since the start of a secret would not be recognized after the cut (invariant 12).
+fn masked_prefix(text: &str, max_bytes: usize) -> String {
+    let mut masked = secrets::masked_plugin_output(&text[..text.floor_char_boundary(max_bytes + MASKING_MARGIN_BYTES)]);
+    masked.truncate(masked.floor_char_boundary(max_bytes));
+    masked
 }
 
 /// Both output streams of a child.
@@ -112,12 +122,12 @@ struct Lines {
 impl Lines {
     fn push(&mut self, bytes: &[u8], mut complete: impl FnMut(&str)) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let room = MAX_LINE_BYTES - self.partial.len();
+            let room = MAX_LINE_BYTES + MASKING_MARGIN_BYTES - self.partial.len();
             self.partial.extend_from_slice(&piece[..piece.len().min(room)]);
             if !piece.ends_with(b"\n") {
                 continue;
             }
-            let line = String::from_utf8_lossy(&self.partial).trim_end().to_owned();
+            let line = masked_prefix(String::from_utf8_lossy(&self.partial).trim_end(), MAX_LINE_BYTES);
             self.partial.clear();
             if !line.is_empty() {
                 complete(&line);
@@ -133,6 +143,14 @@ impl Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_across_the_cut_of_a_line_is_masked() {
+        secrets::add("swordfish-across-the-cut", true);
+        let (mut output, start) = (Output::new("c"), "x".repeat(MAX_LINE_BYTES - 12));
+        output.push(Stream::Stderr, format!("{start}swordfish-across-the-cut").as_bytes());
+        assert_eq!(output.finish(), format!("\nLast lines of stderr:\n\t{start}[hidden]"));
+    }
 
     #[test]
     fn the_last_lines_are_bounded_and_include_an_unfinished_one() {

@@ -52,6 +52,7 @@ public class Source extends SourceConnector {
     @Override
     public Config validate(Map<String, String> config) {
         if ("validate".equals(config.get("fault"))) {
+            LoggerFactory.getLogger(Source.class).warn("the probe validates the token {}", config.get("token"));
             throw new ConnectException("the server rejects " + config.get("token"));
         }
         return super.validate(config);
