@@ -112,7 +112,9 @@ impl ToErrorCode for LogError {
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::NoTransaction { .. } => ErrorCode::InvalidTxnState,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
-            Self::FencedLeaderEpoch { .. } | Self::Closed => ErrorCode::NotLeaderOrFollower,
+            Self::FencedLeaderEpoch { .. } | Self::GapAfterTakeover { .. } | Self::Closed => {
+                ErrorCode::NotLeaderOrFollower
+            }
             Self::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::NotContiguous { .. } => ErrorCode::UnknownServerError,

@@ -56,6 +56,9 @@ impl Inner {
     ) -> Result<AppendInfo, LogError> {
         self.check_usable()?;
         self.check_epoch(request)?;
+        if let Some((offset, header)) = request.takeover_offset.zip(request.batches.headers.first()) {
+            writer.takeover_gaps.check(&writer.producers, header, offset)?;
+        }
         if let Some(duplicate) = Self::check_producers(writer, request)? {
             return Ok(self.duplicate_info(&duplicate));
         }

@@ -29,17 +29,25 @@ pub struct AppendRequest {
     pub(super) leader_epoch: i32,
     pub(super) origin: AppendOrigin,
     pub(super) guard: Option<TransactionGuard>,
+    pub(super) takeover_offset: Option<i64>,
 }
 
 impl AppendRequest {
     fn new(batches: ValidatedBatches, leader_epoch: i32, origin: AppendOrigin) -> Self {
-        Self { batches, leader_epoch, origin, guard: None }
+        Self { batches, leader_epoch, origin, guard: None, takeover_offset: None }
     }
 
     /// Says that the coordinator knows of the transaction that the batches belong to: they may begin it here, unless a marker comes first.
     #[must_use]
     pub fn in_transaction(mut self, guard: Option<TransactionGuard>) -> Self {
         self.guard = guard;
+        self
+    }
+
+    /// Says that another broker may have led the partition below `offset`: see [`super::takeover_gaps`].
+    #[must_use]
+    pub(crate) fn after_takeover(mut self, offset: Option<i64>) -> Self {
+        self.takeover_offset = offset;
         self
     }
 

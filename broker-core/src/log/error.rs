@@ -29,6 +29,14 @@ pub enum LogError {
         /// The one that came.
         got: i32,
     },
+    /// A producer's first batch for a new leader does not follow its last one (NOT_LEADER_OR_FOLLOWER, so that it retries in order).
+    #[error("producer {producer_id} sent sequence {got} to a new leader that lacks the batch before it; retry")]
+    GapAfterTakeover {
+        /// The producer.
+        producer_id: i64,
+        /// The sequence number that came.
+        got: i32,
+    },
     /// A producer that was superseded (INVALID_PRODUCER_EPOCH).
     #[error("producer {producer_id} sent epoch {got}, the current one is {current}")]
     InvalidProducerEpoch {
@@ -115,7 +123,10 @@ pub enum LogError {
 impl LogError {
     /// Whether the same append may succeed later.
     pub(super) fn is_transient(&self) -> bool {
-        matches!(self, Self::FencedLeaderEpoch { .. } | Self::StorageFull { .. } | Self::Io { .. })
+        matches!(
+            self,
+            Self::FencedLeaderEpoch { .. } | Self::GapAfterTakeover { .. } | Self::StorageFull { .. } | Self::Io { .. }
+        )
     }
 
     pub(super) fn io(operation: &'static str) -> impl FnOnce(io::Error) -> Self {

@@ -23,9 +23,11 @@ use super::open_files::{OpenFiles, PartitionDir};
 use super::partition_log::{Inner, PartitionLog, Writer};
 use super::producer_snapshot;
 use super::producer_state::ProducerStates;
+use super::rejected_batches::RejectedBatches;
 use super::segment::{Found, LOG_SUFFIX, SNAPSHOT_SUFFIX, Segment, file_name, is_damage, parse_file_name};
 use super::sync::SyncState;
 use super::tail_cache::{PartitionTail, TailCache};
+use super::takeover_gaps::TakeoverGaps;
 use super::timestamps::read_batch;
 use super::transactions::{Transactions, marker_of};
 use super::{BufPool, ByteBudget, LogConfig, LogDir, LogError, OpenOptions, TopicPartition, leftovers};
@@ -130,7 +132,8 @@ pub(super) fn load(
         transactions: Transactions::of(&loaded.producers),
         writer: Mutex::new(Writer {
             producers: loaded.producers,
-            rejected: super::RejectedBatches::default(),
+            rejected: RejectedBatches::default(),
+            takeover_gaps: TakeoverGaps::default(),
             since_index_entry: active_size,
             jitter_ms: 0,
             torn: false,

@@ -95,6 +95,7 @@ mod shutdown;
 mod sync;
 mod tail_cache;
 mod tail_copy;
+mod takeover_gaps;
 #[cfg(test)]
 mod tests;
 mod time_index;

@@ -17,9 +17,11 @@ use super::contents;
 use super::leader_epochs::LeaderEpochs;
 use super::open_files::PartitionDir;
 use super::producer_state::ProducerStates;
+use super::rejected_batches::RejectedBatches;
 use super::segment::Segment;
 use super::sync::SyncState;
 use super::tail_cache::{PartitionTail, TailCache};
+use super::takeover_gaps::TakeoverGaps;
 use super::transactions::{TransactionGuard, Transactions};
 use super::{BufPool, ByteBudget, EpochEndOffset, EpochEntry, LogConfig, LogDir, LogError};
 
@@ -91,7 +93,8 @@ pub(crate) trait LogObserver: Send + Sync {
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) producers: ProducerStates,
-    pub(super) rejected: super::RejectedBatches<(), LogError>,
+    pub(super) rejected: RejectedBatches<(), LogError>,
+    pub(super) takeover_gaps: TakeoverGaps,
     /// Log bytes since the last entry of the active segment's index.
     pub(super) since_index_entry: u64,
     /// Taken off `segment.ms` for the active segment.

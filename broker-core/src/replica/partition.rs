@@ -272,7 +272,11 @@ impl Partition {
         }
         let request = match rules.origin {
             AppendOrigin::Coordinator => AppendRequest::coordinator(validated, leader_epoch),
-            _ => AppendRequest::leader(validated, leader_epoch),
+            _ => {
+                let has_taken_over = leader_epoch > 0 && self.is_replicated();
+                let offset = has_taken_over.then(|| self.epoch_start.load(Ordering::Acquire));
+                AppendRequest::leader(validated, leader_epoch).after_takeover(offset)
+            }
         };
         let written = self.log.append(request.in_transaction(guard), permit);
         Ok(PendingAppend { partition: self.clone(), leader_epoch, written: Box::pin(written) })
