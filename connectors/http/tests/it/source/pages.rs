@@ -48,7 +48,14 @@ fn pages_by_number() {
         let page = number(asked, "page").unwrap_or(1);
         Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
     };
-    reads_all(&[("pagination.mode", "page")], page);
+    // Without a page size, the list must not grow between a short page and the next one (docs/reference/limits.md).
+    let shown = AtomicUsize::new(0);
+    reads_all(&[("pagination.mode", "page")], move |asked, total| {
+        if (number(asked, "page").unwrap_or(1) - 1) * 4 <= shown.load(Ordering::SeqCst) {
+            shown.store(total, Ordering::SeqCst);
+        }
+        page(asked, shown.load(Ordering::SeqCst))
+    });
     let server = reads_all(
         &[
             ("pagination.mode", "page"),
