@@ -1,13 +1,18 @@
-"""Operating a cluster: recovery from the loss of its majority, rolling restarts and upgrades, and rotating the join secret."""
+"""Operating a cluster: recovery from the loss of its majority, rolling restarts and upgrades, reassignments, and rotating the join secret."""
 import itertools
 import os
 import pathlib
+import random
+import signal
 import subprocess
 import threading
 import time
 
+import kafka
 import pytest
 import requests
+from confluent_kafka import ElectionType, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 import connect
 import levada
@@ -208,3 +213,40 @@ def test_the_join_secret_is_rotated_under_load(cluster):
     load.check(cluster.bootstrap)
     assert cluster.command("secret").strip() == new
     assert cluster.command("--join-secret", new) and not cluster.command("--join-secret", old)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_reassignments_finish_and_each_record_is_written_once_while_nodes_stall(cluster):
+    """Short stalls let leaders change between a producer's pipelined requests."""
+    start_three(cluster)
+    cluster.add(4, ["--join", cluster.nodes[1].bootstrap])
+    cluster.wait_until_whole(nodes=4)
+    partitions, choices, done = range(12), random.Random(1), threading.Event()
+    cluster.create("t", len(partitions))
+    load = Load(cluster.bootstrap, "t", len(partitions), pause=0.02)
+
+    def stall():
+        stalls = random.Random(2)
+        while not done.wait(stalls.uniform(0, 0.1)):
+            process = stalls.choice(list(cluster.nodes.values())).process
+            process.send_signal(signal.SIGSTOP)
+            time.sleep(stalls.uniform(0, 0.15))
+            process.send_signal(signal.SIGCONT)
+
+    stalling = threading.Thread(target=stall, daemon=True)
+    stalling.start()
+    mover, elector = kafka.KafkaAdminClient(bootstrap_servers=cluster.bootstrap), AdminClient({"bootstrap.servers": cluster.bootstrap})
+    try:
+        for _ in range(25):
+            for _ in range(6):
+                mover.alter_partition_reassignments({kafka.TopicPartition("t", index): choices.sample([1, 2, 3, 4], 3) for index in partitions})
+                time.sleep(choices.uniform(0, 0.7))
+                elector.elect_leaders(ElectionType.PREFERRED, [TopicPartition("t", index) for index in partitions]).result(60)
+            cluster.wait_until_whole(nodes=4)
+    finally:
+        done.set()
+        stalling.join()
+        mover.close()
+    load.stop()
+    load.check(cluster.bootstrap)
