@@ -14,15 +14,17 @@ database = duckdb.connect(config={"autoinstall_known_extensions": "false", "thre
 for name in ("avro", "httpfs", "iceberg"):
     (file,) = PACKAGES.glob(f"duckdb_extension_{name}/extensions/*/{name}.duckdb_extension")
     database.load_extension(str(file))
-database.execute("SET enable_external_file_cache = false")
+database.execute("SET GLOBAL enable_external_file_cache = false")
 # After a concurrent commit DuckDB would open an earlier metadata file, which the REST catalog of the tests has only in memory.
-database.execute("SET iceberg_use_metadata_log = false")
+database.execute("SET GLOBAL iceberg_use_metadata_log = false")
 
 for line in sys.stdin:
     try:
-        for statement in json.loads(line):
-            database.execute(statement)
-        table = database.to_arrow_table()
+        # A connection keeps its HTTP clients by the memory address of the attached catalog, which another catalog can get later.
+        with database.cursor() as connection:
+            for statement in json.loads(line):
+                connection.execute(statement)
+            table = connection.to_arrow_table()
     except duckdb.Error as error:
         table = pyarrow.table({}, metadata={"error": str(error)})
     with pyarrow.ipc.new_stream(sys.stdout.buffer, table.schema) as stream:
