@@ -18,6 +18,7 @@ mod position;
 mod rate_limit;
 mod request;
 mod response;
+mod short_pages;
 mod task;
 mod text;
 

@@ -95,19 +95,20 @@ impl Paging {
             }
             _ if restart => Position::default(),
             Self::Single => Position::default(),
-            Self::Page { first, .. } if page.count == 0 && position.taken == 0 => {
-                let at = number(position, *first).filter(|at| at > first);
-                let back = at.map(|at| Position {
-                    at: Some((at - 1).to_string()),
-                    taken: position.previous,
-                    ..Position::default()
-                });
-                back.unwrap_or_default()
+            Self::Page { .. } if page.count == 0 && position.taken == 0 => {
+                self.page_before(position).unwrap_or_default()
             }
             Self::Count { .. } | Self::Last(_) | Self::Window(_) => stay(0, 0),
             _ => stay(page.count, position.previous),
         };
         Ok(Step { position, more: false })
+    }
+
+    /// The end of what was read of the numbered page before `position`.
+    pub(super) fn page_before(&self, position: &Position) -> Option<Position> {
+        let Self::Page { first, .. } = self else { return None };
+        let at = number(position, *first).filter(|at| at > first)?;
+        Some(Position { at: Some((at - 1).to_string()), taken: position.previous, ..Position::default() })
     }
 
     fn next(&self, position: &Position, page: &Page<'_>) -> Result<Option<String>, String> {

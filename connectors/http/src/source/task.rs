@@ -10,6 +10,7 @@ use super::{
     position::Position,
     rate_limit::asked_wait,
     response::{self, Found, Row, Span},
+    short_pages::ShortPages,
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{
@@ -65,6 +66,7 @@ struct Reader {
     failures: u32,
     /// Positions of this walk through the pages, against circles.
     walk: HashSet<String>,
+    short_pages: ShortPages,
     /// Why nothing comes.
     trouble: Option<Problem>,
 }
@@ -151,6 +153,7 @@ impl SourceTask for HttpSourceTask {
                 due: Instant::now(),
                 failures: 0,
                 walk: HashSet::new(),
+                short_pages: ShortPages::default(),
                 trouble: None,
             })
         };
@@ -348,6 +351,14 @@ impl Reader {
             self.trouble = Some(Problem::note(format!("{text}; check the JSON pointer")));
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
+        // With `restart`, the next round reads every page again anyway.
+        if !settings.restart
+            && let Some(earlier) = self.short_pages.recheck(&settings.paging, &self.position, count)
+        {
+            self.walk.clear();
+            let position = Position { seen: std::mem::take(&mut self.position.seen), ..earlier };
+            return Ok((Vec::new(), Step { position, more: true }));
+        }
         let mut rows = found.rows;
         if let Some(changes) = &settings.changes {
             rows = changes.select(body, rows, &self.position);

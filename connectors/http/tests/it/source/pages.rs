@@ -48,14 +48,7 @@ fn pages_by_number() {
         let page = number(asked, "page").unwrap_or(1);
         Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
     };
-    // Without a page size, the list must not grow between a short page and the next one (docs/reference/limits.md).
-    let shown = AtomicUsize::new(0);
-    reads_all(&[("pagination.mode", "page")], move |asked, total| {
-        if (number(asked, "page").unwrap_or(1) - 1) * 4 <= shown.load(Ordering::SeqCst) {
-            shown.store(total, Ordering::SeqCst);
-        }
-        page(asked, shown.load(Ordering::SeqCst))
-    });
+    reads_all(&[("pagination.mode", "page")], page);
     let server = reads_all(
         &[
             ("pagination.mode", "page"),
@@ -66,6 +59,37 @@ fn pages_by_number() {
         page,
     );
     assert_eq!(server.asked()[0].path, "/list?page=1&n=4");
+}
+
+/// Pages of four records, from a list with `total(n)` records at request `n`.
+fn numbered_pages(total: impl Fn(usize) -> usize + Send + Sync + 'static) -> Server {
+    Server::start(move |asked, before| {
+        let (page, total) = (number(asked, "page").unwrap_or(1), total(before));
+        Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
+    })
+}
+
+#[test]
+fn no_record_is_skipped_or_repeated_whenever_numbered_pages_grow() {
+    let expected: Vec<_> = (0..19).map(|id| format!(r#"{{"id":{id}}}"#)).collect();
+    for more in [("pagination.start", "1"), ("record.id.pointer", "/id"), ("pagination.size", "3")] {
+        for (initial, request) in [2, 4, 10].into_iter().flat_map(|initial| (1..8).map(move |at| (initial, at))) {
+            let server = numbered_pages(move |before| if before < request { initial } else { 19 });
+            let mut source = run(OWN, &server.url, &[("pagination.mode", "page"), more], &Offsets::default()).unwrap();
+            assert_eq!(source.take_texts(19), expected, "{more:?}: {initial} records until request {request}");
+        }
+    }
+}
+
+#[test]
+fn only_the_first_of_the_full_pages_is_read_twice() {
+    for (size, expected) in [(None, [1, 2, 1, 2, 3, 4].as_slice()), (Some(("pagination.size", "4")), &[1, 2, 3, 4])] {
+        let server = numbered_pages(|_| 16);
+        let config: Vec<_> = [("pagination.mode", "page")].into_iter().chain(size).collect();
+        run(OWN, &server.url, &config, &Offsets::default()).unwrap().take_texts(16);
+        let pages: Vec<_> = server.asked().iter().map(|asked| number(asked, "page").unwrap_or(1)).collect();
+        assert_eq!(pages[..expected.len()], *expected);
+    }
 }
 
 #[test]
