@@ -313,7 +313,9 @@ impl Target {
             draft.obsolete.extend(std::mem::take(&mut draft.data).iter().flat_map(Written::files).cloned());
             let rows = &wanted.1;
             let old_values = OldValues::read(rows, schema, table, &self.index, &services.settings.spill_directory())?;
-            RowWriter { table, schema, buffer: &self.buffer, rows, old_values, keeps_keys }.write(&mut draft.data)?;
+            let (buffer, incomplete_column) = (&self.buffer, &self.incomplete_column);
+            RowWriter { table, schema, buffer, rows, old_values, keeps_keys, incomplete_column }
+                .write(&mut draft.data)?;
             draft.rows = Some(wanted);
         }
         let changed =

@@ -406,6 +406,15 @@ impl TableSink {
             );
             self.findings.insert("waiting", Problem::degraded(text));
         }
+        if let Some(column) = target.incomplete_column.take() {
+            let text = format!(
+                "table {} has null instead of unchanged large values of `{column}`, which the previous versions of the \
+                 rows lack, as after a column was renamed; take a snapshot of the source table, then restart this \
+                 connector to clear this message",
+                self.ident
+            );
+            self.findings.insert("incomplete", Problem::degraded(text));
+        }
         self.committed_records += (before - self.buffered_records()) as u64;
         result
     }

@@ -14,7 +14,7 @@ use levada_iceberg::{
     Partitioner, Table,
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{cell::OnceCell, collections::BTreeMap, sync::Arc, time::Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How far the table is in one partition.
@@ -49,6 +49,8 @@ pub(super) struct Target {
     pub stores_envelopes: bool,
     /// Whether a record has omitted values. Only then is it worth several commits to note every key change.
     pub has_omitted_values: bool,
+    /// The first column that was written as null for lack of its unchanged value.
+    pub incomplete_column: OnceCell<String>,
     pub buffer: Buffer,
     pub index: KeyIndex,
 }
@@ -91,6 +93,7 @@ impl Target {
             partitioner: None,
             stores_envelopes: false,
             has_omitted_values: false,
+            incomplete_column: OnceCell::new(),
             buffer: Buffer::default(),
             index: KeyIndex::new(Arc::clone(&services.pages)),
         })

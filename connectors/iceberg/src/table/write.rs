@@ -14,6 +14,7 @@ use levada_connector_kit::nameless_file;
 use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table};
 use roaring::RoaringTreemap;
 use std::{
+    cell::OnceCell,
     collections::{BTreeSet, HashMap},
     fs::File,
     io::{BufWriter, IntoInnerError, Write},
@@ -108,6 +109,8 @@ pub(super) struct RowWriter<'a> {
     pub rows: &'a Rows,
     pub old_values: OldValues,
     pub keeps_keys: bool,
+    /// The first column whose unchanged value the previous version of a row lacked.
+    pub incomplete_column: &'a OnceCell<String>,
 }
 
 impl RowWriter<'_> {
@@ -169,6 +172,10 @@ impl RowWriter<'_> {
                 Source::Buffered(other) => self.buffer.row(other, self.schema)?.swap_remove(column),
                 Source::Committed(location) => self.old_values.value(location, *id)?,
             };
+            // The source never omits a null, so the row is older than the column, as after a rename.
+            if row[column].is_null() {
+                self.incomplete_column.get_or_init(|| self.schema.fields[column].name.clone());
+            }
         }
         Ok(row)
     }

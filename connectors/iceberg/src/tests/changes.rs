@@ -93,6 +93,18 @@ fn a_placeholder_without_a_previous_row_is_never_stored() {
 }
 
 #[test]
+fn an_unchanged_value_of_a_renamed_column_is_reported_as_missing() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[("iceberg.tables.evolve-schema-enabled", "true")], &GroupOffsets::new());
+    let row = |operation, after| event(operation, json!({ "id": 1 }), json!(null), after);
+    write(&mut run, vec![row("c", json!({ "id": 1, "old": "long" })), row("u", json!({ "id": 1, "old": UNCHANGED }))]);
+    assert!(run.context.problems().is_empty());
+    write(&mut run, vec![row("u", json!({ "id": 1, "new": UNCHANGED }))]);
+    let problems = format!("{:?}", run.context.problems());
+    assert!(problems.contains("Degraded") && problems.contains("unchanged large values of `new`"), "{problems}");
+}
+
+#[test]
 fn schemaless_events_fill_an_existing_table() {
     let warehouse = Warehouse::new();
     let columns = [("id", true, Type::Int), ("data", false, Type::Binary), ("n", true, Type::Double)];
