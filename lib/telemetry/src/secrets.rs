@@ -8,8 +8,9 @@
 use crate::declared;
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
 use levada_connector_api::{Config, ConfigDef, config::HIDDEN};
+use levada_env::Instant;
 use parking_lot::RwLock;
-use std::{borrow::Cow, ops::Deref, sync::Arc};
+use std::{borrow::Cow, collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
 
 /// Length from which a secret is hidden wherever it stands.
 pub const LEAST: usize = 4;
@@ -27,9 +28,36 @@ const MOST_LINES: usize = 256;
 
 static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
 
-static SCOPED: RwLock<Vec<Arc<Masks>>> = RwLock::new(Vec::new());
+/// How long masks outlive their scope. A plugin's output has its own pipes, so it can arrive after the call's response.
+const LINGER: Duration = Duration::from_secs(10);
+/// The most masks that outlive their scope, since each one slows down all plugin output.
+const MAX_LINGERING: usize = 64;
 
-/// The masks of a validation or preview. While this value lives, [`masked_plugin_output`] applies them too.
+static SCOPED: RwLock<Scoped> = RwLock::new(Scoped { live: Vec::new(), lingering: VecDeque::new() });
+
+struct Scoped {
+    live: Vec<Arc<Masks>>,
+    /// With the end of their scope, newest first.
+    lingering: VecDeque<(Instant, Arc<Masks>)>,
+}
+
+impl Scoped {
+    fn end(&mut self, masks: &Arc<Masks>, now: Instant) {
+        self.live.retain(|live| !Arc::ptr_eq(live, masks));
+        if !masks.known.is_empty() {
+            self.lingering.truncate(MAX_LINGERING - 1);
+            self.lingering.push_front((now, Arc::clone(masks)));
+        }
+    }
+
+    fn masked(&self, text: String, now: Instant) -> String {
+        let lingering = self.lingering.iter().take_while(|(ended, _)| now.duration_since(*ended) < LINGER);
+        let all = self.live.iter().chain(lingering.map(|(_, masks)| masks));
+        all.fold(text, |text, masks| masks.masked(&text).into_owned())
+    }
+}
+
+/// The masks of a validation or preview. [`masked_plugin_output`] applies them while this value lives, and shortly after.
 pub struct ScopedMasks(Arc<Masks>);
 
 impl Deref for ScopedMasks {
@@ -42,7 +70,7 @@ impl Deref for ScopedMasks {
 
 impl Drop for ScopedMasks {
     fn drop(&mut self) {
-        SCOPED.write().retain(|masks| !Arc::ptr_eq(masks, &self.0));
+        SCOPED.write().end(&self.0, Instant::now());
     }
 }
 
@@ -89,10 +117,10 @@ impl Masks {
         masks
     }
 
-    /// Also hides the values in what plugin processes log and print, until the result is dropped.
+    /// Also hides the values in what plugin processes log and print, until shortly after the result is dropped.
     pub fn scoped(self) -> ScopedMasks {
         let masks = Arc::new(self);
-        SCOPED.write().push(Arc::clone(&masks));
+        SCOPED.write().live.push(Arc::clone(&masks));
         ScopedMasks(masks)
     }
 
@@ -195,7 +223,7 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 
 /// Like [`masked`], and also hides the secrets of the configurations that are being validated or previewed.
 pub fn masked_plugin_output(text: &str) -> String {
-    SCOPED.read().iter().fold(masked(text).into_owned(), |text, masks| masks.masked(&text).into_owned())
+    SCOPED.read().masked(masked(text).into_owned(), Instant::now())
 }
 
 impl Known {
@@ -327,12 +355,13 @@ mod tests {
     }
 
     #[test]
-    fn scoped_masks_apply_to_plugin_output_while_they_live() {
+    fn scoped_masks_apply_to_plugin_output_and_expire_later() {
         let scoped = masks(&[("login", "only-validated")]).scoped();
         assert_eq!(masked_plugin_output("got only-validated"), "got [hidden]");
         assert_eq!(masked("got only-validated"), "got only-validated");
         drop(scoped);
-        assert_eq!(masked_plugin_output("got only-validated"), "got only-validated");
+        assert_eq!(masked_plugin_output("got only-validated"), "got [hidden]");
+        assert_eq!(SCOPED.read().masked("got only-validated".into(), Instant::now() + LINGER), "got only-validated");
     }
 
     #[test]
