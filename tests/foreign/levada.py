@@ -23,6 +23,7 @@ PLUGINS = ROOT / "target/plugins"
 START_TIMEOUT = 30.0
 STOP_TIMEOUT = 30.0
 _LIBC = ctypes.CDLL(None)
+_GIVEN_PORTS = set()
 
 
 def die_with_parent():
@@ -38,10 +39,13 @@ def free_port():
     width = 12_000 // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     first = 20_000 + width * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     while True:
+        # No port is given twice: its server may not have started yet, and clients are cached by address.
+        port = random.choice([port for port in range(first, first + width) if port not in _GIVEN_PORTS])
+        _GIVEN_PORTS.add(port)
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", random.randrange(first, first + width)))
-                return probe.getsockname()[1]
+                probe.bind(("127.0.0.1", port))
+                return port
             except OSError:
                 continue
 
