@@ -7,6 +7,7 @@ import itertools
 import json
 import pathlib
 import random
+import shutil
 import threading
 import time
 import urllib.parse
@@ -14,6 +15,7 @@ import urllib.parse
 import pytest
 from pyiceberg.exceptions import CommitFailedException
 
+import admin
 import certificates
 import iceberg_readers
 import iceberg_servers
@@ -364,6 +366,32 @@ def test_a_store_without_conditional_writes_is_rejected_for_a_hadoop_catalog(sin
         sink.produce(rows([1]))
         assert "ignores conditional writes" in sink.failure()
     assert iceberg_servers.s3_client(on_s3.s3).list_objects_v2(Bucket=BUCKET, Prefix="unsafe")["KeyCount"] == 0
+
+
+def test_rows_after_a_restore_of_the_node_are_not_skipped(daemons, scratch):
+    node = daemons(["group.initial.rebalance.delay.ms=0", "offset.flush.interval.ms=200"])
+    sink = Sink(node, "restored", Warehouse(str(scratch / "lake")), partitions=1).start()
+    sink.write(rows(range(10)))
+    assert node.stop() == 0
+    shutil.copytree(node.data_dir, scratch / "backup")
+    node.start()
+    admin.client.cache_clear()  # the old client would wait for its former connection to the coordinator
+    sink.write(rows(range(10, 20)))
+    sink.write(rows(range(20, 30)))
+    assert node.stop() == 0
+    shutil.rmtree(node.data_dir)
+    shutil.copytree(scratch / "backup", node.data_dir)
+    node.start()
+    admin.client.cache_clear()
+    sink.produce(rows(range(30, 35)))
+    assert "the record at offset 10 is newer" in sink.worker.wait_for_failure(sink.name)
+    sink.worker.put(f"/connectors/{sink.name}/stop")
+    sink.worker.wait_for_states(sink.name, "STOPPED")
+    offsets = {"offsets": [{"partition": {"kafka_topic": sink.name, "kafka_partition": 0}, "offset": {"kafka_offset": 10}}]}
+    levada.wait_for(lambda: sink.worker.call("PATCH", f"/connectors/{sink.name}/offsets", offsets).status == 200, 60, "the offsets are set")
+    sink.worker.put(f"/connectors/{sink.name}/resume")
+    sink.wait_until_written()
+    sink.check(rows(range(35)))
 
 
 def test_local_paths_obey_the_nodes_restrictions(daemons, local, scratch, unique):
