@@ -50,6 +50,14 @@ class Sink:
     def delete(self):
         assert self.worker.delete(self.name).status == 204
 
+    def change_offsets(self, method, body=None):
+        """Stops the connector, resets (DELETE) or sets (PATCH) its offsets, and resumes it."""
+        path = f"/connectors/{connect.quoted(self.name)}"
+        self.worker.put(f"{path}/stop")
+        self.worker.wait_for_states(self.name, "STOPPED")
+        levada.wait_for(lambda: self.worker.call(method, f"{path}/offsets", body).status == 200, 60, "the offsets are changed")
+        self.worker.put(f"{path}/resume")
+
     def produce(self, rows):
         """Each row goes to the partition of its `id`. One with nothing but an id is a tombstone."""
         producer = confluent_kafka.Producer({"bootstrap.servers": self.node.bootstrap, "linger.ms": 1})

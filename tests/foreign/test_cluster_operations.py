@@ -12,8 +12,8 @@ import kafka
 import pytest
 import requests
 from confluent_kafka import ElectionType, TopicPartition
-from confluent_kafka.admin import AdminClient
 
+import admin
 import connect
 import levada
 from cluster import Cluster, Load
@@ -236,7 +236,7 @@ def test_reassignments_finish_and_each_record_is_written_once_while_nodes_stall(
 
     stalling = threading.Thread(target=stall, daemon=True)
     stalling.start()
-    mover, elector = kafka.KafkaAdminClient(bootstrap_servers=cluster.bootstrap), AdminClient({"bootstrap.servers": cluster.bootstrap})
+    mover, elector = kafka.KafkaAdminClient(bootstrap_servers=cluster.bootstrap), admin.client(cluster.bootstrap)
     try:
         for _ in range(25):
             for _ in range(6):

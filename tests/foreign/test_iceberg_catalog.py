@@ -202,10 +202,7 @@ def test_a_reset_of_offsets_finds_the_routed_tables_on_all_pages(sinks, local):
         keys = {"iceberg.catalog.uri": uri, "iceberg.tables": None, "iceberg.tables.dynamic-enabled": "true", "iceberg.tables.route-field": "to"}
         sink = sinks(local, partitions=1).start(keys)
         sink.write([{"id": number, "to": table} for number, table in enumerate(tables)])
-        sink.worker.put(f"/connectors/{sink.name}/stop")
-        sink.worker.wait_for_states(sink.name, "STOPPED")
-        levada.wait_for(lambda: sink.worker.call("DELETE", f"/connectors/{sink.name}/offsets").status == 200, 60, "the offsets are reset")
-        sink.worker.put(f"/connectors/{sink.name}/resume")
+        sink.change_offsets("DELETE")
         sink.wait_until_written()
         sink.delete()
     assert [with_pyiceberg(local, table, ["true"])[0].num_rows for table in tables] == [2, 2, 2]
@@ -385,11 +382,8 @@ def test_rows_after_a_restore_of_the_node_are_not_skipped(daemons, scratch):
     admin.client.cache_clear()
     sink.produce(rows(range(30, 35)))
     assert "the record at offset 10 is newer" in sink.worker.wait_for_failure(sink.name)
-    sink.worker.put(f"/connectors/{sink.name}/stop")
-    sink.worker.wait_for_states(sink.name, "STOPPED")
     offsets = {"offsets": [{"partition": {"kafka_topic": sink.name, "kafka_partition": 0}, "offset": {"kafka_offset": 10}}]}
-    levada.wait_for(lambda: sink.worker.call("PATCH", f"/connectors/{sink.name}/offsets", offsets).status == 200, 60, "the offsets are set")
-    sink.worker.put(f"/connectors/{sink.name}/resume")
+    sink.change_offsets("PATCH", offsets)
     sink.wait_until_written()
     sink.check(rows(range(35)))
 

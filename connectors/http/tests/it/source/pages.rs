@@ -42,13 +42,15 @@ fn reads_all(more: &[(&str, &str)], answer: impl Fn(&Asked, usize) -> Reply + Se
     server
 }
 
+/// The requested page of four records, from a list with `total` records.
+fn numbered_page(asked: &Asked, total: usize) -> Reply {
+    let page = number(asked, "page").unwrap_or(1);
+    Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
+}
+
 #[test]
 fn pages_by_number() {
-    let page = |asked: &Asked, total: usize| {
-        let page = number(asked, "page").unwrap_or(1);
-        Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
-    };
-    reads_all(&[("pagination.mode", "page")], page);
+    reads_all(&[("pagination.mode", "page")], numbered_page);
     let server = reads_all(
         &[
             ("pagination.mode", "page"),
@@ -56,17 +58,9 @@ fn pages_by_number() {
             ("pagination.size.param", "n"),
             ("pagination.start", "1"),
         ],
-        page,
+        numbered_page,
     );
     assert_eq!(server.asked()[0].path, "/list?page=1&n=4");
-}
-
-/// Pages of four records, from a list with `total(n)` records at request `n`.
-fn numbered_pages(total: impl Fn(usize) -> usize + Send + Sync + 'static) -> Server {
-    Server::start(move |asked, before| {
-        let (page, total) = (number(asked, "page").unwrap_or(1), total(before));
-        Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
-    })
 }
 
 #[test]
@@ -74,7 +68,8 @@ fn no_record_is_skipped_or_repeated_whenever_numbered_pages_grow() {
     let expected: Vec<_> = (0..19).map(|id| format!(r#"{{"id":{id}}}"#)).collect();
     for more in [("pagination.start", "1"), ("record.id.pointer", "/id"), ("pagination.size", "3")] {
         for (initial, request) in [2, 4, 10].into_iter().flat_map(|initial| (1..8).map(move |at| (initial, at))) {
-            let server = numbered_pages(move |before| if before < request { initial } else { 19 });
+            let server =
+                Server::start(move |asked, before| numbered_page(asked, if before < request { initial } else { 19 }));
             let mut source = run(OWN, &server.url, &[("pagination.mode", "page"), more], &Offsets::default()).unwrap();
             assert_eq!(source.take_texts(19), expected, "{more:?}: {initial} records until request {request}");
         }
@@ -84,7 +79,7 @@ fn no_record_is_skipped_or_repeated_whenever_numbered_pages_grow() {
 #[test]
 fn only_the_first_of_the_full_pages_is_read_twice() {
     for (size, expected) in [(None, [1, 2, 1, 2, 3, 4].as_slice()), (Some(("pagination.size", "4")), &[1, 2, 3, 4])] {
-        let server = numbered_pages(|_| 16);
+        let server = Server::start(|asked, _| numbered_page(asked, 16));
         let config: Vec<_> = [("pagination.mode", "page")].into_iter().chain(size).collect();
         run(OWN, &server.url, &config, &Offsets::default()).unwrap().take_texts(16);
         let pages: Vec<_> = server.asked().iter().map(|asked| number(asked, "page").unwrap_or(1)).collect();
