@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# cargo-dev.sh SUBCOMMAND [ARGUMENT...]: runs Cargo so that all development builds share their artifacts.
+# For example: scripts/cargo-dev.sh build --package levada --bin levada
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# Clippy's driver compiles the workspace's own crates, so that one pass both lints and builds them.
+RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver
+export RUSTC_WORKSPACE_WRAPPER
+# The form in which `cargo clippy -- -D warnings` passes this to the driver.
+export CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
+
+subcommand=("$1")
+shift
+if [ "${subcommand[0]}" = nextest ]; then subcommand+=("$1"); shift; fi
+# Selecting levada-features resolves the features of the whole workspace: see xtask/features/src/lib.rs.
+exec cargo "${subcommand[@]}" --locked --package levada-features "$@"
