@@ -23,7 +23,7 @@ install -d "$TREE/usr/share/doc/levada"
 {
   find README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md ARCHITECTURE.md LICENSE Dockerfile docker-compose.yml openapi.yaml -type f
   find docs examples streams/examples deploy -type f -not -path 'deploy/debian/*'
-  find connectors bench -name README.md
+  find bench -name README.md
 } | while read -r file; do install -D -m 644 "$file" "$TREE/usr/share/doc/levada/$file"; done
 install -m 644 LICENSE "$TREE/usr/share/doc/levada/copyright"
 complete() { # complete SHELL FILE
