@@ -12,27 +12,27 @@ use crate::api::{
     CoordinatorTopic, FetchSessionCache, Leaders, Metrics, OffsetsListener, PartitionMarkers, Peers, ResponseMemory,
     Services, TopicCreator, TopicNames, TransactionsListener,
 };
-use crate::cluster::{
+use crate::metrics::{BrokerMetrics, GroupLags, LogHealth, TopicMetrics};
+use crate::server::{BindError, BoundListener, Server, bind, serve_lobby};
+use crate::transport::InProcessTransport;
+use levada_broker_cluster::{
     Cluster, ClusterOptions, EmptyNode, Identity, IdentityError, JoinError, JoinSecret, Links, Markers, SecretError,
     advertise_founder, fence_of, join, malformed_seed, record_fence, refresh_host, resolve_fork,
 };
-use crate::config::BrokerConfig;
-use crate::config::listeners::Endpoint;
-use crate::coordinator::group::{GroupCoordinator, GroupCoordinatorOptions, OFFSETS_TOPIC, ProtectedGroups};
-use crate::coordinator::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator, TransactionOptions};
-use crate::log::{
+use levada_broker_config::BrokerConfig;
+use levada_broker_config::listeners::Endpoint;
+use levada_broker_coordinator::group::{GroupCoordinator, GroupCoordinatorOptions, OFFSETS_TOPIC, ProtectedGroups};
+use levada_broker_coordinator::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator, TransactionOptions};
+use levada_broker_log::{
     LogConfig, LogError, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition,
 };
-use crate::metrics::{BrokerMetrics, GroupLags, LogHealth, TopicMetrics};
-use crate::quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
-use crate::quorum::{
+use levada_broker_quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
+use levada_broker_quorum::{
     METADATA_TOPIC, METADATA_TOPIC_ID, MetadataImage, MetadataQuorum, ProducerIdAllocator, QuorumHandle,
     QuorumOpenError, QuorumOptions, SingleNodeQuorum, restore_metadata_log,
 };
-use crate::replica::ReplicaManager;
-use crate::security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
-use crate::server::{BindError, BoundListener, Server, bind, serve_lobby};
-use crate::transport::InProcessTransport;
+use levada_broker_replica::ReplicaManager;
+use levada_broker_security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
 
 /// Why the broker does not start. The text is for the operator.
 #[derive(Debug, thiserror::Error)]

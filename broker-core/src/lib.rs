@@ -1,20 +1,18 @@
-//! The embedded log broker: storage, replication, coordinators, Kafka API handlers, server.
+//! The embedded log broker: the Kafka API handlers, the server, and the wiring of the crates below this directory.
 //!
-//! Layers, each using only those to its right: server -> api -> cluster -> {security, coordinator} -> replica -> quorum -> log. A
-//! lower layer calls up only through a trait it owns.
+//! Each layer uses only those to its right: server -> api -> cluster -> {security, coordinator} -> replica -> quorum -> log -> config.
+//! A lower layer calls up only through a trait that it owns.
 
 mod api;
 mod broker;
-pub mod cluster;
-pub mod config;
-mod coordinator;
-pub mod log;
 pub mod metrics;
-pub mod quorum;
-mod replica;
-pub mod security;
 pub mod server;
 mod transport;
 
 pub use broker::{Broker, StartError};
 pub use config::BrokerConfig;
+pub use levada_broker_cluster as cluster;
+pub use levada_broker_config as config;
+pub use levada_broker_log as log;
+pub use levada_broker_quorum as quorum;
+pub use levada_broker_security as security;

@@ -9,7 +9,7 @@ use levada_wire::{ApiKey, RecordSet, RequestKind, ResponseKind, versions};
 use tokio::sync::{Mutex, watch};
 
 use crate::api::{Answer, Begun, Cancellation, FileRecords, RequestContext, Services, begin};
-use crate::log::ReadData;
+use levada_broker_log::ReadData;
 
 /// The [`Transport`] that `Broker::transport` gives.
 pub(crate) struct InProcessTransport {

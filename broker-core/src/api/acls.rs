@@ -5,8 +5,8 @@ use levada_wire::messages::create_acls::AclCreation;
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::quorum::AclBinding;
-use crate::security::{Operation, Resource, ResourceType};
+use levada_broker_quorum::AclBinding;
+use levada_broker_security::{Operation, Resource, ResourceType};
 
 /// Stands for all in filters.
 const ANY: i8 = 1;

@@ -10,8 +10,8 @@ use super::context::RequestContext;
 use super::describe_client_quotas::{CLIENT_ID, USER};
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::quorum::{MetadataRecord, QuorumError, QuotaChange, QuotaEntity, QuotaName, change};
-use crate::security::{Operation, QuotaKind, Resource};
+use levada_broker_quorum::{MetadataRecord, QuorumError, QuotaChange, QuotaEntity, QuotaName, change};
+use levada_broker_security::{Operation, QuotaKind, Resource};
 
 /// The longest name that version 0 of DescribeClientQuotas can show.
 const MAX_NAME: usize = i16::MAX as usize;

@@ -14,8 +14,8 @@ use levada_wire::messages::alter_user_scram_credentials::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::quorum::{MetadataImage, MetadataRecord, QuorumError, change};
-use crate::security::{Operation, Resource, is_reserved};
+use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, change};
+use levada_broker_security::{Operation, Resource, is_reserved};
 
 /// Iterations that Kafka takes.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16384;

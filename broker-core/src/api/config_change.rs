@@ -8,12 +8,12 @@ use super::config_view::{ConfigView, broker_entries, topic_entries};
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::config::broker_keys::{BROKER_KEYS, broker_key};
-use crate::config::key::{KeyType, MAX_VALUE, Update, ValueError, nearest, split_list};
-use crate::config::topic_keys::{IGNORED_TOPIC_KEYS, topic_key};
-use crate::quorum::topics::check_topic_config;
-use crate::quorum::{ConfigResource, MetadataImage, MetadataRecord, QuorumError, change};
-use crate::security::{Operation, Resource};
+use levada_broker_config::broker_keys::{BROKER_KEYS, broker_key};
+use levada_broker_config::key::{KeyType, MAX_VALUE, Update, ValueError, nearest, split_list};
+use levada_broker_config::topic_keys::{IGNORED_TOPIC_KEYS, topic_key};
+use levada_broker_quorum::topics::check_topic_config;
+use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, QuorumError, change};
+use levada_broker_security::{Operation, Resource};
 
 /// The type of resource that consumer groups are in Kafka's configuration APIs. Levada has no configuration for single groups.
 pub(super) const GROUP: i8 = 32;

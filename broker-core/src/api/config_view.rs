@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use super::services::Services;
-use crate::config::broker_keys::{BROKER_KEYS, broker_key};
-use crate::config::key::KeyDef;
-use crate::config::topic_keys::{TOPIC_KEYS, broker_synonyms};
-use crate::config::{BrokerConfig, scale};
-use crate::quorum::{ConfigResource, MetadataImage};
+use levada_broker_config::broker_keys::{BROKER_KEYS, broker_key};
+use levada_broker_config::key::KeyDef;
+use levada_broker_config::topic_keys::{TOPIC_KEYS, broker_synonyms};
+use levada_broker_config::{BrokerConfig, scale};
+use levada_broker_quorum::{ConfigResource, MetadataImage};
 
 /// Where a value comes from; the numbers are those of DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

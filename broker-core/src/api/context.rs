@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::response_memory::ResponseMemory;
 use super::throttle::Mute;
-use crate::security::Principal;
+use levada_broker_security::Principal;
 
 /// Goes with every request, whether it came from a socket or from inside the process. Cheap to clone.
 ///

@@ -9,12 +9,12 @@ use levada_wire::records::BatchIter;
 use uuid::Uuid;
 
 use super::topic_creation::TopicCreator;
-use crate::coordinator::group::{OFFSETS_TOPIC, TopicLookup, WeakGroupCoordinator};
-use crate::coordinator::runtime::{CoordinatorLog, LogChunk, LogFault};
-use crate::coordinator::transaction::{TRANSACTIONS_TOPIC, WeakTransactionCoordinator};
-use crate::log::{AppendOrigin, FrameRoom, ValidationError};
-use crate::quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum};
-use crate::replica::{AppendRules, Partition, ReadOptions, ReplicaError, ReplicaManager, TopicRef};
+use levada_broker_coordinator::group::{OFFSETS_TOPIC, TopicLookup, WeakGroupCoordinator};
+use levada_broker_coordinator::runtime::{CoordinatorLog, LogChunk, LogFault};
+use levada_broker_coordinator::transaction::{TRANSACTIONS_TOPIC, WeakTransactionCoordinator};
+use levada_broker_log::{AppendOrigin, FrameRoom, ValidationError};
+use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum};
+use levada_broker_replica::{AppendRules, Partition, ReadOptions, ReplicaError, ReplicaManager, TopicRef};
 
 /// Bytes read at a time when groups are loaded.
 const READ_BYTES: usize = 1 << 20;

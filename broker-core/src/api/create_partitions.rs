@@ -9,9 +9,9 @@ use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
 use super::throttle;
-use crate::quorum::change;
-use crate::quorum::topics::{TopicChangeError, grow};
-use crate::security::{Operation, QuotaKind, Resource};
+use levada_broker_quorum::change;
+use levada_broker_quorum::topics::{TopicChangeError, grow};
+use levada_broker_security::{Operation, QuotaKind, Resource};
 
 pub(super) async fn handle(
     services: &Services,

@@ -14,10 +14,10 @@ use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
 use super::throttle;
-use crate::config::topic_keys::IGNORED_TOPIC_KEYS;
-use crate::quorum::topics::{self, NewTopic, TopicChangeError};
-use crate::quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic};
-use crate::security::{Operation, QuotaKind, Resource};
+use levada_broker_config::topic_keys::IGNORED_TOPIC_KEYS;
+use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
+use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic};
+use levada_broker_security::{Operation, QuotaKind, Resource};
 
 /// Why topics are refused that would bring more than [`topics::MAX_NEW_PARTITIONS`] by one request.
 const TOO_MANY: &str = "the request creates too many partitions; create the rest in another request";

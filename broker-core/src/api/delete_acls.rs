@@ -8,8 +8,8 @@ use super::acls::{Filter, Refusal, admit, pattern_type};
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::quorum::{AclBinding, MetadataRecord, QuorumError, change};
-use crate::security::Operation;
+use levada_broker_quorum::{AclBinding, MetadataRecord, QuorumError, change};
+use levada_broker_security::Operation;
 
 pub(super) async fn handle(
     services: &Services,

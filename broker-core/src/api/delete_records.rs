@@ -10,8 +10,8 @@ use levada_wire::messages::delete_records::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::replica::{PendingDeletion, ReplicaError, TopicRef};
-use crate::security::{Operation, Resource};
+use levada_broker_replica::{PendingDeletion, ReplicaError, TopicRef};
+use levada_broker_security::{Operation, Resource};
 
 /// The deletion on this node, under way.
 type Deletion = tokio::task::JoinHandle<Result<PendingDeletion, ReplicaError>>;
@@ -61,7 +61,7 @@ fn refusal(services: &Services, ctx: &RequestContext, topic: &str) -> Option<Err
     if !services.authorizer.allows(&ctx.principal, Operation::Delete, Resource::topic(topic)) {
         return Some(ErrorCode::TopicAuthorizationFailed);
     }
-    let is_kept = crate::quorum::is_internal_topic(topic) || services.config.worker_topics.contains(topic);
+    let is_kept = levada_broker_quorum::is_internal_topic(topic) || services.config.worker_topics.contains(topic);
     is_kept.then_some(ErrorCode::InvalidTopicException)
 }
 

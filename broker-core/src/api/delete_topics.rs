@@ -18,11 +18,11 @@ use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
 use super::throttle;
-use crate::coordinator::group::OFFSETS_TOPIC;
-use crate::coordinator::transaction::TRANSACTIONS_TOPIC;
-use crate::quorum::topics::{TopicChangeError, find, replace};
-use crate::quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
-use crate::security::{Operation, QuotaKind, Resource};
+use levada_broker_coordinator::group::OFFSETS_TOPIC;
+use levada_broker_coordinator::transaction::TRANSACTIONS_TOPIC;
+use levada_broker_quorum::topics::{TopicChangeError, find, replace};
+use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
+use levada_broker_security::{Operation, QuotaKind, Resource};
 
 /// How long a deletion waits for the committed offsets to go.
 const FORGET_OFFSETS: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use levada_wire::messages::describe_acls::{
 use super::acls::{Filter, admit, pattern_type};
 use super::context::RequestContext;
 use super::services::Services;
-use crate::security::Operation;
+use levada_broker_security::Operation;
 
 pub(super) fn handle(services: &Services, ctx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = Filter {

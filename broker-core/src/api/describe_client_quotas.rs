@@ -9,8 +9,8 @@ use levada_wire::messages::describe_client_quotas::{
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::quorum::{ClientQuotas, QuotaEntity, QuotaName};
-use crate::security::{Operation, Resource};
+use levada_broker_quorum::{ClientQuotas, QuotaEntity, QuotaName};
+use levada_broker_security::{Operation, Resource};
 
 /// The types of entities.
 pub(super) const USER: &str = "user";

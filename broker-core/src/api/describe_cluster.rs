@@ -5,8 +5,8 @@ use levada_wire::messages::describe_cluster::{DescribeClusterBroker, DescribeClu
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::quorum::{BrokerImage, BrokerState};
-use crate::security::Resource;
+use levada_broker_quorum::{BrokerImage, BrokerState};
+use levada_broker_security::Resource;
 
 /// `endpoint_type`: the brokers, as opposed to the controllers.
 const BROKERS: i8 = 1;

@@ -12,9 +12,9 @@ use super::config_change::GROUP;
 use super::config_view::{ConfigView, Entry, all_broker_entries, broker_entries, topic_entries};
 use super::context::RequestContext;
 use super::services::Services;
-use crate::config::key::{KeyType, Update};
-use crate::quorum::ConfigResource;
-use crate::security::{Operation, Resource};
+use levada_broker_config::key::{KeyType, Update};
+use levada_broker_quorum::ConfigResource;
+use levada_broker_security::{Operation, Resource};
 
 /// Values after which an answer describes no further resource: those of more than 10,000 topics. An answer is much larger than what asks for
 /// it (invariant 9).

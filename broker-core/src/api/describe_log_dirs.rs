@@ -10,7 +10,7 @@ use levada_wire::messages::describe_log_dirs::{
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::security::{Operation, Resource};
+use levada_broker_security::{Operation, Resource};
 
 pub(super) fn handle(
     services: &Services,

@@ -9,9 +9,9 @@ use levada_wire::messages::describe_quorum::{
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::cluster::{QuorumMember, QuorumView};
-use crate::quorum::METADATA_TOPIC;
-use crate::security::{Operation, Resource};
+use levada_broker_cluster::{QuorumMember, QuorumView};
+use levada_broker_quorum::METADATA_TOPIC;
+use levada_broker_security::{Operation, Resource};
 
 pub(super) fn handle(
     services: &Services,
@@ -68,7 +68,7 @@ fn nodes(services: &Services, ctx: &RequestContext) -> Vec<Node> {
         return Vec::new();
     }
     let image = services.quorum.image();
-    let node = |broker: &crate::quorum::BrokerImage| {
+    let node = |broker: &levada_broker_quorum::BrokerImage| {
         let listeners = broker.endpoints.iter().map(|endpoint| Listener {
             name: endpoint.name.to_string(),
             host: endpoint.host.clone(),

@@ -9,8 +9,8 @@ use levada_wire::messages::describe_topic_partitions::{
 use super::context::RequestContext;
 use super::metadata::offline_replicas;
 use super::services::Services;
-use crate::quorum::{PartitionImage, TopicImage};
-use crate::security::{Operation, Resource};
+use levada_broker_quorum::{PartitionImage, TopicImage};
+use levada_broker_security::{Operation, Resource};
 
 pub(super) fn handle(
     services: &Services,

@@ -18,8 +18,8 @@ use super::{
     list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, throttle,
     transactions,
 };
-use crate::quorum::BoxFuture;
-use crate::security::QuotaKind;
+use levada_broker_quorum::BoxFuture;
+use levada_broker_security::QuotaKind;
 
 /// How long a client's request waits for a node that starts. Then the connection is closed, so that the client tries another node.
 const START_PATIENCE: Duration = Duration::from_secs(5);

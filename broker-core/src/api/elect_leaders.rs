@@ -11,11 +11,11 @@ use levada_wire::messages::elect_leaders::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::cluster::{ConfiguredRules, Survey};
-use crate::log::TopicPartition;
-use crate::quorum::cluster::{ElectionError, ElectionMode, elect_preferred};
-use crate::quorum::{MetadataImage, MetadataRecord, QuorumError, change};
-use crate::security::{Operation, Resource};
+use levada_broker_cluster::{ConfiguredRules, Survey};
+use levada_broker_log::TopicPartition;
+use levada_broker_quorum::cluster::{ElectionError, ElectionMode, elect_preferred};
+use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, change};
+use levada_broker_security::{Operation, Resource};
 
 /// Election types of the request.
 const PREFERRED: i8 = 0;
@@ -101,7 +101,7 @@ fn refused(request: ElectLeadersRequest) -> ElectLeadersResponse {
 }
 
 fn all_partitions(image: &MetadataImage) -> Vec<(String, i32)> {
-    let of = |topic: &std::sync::Arc<crate::quorum::TopicImage>| {
+    let of = |topic: &std::sync::Arc<levada_broker_quorum::TopicImage>| {
         let name = topic.name.to_string();
         (0..topic.partitions.len() as i32).map(move |index| (name.clone(), index)).collect::<Vec<_>>()
     };

@@ -5,7 +5,7 @@ use levada_wire::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::security::{Operation, Resource};
+use levada_broker_security::{Operation, Resource};
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
     let is_allowed = || services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER);

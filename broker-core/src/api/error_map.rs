@@ -4,13 +4,13 @@ use levada_wire::ErrorCode;
 
 use super::config_change::ConfigChangeError;
 use super::fetch::SessionError;
-use crate::config::key::ValueError;
-use crate::coordinator::transaction::TransactionError;
-use crate::log::{LogError, ValidationError};
-use crate::quorum::cluster::{ElectionError, ReassignmentError};
-use crate::quorum::topics::TopicChangeError;
-use crate::quorum::{QuorumError, TopicNameError};
-use crate::replica::ReplicaError;
+use levada_broker_config::key::ValueError;
+use levada_broker_coordinator::transaction::TransactionError;
+use levada_broker_log::{LogError, ValidationError};
+use levada_broker_quorum::cluster::{ElectionError, ReassignmentError};
+use levada_broker_quorum::topics::TopicChangeError;
+use levada_broker_quorum::{QuorumError, TopicNameError};
+use levada_broker_replica::ReplicaError;
 
 /// An error that can be answered to a client.
 pub(crate) trait ToErrorCode {

@@ -5,9 +5,9 @@ use levada_wire::messages::find_coordinator::{Coordinator, FindCoordinatorReques
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::coordinator::group::{OFFSETS_TOPIC, partition_for};
-use crate::coordinator::transaction::TRANSACTIONS_TOPIC;
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::group::{OFFSETS_TOPIC, partition_for};
+use levada_broker_coordinator::transaction::TRANSACTIONS_TOPIC;
+use levada_broker_security::{Operation, Resource};
 
 /// `key_type` of groups; 1 is transactional ids, 2 share groups.
 const GROUP: i8 = 0;

@@ -22,8 +22,8 @@ use levada_wire::{ErrorCode, RequestKind, ResponseKind};
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::coordinator::group::Caller;
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::group::Caller;
+use levada_broker_security::{Operation, Resource};
 
 const REFUSED: i16 = ErrorCode::GroupAuthorizationFailed.code();
 

@@ -7,8 +7,8 @@ use levada_wire::messages::init_producer_id::{InitProducerIdRequest, InitProduce
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::coordinator::transaction::{Producer, TransactionError};
-use crate::security::{Operation, Resource, ResourceType};
+use levada_broker_coordinator::transaction::{Producer, TransactionError};
+use levada_broker_security::{Operation, Resource, ResourceType};
 
 /// First version that knows PRODUCER_FENCED.
 const FENCED: i16 = 4;

@@ -8,7 +8,7 @@ use levada_wire::messages::list_config_resources::{
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::security::{Operation, Resource};
+use levada_broker_security::{Operation, Resource};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

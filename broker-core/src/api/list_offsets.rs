@@ -12,8 +12,8 @@ use levada_wire::messages::list_offsets::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::replica::{Partition, ReplicaError, TopicRef};
-use crate::security::{Operation, Resource};
+use levada_broker_replica::{Partition, ReplicaError, TopicRef};
+use levada_broker_security::{Operation, Resource};
 
 /// Special timestamps.
 const LATEST: i64 = -1;

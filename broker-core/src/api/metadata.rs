@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::quorum::{BrokerState, MetadataImage, PartitionImage, TopicImage, is_internal_topic};
-use crate::security::{Operation, Resource};
+use levada_broker_quorum::{BrokerState, MetadataImage, PartitionImage, TopicImage, is_internal_topic};
+use levada_broker_security::{Operation, Resource};
 
 /// Most topics that one request creates. Clients ask again for what is missing, and each costs a change of its own.
 const MAX_CREATED: usize = 100;
@@ -130,7 +130,7 @@ async fn one_topic(
         return describe(services, ctx, topic, with_operations);
     }
     if *may_create == 0 || is_internal_topic(&name) {
-        let code = match crate::quorum::check_topic_name(&name) {
+        let code = match levada_broker_quorum::check_topic_name(&name) {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
             Err(error) => error.error_code(),
         };

@@ -9,7 +9,7 @@ use levada_wire::{ApiKey, ErrorCode};
 use super::dispatch::Answer;
 use super::response_errors::for_each_error_code;
 use crate::metrics::RequestMetrics;
-use crate::replica::{Counter, Traffic};
+use levada_broker_replica::{Counter, Traffic};
 
 /// API keys below this are counted.
 const KEYS: usize = 128;

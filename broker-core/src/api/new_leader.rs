@@ -6,7 +6,7 @@ use levada_wire::ErrorCode;
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::replica::TopicRef;
+use levada_broker_replica::TopicRef;
 
 /// Leader and leader epoch of the partition where `code` means that the client knows another.
 pub(super) fn named(services: &Services, topic: TopicRef<'_>, index: i32, code: ErrorCode) -> Option<(i32, i32)> {

@@ -10,8 +10,8 @@ use levada_wire::messages::offset_for_leader_epoch::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::replica::{ReplicaError, TopicRef};
-use crate::security::{Operation, Resource};
+use levada_broker_replica::{ReplicaError, TopicRef};
+use levada_broker_security::{Operation, Resource};
 
 pub(super) async fn handle(
     services: &Services,

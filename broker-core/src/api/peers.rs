@@ -8,7 +8,7 @@ use levada_env::time::Duration;
 use levada_wire::kinds::TypedRequest;
 use parking_lot::Mutex;
 
-use crate::replica::ClusterLink;
+use levada_broker_replica::ClusterLink;
 
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
-use crate::config::BrokerConfig;
-use crate::quorum::{AclBinding, MetadataRecord, QuorumError, change};
-use crate::security::{Operation, Principal, Resource, ResourceType};
+use levada_broker_config::BrokerConfig;
+use levada_broker_quorum::{AclBinding, MetadataRecord, QuorumError, change};
+use levada_broker_security::{Operation, Principal, Resource, ResourceType};
 
 const TOPIC: i16 = 29;
 const GROUP: i16 = 30;
@@ -434,7 +434,7 @@ async fn a_missing_permission_hides_whether_a_partition_exists() {
         let response = ask(&services, request).await;
         assert!(has(&response, TOPIC), "{response}");
     }
-    let by_name = crate::replica::TopicRef::Name("missing");
+    let by_name = levada_broker_replica::TopicRef::Name("missing");
     let denied = services.authorize_topic(&Principal::user("alice"), Operation::Read, by_name);
     assert_eq!(denied, Err(levada_wire::ErrorCode::TopicAuthorizationFailed));
 }

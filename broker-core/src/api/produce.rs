@@ -19,9 +19,9 @@ use super::services::Services;
 use super::throttle;
 use super::transactions::admission::{self, Admitted};
 use super::{Answer, Begun, new_leader};
-use crate::log::{AppendInfo, AppendOrigin, FrameRoom, TransactionGuard, ValidationError};
-use crate::replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
-use crate::security::{Operation, QuotaKind, Resource};
+use levada_broker_log::{AppendInfo, AppendOrigin, FrameRoom, TransactionGuard, ValidationError};
+use levada_broker_replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
+use levada_broker_security::{Operation, QuotaKind, Resource};
 
 /// A partition's append on its way, or why there is none.
 type Slot = (i32, Result<PendingAppend, Refusal>);
@@ -53,7 +53,7 @@ impl From<ReplicaError> for Refusal {
     }
 }
 
-/// The batch of an idempotent producer, which must not overtake a rejected one: see [`crate::log::RejectedBatches`].
+/// The batch of an idempotent producer, which must not overtake a rejected one: see [`levada_broker_log::RejectedBatches`].
 struct Sequenced {
     /// A hash, since the partition may not exist yet. A collision costs one retry.
     partition: u64,
@@ -190,7 +190,7 @@ async fn append(
         return Err(ReplicaError::NotLeader.into());
     }
     let partition = services.replicas.partition(topic, data.index).await?;
-    if crate::quorum::is_internal_topic(partition.topic()) {
+    if levada_broker_quorum::is_internal_topic(partition.topic()) {
         let text = "only the broker writes to this internal topic";
         return Err(Refusal::told(ErrorCode::InvalidTopicException, text));
     }

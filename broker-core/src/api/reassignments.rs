@@ -14,10 +14,10 @@ use levada_wire::messages::list_partition_reassignments::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::cluster::ConfiguredRules;
-use crate::quorum::cluster::{ReassignmentError, reassign};
-use crate::quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
-use crate::security::{Operation, Resource};
+use levada_broker_cluster::ConfiguredRules;
+use levada_broker_quorum::cluster::{ReassignmentError, reassign};
+use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
+use levada_broker_security::{Operation, Resource};
 
 /// Why a partition does not move.
 type Refusal = (ErrorCode, String);

@@ -13,14 +13,14 @@ use super::peers::Peers;
 use super::response_memory::ResponseMemory;
 use super::topic_creation::TopicCreator;
 use super::transactions::markers::PartitionMarkers;
-use crate::cluster::Cluster;
-use crate::config::BrokerConfig;
-use crate::coordinator::group::GroupCoordinator;
-use crate::coordinator::transaction::TransactionCoordinator;
-use crate::log::{LogManager, RejectedBatches};
-use crate::quorum::{MetadataQuorum, ProducerIdAllocator};
-use crate::replica::{Counter, ReplicaManager, TopicRef, Traffic};
-use crate::security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
+use levada_broker_cluster::Cluster;
+use levada_broker_config::BrokerConfig;
+use levada_broker_coordinator::group::GroupCoordinator;
+use levada_broker_coordinator::transaction::TransactionCoordinator;
+use levada_broker_log::{LogManager, RejectedBatches};
+use levada_broker_quorum::{MetadataQuorum, ProducerIdAllocator};
+use levada_broker_replica::{Counter, ReplicaManager, TopicRef, Traffic};
+use levada_broker_security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
 
 /// Everything below the APIs.
 pub struct Services {

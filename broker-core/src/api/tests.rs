@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
-use crate::config::BrokerConfig;
-use crate::security::{Authorizer, Operation, Principal, Resource};
+use levada_broker_config::BrokerConfig;
+use levada_broker_security::{Authorizer, Operation, Principal, Resource};
 
 /// Allows everything but topics called `secret`.
 struct NoSecrets;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::security::{Quota, QuotaKind};
+use levada_broker_security::{Quota, QuotaKind};
 
 /// The longest pause for `request_percentage`, as in Kafka. It also delays heartbeats, which must not miss their sessions.
 const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(1);

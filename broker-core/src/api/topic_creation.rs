@@ -6,12 +6,12 @@ use std::sync::Arc;
 use levada_env::Env;
 use uuid::Uuid;
 
-use crate::config::{BrokerConfig, ConfigLayers};
-use crate::coordinator::group::OFFSETS_TOPIC;
-use crate::coordinator::transaction::TRANSACTIONS_TOPIC;
-use crate::quorum::cluster::{Replication, SAFE_FACTOR};
-use crate::quorum::topics::{self, NewTopic, TopicChangeError};
-use crate::quorum::{ConfigResource, MetadataQuorum, TopicImage, change};
+use levada_broker_config::{BrokerConfig, ConfigLayers};
+use levada_broker_coordinator::group::OFFSETS_TOPIC;
+use levada_broker_coordinator::transaction::TRANSACTIONS_TOPIC;
+use levada_broker_quorum::cluster::{Replication, SAFE_FACTOR};
+use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
+use levada_broker_quorum::{ConfigResource, MetadataQuorum, TopicImage, change};
 
 /// Makes topics with the broker's defaults.
 #[derive(Clone)]

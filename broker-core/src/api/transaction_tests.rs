@@ -20,9 +20,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
-use crate::config::BrokerConfig;
-use crate::coordinator::transaction::Producer;
-use crate::replica::TopicRef;
+use levada_broker_config::BrokerConfig;
+use levada_broker_coordinator::transaction::Producer;
+use levada_broker_replica::TopicRef;
 
 const PARTITIONS: i32 = 3;
 const CLIENTS: usize = 3;
@@ -372,7 +372,7 @@ impl World {
         let records = match data.records.unwrap() {
             levada_wire::RecordSet::External(file) => {
                 let file = file.handle::<super::FileRecords>().unwrap();
-                file.log.materialise(crate::log::ReadData::File(file.range.clone())).await.unwrap()
+                file.log.materialise(levada_broker_log::ReadData::File(file.range.clone())).await.unwrap()
             }
             records => vec![records.to_bytes().unwrap()],
         };

@@ -7,8 +7,8 @@ use levada_env::time::{Duration, timeout_at};
 use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
 use crate::api::Services;
-use crate::coordinator::group::CommittedOffsets;
-use crate::replica::TopicRef;
+use levada_broker_coordinator::group::CommittedOffsets;
+use levada_broker_replica::TopicRef;
 
 /// How long a scrape waits for other nodes.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);

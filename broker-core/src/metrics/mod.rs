@@ -3,6 +3,6 @@
 mod group_lag;
 mod snapshot;
 
-pub use crate::replica::Traffic;
 pub use group_lag::{GroupLag, GroupLags, PartitionLag};
+pub use levada_broker_replica::Traffic;
 pub use snapshot::{BrokerMetrics, LogDirMetrics, LogHealth, PartitionMetrics, RequestMetrics, TopicMetrics};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use levada_wire::{ApiKey, ErrorCode};
 
 use crate::api::Services;
-use crate::cluster::ClusterMetrics;
-use crate::config::AckDurability;
-use crate::log::{LogDir, Loss};
-use crate::quorum::TopicImage;
-use crate::replica::{TopicRef, Traffic};
+use levada_broker_cluster::ClusterMetrics;
+use levada_broker_config::AckDurability;
+use levada_broker_log::{LogDir, Loss};
+use levada_broker_quorum::TopicImage;
+use levada_broker_replica::{TopicRef, Traffic};
 
 /// The requests of one API.
 #[derive(Debug, Clone, PartialEq)]
@@ -166,7 +166,7 @@ impl BrokerMetrics {
     pub(crate) fn of(services: &Services) -> Self {
         let metrics = &services.metrics;
         let (opened, closed) = (metrics.connections_opened.get(), metrics.connections_closed.get());
-        let partition = |partition: Arc<crate::replica::Partition>| {
+        let partition = |partition: Arc<levada_broker_replica::Partition>| {
             let log = partition.log();
             PartitionMetrics {
                 topic: partition.topic().clone(),

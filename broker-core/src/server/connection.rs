@@ -23,7 +23,7 @@ use super::pending::{Outcome, Pending, PendingQueue};
 use super::session::{Admission, LoginFailure, Reply, Session};
 use super::stream::Stream;
 use crate::api::{HeldMemory, RequestContext, Services, begin, may_overlap, may_wait};
-use crate::security::Principal;
+use levada_broker_security::Principal;
 
 /// Answers collected before they are written, where several are ready.
 const COLLECT: usize = 256 << 10;

@@ -10,7 +10,7 @@ use levada_wire::ApiKey;
 
 use super::budget::{MemoryBudget, MemoryPermit};
 use super::stream::Stream;
-use crate::log::{BufPool, PooledBuf};
+use levada_broker_log::{BufPool, PooledBuf};
 
 /// What is read while the size of the next frame is not known.
 const LOOKAHEAD: usize = 4096;

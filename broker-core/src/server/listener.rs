@@ -19,11 +19,11 @@ use super::frame_reader::ReadError;
 use super::stream::Stream;
 use super::tls::TlsListener;
 use crate::api::{Cancellation, Mute, RequestContext, Services};
-use crate::config::BrokerConfig;
-use crate::config::listeners::Endpoint;
-use crate::log::DescriptorShares;
-use crate::security::LogLimit;
-use crate::security::{LOOK_EVERY, Principal};
+use levada_broker_config::BrokerConfig;
+use levada_broker_config::listeners::Endpoint;
+use levada_broker_log::DescriptorShares;
+use levada_broker_security::LogLimit;
+use levada_broker_security::{LOOK_EVERY, Principal};
 
 /// How long to wait when the system has no descriptor for a new connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -20,11 +20,11 @@ use super::output::{Output, Progress};
 use super::stream::Stream;
 use super::tls::TlsListener;
 use crate::api::HeldMemory;
-use crate::cluster::{EmptyNode, JoinSecret};
-use crate::config::BrokerConfig;
-use crate::quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError};
-use crate::security::Logins;
-use crate::security::sasl::{Exchange, Step};
+use levada_broker_cluster::{EmptyNode, JoinSecret};
+use levada_broker_config::BrokerConfig;
+use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError};
+use levada_broker_security::Logins;
+use levada_broker_security::sasl::{Exchange, Step};
 
 /// Invariant 9: further connections are closed at once.
 const MAX_CONNECTIONS: usize = 256;
@@ -107,7 +107,7 @@ impl Lobby {
                         Step::Denied(denied) => {
                             sleep(self.failed_login_delay).await;
                             // Users are not known yet. A client gives up after a rejection, but retries after a closed connection.
-                            denied.user.filter(|user| user == crate::security::NODE_USER)?;
+                            denied.user.filter(|user| user == levada_broker_security::NODE_USER)?;
                             response.error_code = ErrorCode::SaslAuthenticationFailed.code();
                             response.error_message = Some("that node has a different node.join.secret".to_owned());
                         }

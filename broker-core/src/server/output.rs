@@ -12,7 +12,7 @@ use levada_wire::{Encoded, External, Segment};
 
 use super::stream::Stream;
 use crate::api::{FileRecords, HeldMemory};
-use crate::log::{FileRange, ReadData};
+use levada_broker_log::{FileRange, ReadData};
 
 /// File ranges below this are read into memory: one write for the whole answer is then cheaper than a sendfile.
 const SENDFILE_FROM: usize = 32 << 10;

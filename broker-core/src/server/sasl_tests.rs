@@ -15,8 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::{Server, bind};
-use crate::config::BrokerConfig;
-use crate::security::{Credentials, Logins, NODE_USER};
+use levada_broker_config::BrokerConfig;
+use levada_broker_security::{Credentials, Logins, NODE_USER};
 
 /// A cluster with this join secret.
 struct Secret(&'static str);

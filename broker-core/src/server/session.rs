@@ -9,8 +9,8 @@ use levada_wire::messages::{
 use levada_wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 use crate::api::Services;
-use crate::security::sasl::{Accepted, CannotBegin, Denied, Exchange, Step};
-use crate::security::{Logins, NODE_USER, Principal};
+use levada_broker_security::sasl::{Accepted, CannotBegin, Denied, Exchange, Step};
+use levada_broker_security::{Logins, NODE_USER, Principal};
 
 /// Characters of a user's name in the log.
 const LONGEST_NAME: usize = 100;

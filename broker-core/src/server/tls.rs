@@ -12,8 +12,8 @@ use levada_env::{Disk, IoClass};
 use levada_tls::{ServerTls, subject_of};
 
 use super::stream::{Stream, TlsStream};
-use crate::config::security::ListenerSecurity;
-use crate::security::{Principal, is_reserved};
+use levada_broker_config::security::ListenerSecurity;
+use levada_broker_security::{Principal, is_reserved};
 
 /// How long a client may take to agree on keys.
 const HANDSHAKE: Duration = Duration::from_secs(30);

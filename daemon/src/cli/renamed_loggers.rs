@@ -1,6 +1,7 @@
 //! Loggers are named after modules. This table keeps the names of modules that have moved valid under `/admin/loggers`.
 
-/// The current path and the former one. Add a row when you move or rename a module that logs.
+/// Each row has a module's newer path and its older one. Add a row when you move or rename a module that logs.
+/// The older path may be the newer path of one further row.
 pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_broker::cluster::failure_detector", "levada_broker::cluster::lookout"),
     ("levada_broker::cluster::isr_changes", "levada_broker::cluster::in_sync_sets"),
@@ -8,6 +9,13 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_broker::cluster::startup_guard", "levada_broker::cluster::probation"),
     ("levada_broker::log::restore_stray", "levada_broker::log::take_back"),
     ("levada_broker::security::sasl", "levada_broker::security::login"),
+    ("levada_broker_cluster", "levada_broker::cluster"),
+    ("levada_broker_config", "levada_broker::config"),
+    ("levada_broker_coordinator", "levada_broker::coordinator"),
+    ("levada_broker_log", "levada_broker::log"),
+    ("levada_broker_quorum", "levada_broker::quorum"),
+    ("levada_broker_replica", "levada_broker::replica"),
+    ("levada_broker_security", "levada_broker::security"),
     ("levada_bus", "levada_daemon::connect::bus"),
     ("levada_bus::native", "levada_daemon::connect::bus::embedded"),
     ("levada_bus::rdkafka", "levada_daemon::connect::bus::kafka"),

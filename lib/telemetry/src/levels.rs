@@ -27,12 +27,11 @@ impl Levels {
     }
 
     fn of(&self, target: &str) -> LevelFilter {
-        let former = self.former_name(target);
-        let applies =
-            |logger: &str| self.covers(logger, target) || former.as_ref().is_some_and(|name| name.starts_with(logger));
-        // A logger is as specific as the longer of its names.
+        let former = self.former_names(target);
+        let applies = |logger: &str| self.covers(logger, target) || former.iter().any(|name| name.starts_with(logger));
+        // A logger is as specific as the longest of its names.
         let specificity =
-            |logger: &str| self.former_name(logger).map_or(logger.len(), |name| name.len().max(logger.len()));
+            |logger: &str| self.former_names(logger).iter().map(String::len).fold(logger.len(), usize::max);
         let loggers = self.loggers.iter().filter(|(logger, _)| applies(logger));
         loggers.max_by_key(|(logger, _)| specificity(logger)).map_or(self.root, |(_, level)| *level)
     }
@@ -47,9 +46,17 @@ impl Levels {
         }
     }
 
-    fn former_name(&self, target: &str) -> Option<String> {
-        let moved = self.renamed.iter().filter_map(|(current, former)| Some((below(target, current)?, former)));
-        moved.min_by_key(|(rest, _)| rest.len()).map(|(rest, former)| format!("{former}{rest}"))
+    /// Every earlier path of `target`. A module can have several: it may have been renamed, and its crate split later.
+    fn former_names(&self, target: &str) -> Vec<String> {
+        let renamed = |path: &str| -> Vec<String> {
+            self.renamed
+                .iter()
+                .filter_map(|(current, former)| Some(format!("{former}{}", below(path, current)?)))
+                .collect()
+        };
+        let mut names = renamed(target);
+        names.extend(names.iter().flat_map(|name| renamed(name)).collect::<Vec<_>>());
+        names
     }
 }
 
@@ -78,6 +85,8 @@ mod tests {
     use LevelFilter as L;
 
     const RENAMED: Renamed = &[
+        ("levada_broker_cluster", "levada_broker::cluster"),
+        ("levada_broker::cluster::liveness", "levada_broker::cluster::presence"),
         ("levada_bus", "levada_daemon::connect::bus"),
         ("levada_bus::native", "levada_daemon::connect::bus::embedded"),
         ("levada_connect", "levada_daemon::connect"),
@@ -95,6 +104,21 @@ mod tests {
         }
         assert_eq!(level(&[("levada_daemon.connect.bus.embedded", L::DEBUG)], "levada_bus::rdkafka"), L::INFO);
         assert_eq!(level(&[("levada_daemon", L::DEBUG)], "levada_broker::log"), L::INFO);
+    }
+
+    #[test]
+    fn a_module_that_moved_twice_keeps_all_its_names() {
+        for logger in [
+            "levada_broker",
+            "levada_broker.cluster",
+            "levada_broker::cluster::liveness",
+            "levada_broker::cluster::presence",
+        ] {
+            assert_eq!(level(&[(logger, L::DEBUG)], "levada_broker_cluster::liveness"), L::DEBUG, "{logger}");
+        }
+        let loggers = [("levada_broker::cluster::liveness", L::WARN), ("levada_broker_cluster", L::TRACE)];
+        assert_eq!(level(&loggers, "levada_broker_cluster::liveness"), L::WARN);
+        assert_eq!(level(&loggers, "levada_broker_cluster::lease"), L::TRACE);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 mod circles;
 mod glossary;
 mod invariants;
-mod layers;
+mod os_access;
 mod source;
 mod structure;
 
@@ -31,7 +31,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let files = source::read_tree(root)?;
     for file in &files {
         findings.extend(check_file(file));
-        findings.extend(layers::check_modules(file));
+        findings.extend(os_access::check(file));
     }
     findings.extend(invariants::check(root, &files)?);
     findings.extend(glossary::check(root)?);

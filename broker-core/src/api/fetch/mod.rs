@@ -24,9 +24,9 @@ use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
 use super::{Answer, Begun, new_leader};
-use crate::log::{FileRange, PartitionLog};
-use crate::replica::{FetchSignal, FollowerId, Reader, Watch};
-use crate::security::QuotaKind;
+use levada_broker_log::{FileRange, PartitionLog};
+use levada_broker_replica::{FetchSignal, FollowerId, Reader, Watch};
+use levada_broker_security::QuotaKind;
 
 pub(super) use self::session::SessionError;
 pub(crate) use self::session_cache::FetchSessionCache;

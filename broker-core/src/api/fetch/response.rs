@@ -6,7 +6,7 @@ use levada_wire::records::RecordBatchBuilder;
 use uuid::Uuid;
 
 use super::session::{PartitionKey, TopicKey, Wanted};
-use crate::replica::{Partition, Reader};
+use levada_broker_replica::{Partition, Reader};
 
 /// An answer that tells nothing yet.
 pub(super) fn empty(wanted: &Wanted) -> PartitionData {

@@ -11,9 +11,9 @@ use super::{Fetch, FileRecords};
 use crate::api::error_map::ToErrorCode;
 use crate::api::new_leader;
 use crate::api::response_memory::HeldMemory;
-use crate::log::{LogError, LogRead, PartitionLog, ReadData};
-use crate::replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
-use crate::security::Operation;
+use levada_broker_log::{LogError, LogRead, PartitionLog, ReadData};
+use levada_broker_replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
+use levada_broker_security::Operation;
 
 /// What a slice takes beside its bytes.
 const SLICE_OVERHEAD: usize = 64;
@@ -232,7 +232,7 @@ async fn read(
     })
 }
 
-fn wire_aborted(aborted: crate::log::AbortedTransaction) -> AbortedTransaction {
+fn wire_aborted(aborted: levada_broker_log::AbortedTransaction) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
 }
 

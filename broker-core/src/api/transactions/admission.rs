@@ -17,10 +17,12 @@ use crate::api::context::RequestContext;
 use crate::api::error_map::ToErrorCode;
 use crate::api::find_coordinator::leader_for;
 use crate::api::services::Services;
-use crate::coordinator::transaction::{Partitions, Producer, TRANSACTIONS_TOPIC, machine::EPOCH_PER_TRANSACTION};
-use crate::log::TransactionGuard;
-use crate::replica::{Partition, TopicRef};
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::transaction::{
+    Partitions, Producer, TRANSACTIONS_TOPIC, machine::EPOCH_PER_TRANSACTION,
+};
+use levada_broker_log::TransactionGuard;
+use levada_broker_replica::{Partition, TopicRef};
+use levada_broker_security::{Operation, Resource};
 
 /// First version of Produce whose clients leave it to the broker to make partitions part of a transaction.
 const IMPLICIT: i16 = 12;

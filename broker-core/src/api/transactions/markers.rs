@@ -16,14 +16,14 @@ use crate::api::context::RequestContext;
 use crate::api::error_map::ToErrorCode;
 use crate::api::peers::Peers;
 use crate::api::services::Services;
-use crate::coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
-use crate::coordinator::runtime::TransactionalProducer;
-use crate::coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
-use crate::coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer};
-use crate::log::{AppendOrigin, FrameRoom, LogError};
-use crate::quorum::{BoxFuture, MetadataQuorum};
-use crate::replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
+use levada_broker_coordinator::runtime::TransactionalProducer;
+use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
+use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer};
+use levada_broker_log::{AppendOrigin, FrameRoom, LogError};
+use levada_broker_quorum::{BoxFuture, MetadataQuorum};
+use levada_broker_replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
+use levada_broker_security::{Operation, Resource};
 
 /// Everything that markers need.
 pub(crate) struct Leaders {

@@ -21,10 +21,10 @@ use levada_wire::messages::txn_offset_commit::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
-use crate::coordinator::group::{Caller, OFFSETS_TOPIC};
-use crate::coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
-use crate::coordinator::transaction::{Partitions, Producer, TransactionError};
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::group::{Caller, OFFSETS_TOPIC};
+use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
+use levada_broker_coordinator::transaction::{Partitions, Producer, TransactionError};
+use levada_broker_security::{Operation, Resource};
 
 /// First version of AddPartitionsToTxn with several transactions, for brokers.
 const BATCHED: i16 = 4;
@@ -114,7 +114,7 @@ async fn add_of_client(
     let image = services.quorum.image();
     let mut wrong = BTreeMap::new();
     for (topic, index) in topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.name, *index))) {
-        if !allows_topic(services, ctx, Operation::Write, topic) || crate::quorum::is_internal_topic(topic) {
+        if !allows_topic(services, ctx, Operation::Write, topic) || levada_broker_quorum::is_internal_topic(topic) {
             wrong.insert((topic.clone(), index), ErrorCode::TopicAuthorizationFailed);
         } else if image.topic(topic).is_none_or(|topic| topic.partition(index).is_none()) {
             wrong.insert((topic.clone(), index), ErrorCode::UnknownTopicOrPartition);

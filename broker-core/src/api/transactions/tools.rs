@@ -15,10 +15,10 @@ use super::{allows_id, allows_topic};
 use crate::api::context::RequestContext;
 use crate::api::error_map::ToErrorCode;
 use crate::api::services::Services;
-use crate::coordinator::transaction::{Transaction, TransactionState};
-use crate::log::LogError;
-use crate::replica::TopicRef;
-use crate::security::{Operation, Resource};
+use levada_broker_coordinator::transaction::{Transaction, TransactionState};
+use levada_broker_log::LogError;
+use levada_broker_replica::TopicRef;
+use levada_broker_security::{Operation, Resource};
 
 /// Tells the state of transactional ids, and which partitions their open transactions have written to.
 pub(in crate::api) async fn describe(
@@ -139,7 +139,7 @@ async fn producers_of(services: &Services, topic: &str, index: i32) -> Result<Ve
     let partition = services.replicas.partition(TopicRef::Name(topic), index).await;
     let partition = partition.map_err(|error| error.error_code())?;
     let known = partition.log().producers().await.map_err(|error: LogError| error.error_code())?;
-    let state = |producer: crate::log::KnownProducer| ProducerState {
+    let state = |producer: levada_broker_log::KnownProducer| ProducerState {
         producer_id: producer.id,
         producer_epoch: i32::from(producer.epoch),
         last_sequence: producer.last_sequence,

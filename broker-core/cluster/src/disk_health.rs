@@ -1,0 +1,154 @@
+//! Notices a disk that is full or hangs, so that other nodes lead in this node's place until it recovers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use levada_env::time::{Duration, sleep, timeout};
+use tokio::sync::watch;
+
+use super::node::Cluster;
+use super::registration::wanted_state;
+use levada_broker_log::{LogManager, TopicPartition};
+use levada_broker_quorum::{BrokerState, MetadataQuorum};
+
+/// Time between two checks.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A disk that makes no progress for so many checks hangs. Checks are counted, not time: the whole process may have been paused.
+const HUNG_AFTER: u32 = 6;
+
+/// What the log directories of this node can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DiskHealth {
+    Healthy,
+    /// Records are rejected for lack of space. Reads and deletions work.
+    Full,
+    /// Writes or syncs do not complete.
+    Hung,
+    /// A log directory is offline until the node restarts.
+    Failed,
+}
+
+/// For each log with records that wait for a sync: its durable end offset, and for how many checks that has not moved.
+#[derive(Debug, Default)]
+struct Stalls(BTreeMap<TopicPartition, (i64, u32)>);
+
+impl Stalls {
+    /// Takes the durable end offsets of the logs that wait now, and returns the longest stall in checks.
+    fn check(&mut self, waiting: impl Iterator<Item = (TopicPartition, i64)>) -> u32 {
+        let count = |(name, end): (TopicPartition, i64)| {
+            let checks = self.0.get(&name).filter(|(before, _)| *before == end).map_or(0, |(_, checks)| checks + 1);
+            (name, (end, checks))
+        };
+        self.0 = waiting.map(count).collect();
+        self.0.values().map(|(_, checks)| *checks).max().unwrap_or(0)
+    }
+}
+
+/// Keeps [`Cluster::disk_health`] current while this node is in a cluster. Runs until `stop` says true.
+pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+    let work = async {
+        let _ = cluster.founded.subscribe().wait_for(|founded| *founded).await;
+        let mut stalls = Stalls::default();
+        loop {
+            let is_full = is_any_full(&cluster.logs, || report(&cluster, DiskHealth::Hung)).await;
+            let logs = cluster.logs.partitions();
+            let waiting = logs.iter().filter(|log| log.is_syncing() && log.durable_end_offset() < log.log_end_offset());
+            let stall = stalls.check(waiting.map(|log| (log.topic_partition().clone(), log.durable_end_offset())));
+            let health = match (has_failed(&cluster.logs), stall >= HUNG_AFTER, is_full) {
+                (true, ..) => DiskHealth::Failed,
+                (_, true, _) => DiskHealth::Hung,
+                (.., true) => DiskHealth::Full,
+                _ => DiskHealth::Healthy,
+            };
+            report(&cluster, health);
+            sleep(INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = work => {}
+    }
+}
+
+fn has_failed(logs: &LogManager) -> bool {
+    logs.log_dirs().iter().any(|(dir, _)| dir.offline_cause().is_some())
+}
+
+async fn is_any_full(logs: &LogManager, on_hang: impl Fn()) -> bool {
+    let mut is_full = false;
+    for (dir, _) in logs.log_dirs() {
+        is_full |= await_probe(dir.clone().probe_is_full(), || dir.append_jobs(), &on_hang).await;
+    }
+    is_full
+}
+
+/// Waits for a probe that queues behind other jobs, and calls `on_hang` while the count of `finished_jobs` stalls. A long queue is no hang.
+async fn await_probe<T>(probe: impl Future<Output = T>, finished_jobs: impl Fn() -> u64, on_hang: impl Fn()) -> T {
+    let mut probe = std::pin::pin!(probe);
+    let mut checks = 0;
+    loop {
+        let before = finished_jobs();
+        if let Ok(result) = timeout(INTERVAL, &mut probe).await {
+            return result;
+        }
+        checks = if finished_jobs() == before { checks + 1 } else { 0 };
+        if checks >= HUNG_AFTER {
+            on_hang();
+        }
+    }
+}
+
+fn report(cluster: &Cluster, health: DiskHealth) {
+    if std::mem::replace(&mut *cluster.probed_disk_health.lock(), health) == health {
+        return;
+    }
+    match health {
+        DiskHealth::Healthy => tracing::info!("the disk works again; this node returns to the in-sync replicas"),
+        DiskHealth::Full => {
+            tracing::error!("the disk is full: other nodes take over, if they can, until there is space");
+        }
+        DiskHealth::Hung => {
+            tracing::error!("the disk hangs: other nodes take over, if they can, until writes complete again");
+        }
+        DiskHealth::Failed => {
+            tracing::error!(
+                "the log directory has failed: other nodes lead this node's partitions until it is restarted"
+            );
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn steps_aside_for_hung_disk(&self) -> bool {
+        self.disk_health() == DiskHealth::Hung
+            && wanted_state(&self.quorum.image(), self.config.node_id, DiskHealth::Hung) == BrokerState::Fenced
+    }
+
+    /// As of the last check; a failure counts at once.
+    pub(super) fn disk_health(&self) -> DiskHealth {
+        if has_failed(&self.logs) { DiskHealth::Failed } else { *self.probed_disk_health.lock() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_behind_a_moving_queue_is_no_hang() {
+        for (is_moving, is_hung) in [(true, false), (false, true)] {
+            let (start, reported) = (levada_env::Instant::now(), std::cell::Cell::new(false));
+            let finished_jobs = || if is_moving { start.elapsed().as_secs() } else { 0 };
+            await_probe(sleep(3 * HUNG_AFTER * INTERVAL), finished_jobs, || reported.set(true)).await;
+            assert_eq!(reported.get(), is_hung);
+        }
+    }
+
+    #[test]
+    fn a_busy_log_is_stalled_only_while_its_durable_end_does_not_move() {
+        let mut stalls = Stalls::default();
+        let mut check = |end: Option<i64>| stalls.check(end.map(|end| (TopicPartition::new("t", 0), end)).into_iter());
+        assert_eq!([Some(5), Some(5), Some(5), Some(6), Some(6), None, Some(6)].map(&mut check), [0, 1, 2, 0, 1, 0, 0]);
+    }
+}

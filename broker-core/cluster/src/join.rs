@@ -1,0 +1,323 @@
+//! A new node asks a running cluster for its place.
+
+use std::net::IpAddr;
+
+use levada_env::net::TcpStream;
+use levada_env::time::{Duration, sleep, timeout};
+use levada_env::{Env, Instant};
+use uuid::Uuid;
+
+use super::calls::{Listener, Newcomer, NodeAnswer, NodeRequest, Nodes, Place};
+use super::generation::Generation;
+use super::identity::{Identity, IdentityError, needs_host};
+use super::links::Links;
+use super::secret::JoinSecret;
+use super::seeds::{entries, local_ip};
+use levada_broker_config::BrokerConfig;
+use levada_broker_config::listeners::Endpoint;
+
+/// The cluster may start at the same time: so long it is tried again.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Time for one question.
+const QUESTION: Duration = Duration::from_secs(20);
+
+/// Time for a connection.
+const CONNECT: Duration = Duration::from_secs(5);
+
+/// How long a member without `--join` waits for its IP address, which an interface that is still coming up does not have.
+const NETWORK_GRACE: Duration = Duration::from_secs(5);
+
+/// Time between two checks for that address.
+const NETWORK_POLL: Duration = Duration::from_millis(200);
+
+/// Why a node does not join. The text is for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// Its place can't be written down.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The join secret can't be written down.
+    #[error("the join secret can't be written: {0}")]
+    Secret(std::io::Error),
+    /// Empty nodes could not authenticate to each other.
+    #[error(
+        "node.initial.nodes needs the same node.join.secret on every node, unless all listeners are on loopback. Generate one with \
+         `openssl rand -hex 24`, and pass it as LEVADA_NODE_JOIN_SECRET"
+    )]
+    NoSecret,
+    /// No answer.
+    #[error("no cluster responds at {address}: {cause}")]
+    Unreachable {
+        /// Where it was looked for.
+        address: String,
+        /// Cause.
+        cause: String,
+    },
+    /// Others could not reach this node.
+    #[error(
+        "this node listens on {listener}, where the other nodes can't reach it: start it with --kafka-listen 0.0.0.0:9092, or set \
+         broker.advertised.listeners"
+    )]
+    Loopback {
+        /// Its address.
+        listener: String,
+    },
+    /// This node could not reach the others.
+    #[error(
+        "node {node} of the cluster gives {address} as its address, which can't be reached from here ({cause}): start that node with \
+         --kafka-listen 0.0.0.0:9092, or set its broker.advertised.listeners to an address that other machines can reach"
+    )]
+    NodeUnreachable {
+        /// The node.
+        node: i32,
+        /// The address in the metadata.
+        address: String,
+        /// Cause.
+        cause: String,
+    },
+    /// The cluster does not let it in.
+    #[error("the cluster at {address} rejects this node: {reason}")]
+    Refused {
+        /// Where it was asked.
+        address: String,
+        /// Why, and what to do.
+        reason: String,
+    },
+}
+
+/// Asks the cluster of which `address` is a node for a place, and writes it down. `advertised` becomes what others are told of this node.
+pub async fn join(
+    env: &Env,
+    config: &BrokerConfig,
+    links: &Links,
+    secret: &JoinSecret,
+    address: &str,
+    advertised: &mut [Endpoint],
+    incarnation: Uuid,
+) -> Result<Identity, JoinError> {
+    let local = connect(env, address).await?;
+    let host = local.to_string();
+    let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
+    Identity::new(place, Some(host.clone())).advertise(config, advertised);
+    check_advertised(advertised, local)?;
+    check_nodes(&ask(env, links, address, || NodeRequest::Nodes, nodes).await?, local).await?;
+    let newcomer = Newcomer {
+        broker_id: config.given("node.id").and_then(|id| id.trim().parse().ok()),
+        incarnation: incarnation.to_string(),
+        rack: config.rack.clone(),
+        listeners: advertised.iter().map(Listener::from).collect(),
+    };
+    let (place, told, generation) = ask(env, links, address, || NodeRequest::Join(newcomer.clone()), joined).await?;
+    tracing::info!(cluster_id = place.cluster_id, node = place.broker_id, "this node has joined the cluster");
+    let identity = Identity::new(place, Some(host)).in_generation(generation);
+    Identity::clear(env, &config.log_dir).await?;
+    env.disk.create_dir_all(&config.log_dir).map_err(JoinError::Secret)?;
+    if let Some(text) = secret.text().or(told) {
+        secret.keep(&text).map_err(JoinError::Secret)?;
+        links.set_login(secret.login());
+    }
+    identity.write(env, &config.log_dir).await?;
+    Ok(identity)
+}
+
+/// Has a founder that listens on all interfaces advertise its IP address, as the nodes that join it do: they may not know its host name.
+pub async fn advertise_founder(config: &BrokerConfig, advertised: &mut [Endpoint]) {
+    if config.listeners.iter().any(|listener| needs_host(config, listener)) {
+        let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
+        Identity::new(place, local_ip(config).await.map(|ip| ip.to_string())).advertise(config, advertised);
+    }
+}
+
+/// Updates the host by which others reach a member that listens on all interfaces, if that IP address is no longer this machine's: a
+/// container gets another one at each start. The new one is the address by which the node reaches `--join`; without that, its host name.
+pub async fn refresh_host(env: &Env, config: &BrokerConfig, mut identity: Identity) -> Result<Identity, JoinError> {
+    let host = identity.host.as_deref().and_then(|host| host.parse().ok());
+    let Some(host) = host.filter(|_| config.listeners.iter().any(|listener| needs_host(config, listener))) else {
+        return Ok(identity);
+    };
+    let current = current_host(env, host, config, is_foreign).await;
+    if current == Some(host) {
+        return Ok(identity);
+    }
+    identity.host = current.map(|ip| ip.to_string());
+    tracing::warn!(before = %host, now = identity.host.as_deref().unwrap_or("the host name"), "this machine's IP address has changed");
+    if identity.host.is_some() {
+        identity.write(env, &config.log_dir).await?;
+    }
+    Ok(identity)
+}
+
+/// The `stored` address as soon as the machine has it, or the one by which it reaches `join`. `None` if neither happens in time: a
+/// member must be able to start while the node at `join` is down.
+async fn current_host(
+    env: &Env,
+    stored: IpAddr,
+    config: &BrokerConfig,
+    mut is_foreign: impl FnMut(IpAddr) -> bool,
+) -> Option<IpAddr> {
+    let end = env.clock.now() + if config.join.is_some() { PATIENCE } else { NETWORK_GRACE };
+    while is_foreign(stored) {
+        // Where `join` lists this node too, loopback may be all that it reaches for now.
+        let is_useful = |ip: &IpAddr| !ip.is_loopback() || entries(config).count() == 1;
+        if let Some(local) = local_ip(config).await.filter(is_useful) {
+            return Some(local);
+        }
+        if env.clock.now() >= end {
+            return None;
+        }
+        sleep(NETWORK_POLL).await;
+    }
+    Some(stored)
+}
+
+/// Whether no interface of this machine has the address.
+fn is_foreign(ip: IpAddr) -> bool {
+    levada_env::net::listen((ip, 0).into(), 1).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
+}
+
+fn nodes(answer: NodeAnswer) -> Option<Nodes> {
+    if let NodeAnswer::Nodes(nodes) = answer { Some(nodes) } else { None }
+}
+
+fn joined(answer: NodeAnswer) -> Option<(Place, Option<String>, Generation)> {
+    if let NodeAnswer::Joined { place, secret, generation } = answer { Some((place, secret, generation)) } else { None }
+}
+
+/// The address by which this machine reaches the cluster.
+async fn connect(env: &Env, address: &str) -> Result<IpAddr, JoinError> {
+    let end = env.clock.now() + PATIENCE;
+    loop {
+        let cause = match timeout(CONNECT, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => match stream.local_addr() {
+                Ok(local) => return Ok(local.ip()),
+                Err(error) => error.to_string(),
+            },
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "no connection in time".to_owned(),
+        };
+        wait(env, end, address, cause).await?;
+    }
+}
+
+/// Tries again for a while: the cluster may be electing its controller, or still miss this node's former self.
+async fn ask<T>(
+    env: &Env,
+    links: &Links,
+    address: &str,
+    request: impl Fn() -> NodeRequest,
+    pick: impl Fn(NodeAnswer) -> Option<T>,
+) -> Result<T, JoinError> {
+    let end = env.clock.now() + PATIENCE;
+    loop {
+        let refused = |reason| JoinError::Refused { address: address.to_owned(), reason };
+        let cause = match links.ask(address, request(), QUESTION).await {
+            Ok(NodeAnswer::Refused { reason, passing: false }) => return Err(refused(reason)),
+            Ok(NodeAnswer::Refused { reason, passing: true }) => reason,
+            Ok(answer) => return pick(answer).ok_or_else(|| refused("it sent an unexpected response".to_owned())),
+            Err(error) if links.has_login() => error.cause,
+            // Only a listener without logins lets strangers ask, and only from its own machine.
+            Err(error) => format!(
+                "{}; a listener with authentication needs the cluster's join secret, node.join.secret: `levada cluster secret` prints it",
+                error.cause
+            ),
+        };
+        wait(env, end, address, cause).await?;
+    }
+}
+
+async fn wait(env: &Env, end: Instant, address: &str, cause: String) -> Result<(), JoinError> {
+    if env.clock.now() >= end {
+        return Err(JoinError::Unreachable { address: address.to_owned(), cause });
+    }
+    tracing::info!(address, cause, "the cluster has not admitted this node yet; retrying");
+    sleep(Duration::from_secs(1)).await;
+    Ok(())
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Nodes use only the first listener. Another one may advertise loopback, as for a port that Docker publishes on the host.
+fn check_advertised(advertised: &[Endpoint], local: IpAddr) -> Result<(), JoinError> {
+    match advertised.first() {
+        Some(first) if is_loopback(&first.host) && !local.is_loopback() => {
+            Err(JoinError::Loopback { listener: first.to_string() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Why an address in the metadata is of no use.
+const HERE: &str = "it means this machine here";
+
+async fn check_nodes(cluster: &Nodes, local: IpAddr) -> Result<(), JoinError> {
+    for (node, address) in &cluster.nodes {
+        let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+        if is_loopback(host.trim_matches(['[', ']'])) && !local.is_loopback() {
+            let cause = HERE.to_owned();
+            return Err(JoinError::NodeUnreachable { node: *node, address: address.clone(), cause });
+        }
+        let cause = match timeout(CONNECT, TcpStream::connect(address)).await {
+            // A host name may mean something else here than where the node runs.
+            Ok(Ok(stream)) if stream.peer_addr().is_ok_and(|peer| peer.ip().is_loopback()) && !local.is_loopback() => {
+                HERE.to_owned()
+            }
+            // One that is down refuses; what matters is that its machine can be found.
+            Ok(Ok(_)) => continue,
+            Ok(Err(error)) if cluster.nodes.len() > 1 && error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                continue;
+            }
+            // The name or the route of a stopped container disappears with it, and that must not keep its replacement out.
+            Ok(Err(error)) if cluster.nodes.len() > 1 => {
+                tracing::warn!(node, address, %error, "a node of the cluster cannot be reached from here");
+                continue;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) if cluster.nodes.len() > 1 => continue,
+            Err(_) => "no connection in time".to_owned(),
+        };
+        return Err(JoinError::NodeUnreachable { node: *node, address: address.clone(), cause });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use levada_broker_config::listeners::parse_endpoints;
+
+    #[test]
+    fn only_the_listener_between_nodes_must_not_advertise_loopback() {
+        let check = |list| check_advertised(&parse_endpoints("listeners", list).unwrap(), [172, 18, 0, 2].into());
+        assert!(check("INTERNAL://levada-2:19092,PLAINTEXT://127.0.0.1:9093").is_ok());
+        assert!(check("PLAINTEXT://127.0.0.1:9093,INTERNAL://levada-2:19092").is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_keeps_its_address_if_the_network_comes_up_late() {
+        let (env, stored) = (levada_env::sim::SimEnv::new(1).env(), IpAddr::from([127, 0, 0, 2]));
+        let config = BrokerConfig::from_map("/data".as_ref(), &BTreeMap::new()).unwrap();
+        let mut checks = 0..10;
+        assert_eq!(current_host(&env, stored, &config, |_| checks.next().is_some()).await, Some(stored));
+        assert_eq!(current_host(&env, stored, &config, |_| true).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_member_stops_advertising_an_address_that_its_machine_has_lost() {
+        let (dir, env) = (tempfile::tempdir().unwrap(), Env::real());
+        let peer = levada_env::net::listen(([127, 0, 0, 1], 0).into(), 8).unwrap();
+        let values = BTreeMap::from([("listeners".to_owned(), "PLAINTEXT://0.0.0.0:9092".to_owned())]);
+        let mut config = BrokerConfig::from_map(dir.path(), &values).unwrap();
+        config.join = Some(peer.local_addr().unwrap().to_string());
+        // The second address is reserved for documentation.
+        for (stored, wanted) in [("127.0.0.2", "127.0.0.2"), ("203.0.113.77", "127.0.0.1")] {
+            let place = Place { cluster_id: "c".to_owned(), broker_id: 2, raft_id: 7 };
+            let identity = refresh_host(&env, &config, Identity::new(place, Some(stored.to_owned()))).await.unwrap();
+            assert_eq!(identity.host.as_deref(), Some(wanted));
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Connections to other nodes.
+//!
+//! Each node has up to four connections to each other one: for the consensus, whose messages must not wait for anything, for the controller's
+//! watch, for the failure detector, and for the rest. Followers that copy partitions have their own.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use levada_client::{SaslCredentials, TcpOptions, TcpTransport, Transport, TransportError};
+use levada_env::net::TcpStream;
+use levada_env::time::{Duration, timeout};
+use levada_wire::messages::envelope::EnvelopeRequest;
+use levada_wire::{ErrorCode, ResponseKind};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use tokio::sync::Notify;
+
+use super::calls::{NodeAnswer, NodeCall, NodeRequest};
+use super::generation::Generation;
+use levada_broker_quorum::raft::{Member, PeerAnswer, PeerError, PeerRequest, Peers};
+use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage};
+use levada_broker_replica::LinkError;
+
+/// How long another machine may take to refuse a connection.
+const REFUSAL: Duration = Duration::from_millis(250);
+
+/// What a connection is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Lane {
+    /// Heartbeats and votes.
+    Consensus,
+    /// Signs of life for the controller, and leases.
+    Watch,
+    /// Signs of life for every node.
+    FailureDetector,
+    /// Everything that may take longer.
+    Requests,
+}
+
+impl Lane {
+    /// A node that answers nothing for so long has its connection closed, and the next request makes a new one.
+    fn patience(self) -> Duration {
+        match self {
+            Self::Consensus | Self::Watch | Self::FailureDetector => Duration::from_secs(2),
+            Self::Requests => Duration::from_secs(30),
+        }
+    }
+}
+
+struct Inner {
+    client_id: String,
+    /// Id and generation of this node's cluster.
+    cluster: Mutex<Option<(String, Generation)>>,
+    /// A later generation of the cluster exists.
+    is_superseded: AtomicBool,
+    superseded: Notify,
+    login: Mutex<Option<SaslCredentials>>,
+    tls: Mutex<Option<Arc<ClientConfig>>>,
+    /// Where each node is, by the newest metadata.
+    addresses: Mutex<BTreeMap<i32, String>>,
+    /// Where nodes have said that they are, since their last registration: see [`super::discovery`].
+    announced: Mutex<BTreeMap<i32, String>>,
+    open: Mutex<HashMap<(String, Lane), Arc<TcpTransport>>>,
+}
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub struct Links(Arc<Inner>);
+
+impl Links {
+    /// Links of a node, or of a tool. Without a login nodes listen only to callers on their own machine.
+    pub fn new(client_id: &str, login: Option<SaslCredentials>) -> Self {
+        let inner = Inner {
+            client_id: client_id.to_owned(),
+            cluster: Mutex::default(),
+            is_superseded: AtomicBool::new(false),
+            superseded: Notify::new(),
+            login: Mutex::new(login),
+            tls: Mutex::default(),
+            addresses: Mutex::default(),
+            announced: Mutex::default(),
+            open: Mutex::default(),
+        };
+        Self(Arc::new(inner))
+    }
+
+    /// The cluster that this node belongs to.
+    pub fn set_cluster(&self, id: &str, generation: &Generation) {
+        *self.0.cluster.lock() = Some((id.to_owned(), generation.clone()));
+    }
+
+    /// The generation of that cluster.
+    pub(super) fn generation(&self) -> Generation {
+        self.0.cluster.lock().as_ref().map(|(_, generation)| generation.clone()).unwrap_or_default()
+    }
+
+    /// What this node calls its cluster in calls to others.
+    pub(super) fn cluster_name(&self) -> Option<String> {
+        self.0.cluster.lock().as_ref().map(|(id, generation)| generation.name(id))
+    }
+
+    /// Notes that a later generation of the cluster exists.
+    pub(super) fn set_superseded(&self) {
+        self.0.is_superseded.store(true, Ordering::Release);
+        self.0.superseded.notify_one();
+    }
+
+    /// Whether a later generation of the cluster is known to exist.
+    pub fn is_superseded(&self) -> bool {
+        self.0.is_superseded.load(Ordering::Acquire)
+    }
+
+    /// Resolves when [`Self::is_superseded`] is true. For one waiter.
+    pub(super) async fn superseded(&self) {
+        self.0.superseded.notified().await;
+    }
+
+    /// How this node logs in from now on, on new connections.
+    pub fn set_login(&self, login: Option<SaslCredentials>) {
+        *self.0.login.lock() = login;
+        self.0.open.lock().clear();
+    }
+
+    /// Whether this node shows others who it is.
+    pub(super) fn has_login(&self) -> bool {
+        self.0.login.lock().is_some()
+    }
+
+    /// How connections made from now on are encrypted, if nodes listen so.
+    pub fn set_tls(&self, tls: Option<Arc<ClientConfig>>) {
+        *self.0.tls.lock() = tls;
+    }
+
+    /// Where a node is.
+    pub(super) fn address_of(&self, broker: i32) -> Option<String> {
+        let announced = self.0.announced.lock().get(&broker).cloned();
+        announced.or_else(|| self.0.addresses.lock().get(&broker).cloned())
+    }
+
+    /// Where all known nodes are.
+    pub(super) fn addresses(&self) -> BTreeMap<i32, String> {
+        let mut addresses = self.0.addresses.lock().clone();
+        addresses.extend(self.0.announced.lock().clone());
+        addresses
+    }
+
+    /// Reaches a node at `address` until it registers again.
+    pub(super) fn redirect(&self, broker: i32, address: String) {
+        self.0.announced.lock().insert(broker, address);
+    }
+
+    /// Takes the nodes' addresses from the metadata.
+    pub(super) fn learn(&self, image: &MetadataImage) {
+        let first = |broker: &levada_broker_quorum::BrokerImage| Some((broker.id, broker.endpoints.first()?.address()));
+        *self.0.addresses.lock() = image.brokers.values().filter_map(first).collect();
+    }
+
+    /// Asks the node at `address`.
+    pub async fn ask(&self, address: &str, request: NodeRequest, limit: Duration) -> Result<NodeAnswer, PeerError> {
+        self.ask_on(Lane::Requests, address, request, limit).await
+    }
+
+    pub(super) async fn ask_on(
+        &self,
+        lane: Lane,
+        address: &str,
+        request: NodeRequest,
+        limit: Duration,
+    ) -> Result<NodeAnswer, PeerError> {
+        let failed = |cause: String| PeerError { address: address.to_owned(), cause };
+        let call = NodeCall { cluster_id: self.cluster_name(), request };
+        let request_data = serde_json::to_vec(&call).map_err(|error| failed(error.to_string()))?.into();
+        let request = EnvelopeRequest { request_data, request_principal: None, client_host_address: Bytes::new() };
+        let transport = self.transport(address, lane);
+        let answer = match timeout(limit, transport.call(request.into())).await {
+            Ok(Ok(ResponseKind::Envelope(answer))) => answer,
+            Ok(Ok(_)) => return Err(failed("it sent an unexpected response".to_owned())),
+            Ok(Err(error)) => {
+                self.close(address, lane, &transport);
+                return Err(failed(cause(&error)));
+            }
+            Err(_) => return Err(failed(format!("no response within {} ms", limit.as_millis()))),
+        };
+        if let Some(code) = ErrorCode::from_code(answer.error_code).filter(|code| *code != ErrorCode::None) {
+            return Err(failed(code.message().to_owned()));
+        }
+        let response = serde_json::from_slice(&answer.response_data.unwrap_or_default());
+        if matches!(response, Ok(NodeAnswer::Superseded)) {
+            self.set_superseded();
+        }
+        response.map_err(|error| failed(error.to_string()))
+    }
+
+    /// Tells whoever listens at the address of a node, and does not know the join secret, which cluster misses that node.
+    pub(super) async fn introduce(&self, address: &str) {
+        let stranger = Self::new("levada-node", None);
+        stranger.0.cluster.lock().clone_from(&self.0.cluster.lock());
+        stranger.set_tls(self.0.tls.lock().clone());
+        // The answer says nothing new.
+        let _ = stranger.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;
+    }
+
+    fn options(&self, patience: Duration) -> TcpOptions {
+        TcpOptions {
+            client_id: self.0.client_id.clone(),
+            connect_timeout: Duration::from_secs(1),
+            request_timeout: patience,
+            reconnect_backoff: Duration::from_millis(20),
+            login: self.0.login.lock().clone(),
+            tls: self.0.tls.lock().clone(),
+        }
+    }
+
+    fn transport(&self, address: &str, lane: Lane) -> Arc<TcpTransport> {
+        let mut open = self.0.open.lock();
+        let made = || {
+            let runtime = tokio::runtime::Handle::current();
+            Arc::new(TcpTransport::new(&runtime, address.to_owned(), self.options(lane.patience())))
+        };
+        open.entry((address.to_owned(), lane)).or_insert_with(made).clone()
+    }
+
+    /// The next request connects anew, and at once.
+    fn close(&self, address: &str, lane: Lane, broken: &Arc<TcpTransport>) {
+        let mut open = self.0.open.lock();
+        let key = (address.to_owned(), lane);
+        if open.get(&key).is_some_and(|transport| Arc::ptr_eq(transport, broken)) {
+            open.remove(&key);
+        }
+    }
+
+    /// A connection of the caller's own to a node.
+    pub(super) fn connect(&self, broker: i32) -> Result<Arc<dyn Transport>, LinkError> {
+        let cause = || "it is not in the metadata".to_owned();
+        let address = self.address_of(broker).ok_or_else(|| LinkError { broker, cause: cause() })?;
+        let runtime = tokio::runtime::Handle::current();
+        Ok(Arc::new(TcpTransport::new(&runtime, address, self.options(Duration::from_secs(10)))))
+    }
+}
+
+/// Whether the machine at `address` says that nobody listens there.
+pub(super) async fn is_refused(address: &str) -> bool {
+    let connected = timeout(REFUSAL, TcpStream::connect(address)).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+fn cause(error: &TransportError) -> String {
+    match error {
+        // The address stands in the error around it.
+        TransportError::Connection { cause, .. } => cause.clone(),
+        other => other.to_string(),
+    }
+}
+
+impl ImageListener for Links {
+    fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>) {
+        if old.brokers != new.brokers {
+            self.learn(new);
+            let epoch = |image: &MetadataImage, id: &i32| image.brokers.get(id).map(|broker| broker.epoch);
+            self.0.announced.lock().retain(|id, _| epoch(old, id) == epoch(new, id));
+        }
+    }
+}
+
+impl Peers for Links {
+    fn call(
+        &self,
+        to: &Member,
+        request: PeerRequest,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<PeerAnswer, PeerError>> {
+        let links = self.clone();
+        // A node that has moved is where it registered last.
+        let address = self.address_of(to.broker_id).unwrap_or_else(|| to.address.clone());
+        let lane = match request {
+            PeerRequest::Append(_) | PeerRequest::Vote(_) => Lane::Consensus,
+            PeerRequest::Snapshot(_) | PeerRequest::Submit(_) => Lane::Requests,
+        };
+        let to = to.id;
+        Box::pin(async move {
+            match links.ask_on(lane, &address, NodeRequest::Consensus { to, request }, limit).await? {
+                NodeAnswer::Consensus(answer) => Ok(answer),
+                NodeAnswer::Refused { reason, .. } => Err(PeerError { address, cause: reason }),
+                _ => Err(PeerError { address, cause: "it sent an unexpected response".to_owned() }),
+            }
+        })
+    }
+}

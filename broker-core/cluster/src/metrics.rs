@@ -1,0 +1,118 @@
+//! The health of the cluster in numbers, as one node sees it. Each has the meaning of the Kafka metric that its documentation names.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::sync::watch;
+
+use super::node::Cluster;
+use super::status::QuorumMember;
+use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum, TopicImage};
+
+/// Replication and the metadata quorum, as one node sees them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterMetrics {
+    /// `OfflinePartitionsCount`: partitions of the whole cluster without a leader.
+    pub offline_partitions: usize,
+    /// `UnderReplicatedPartitions`, of those that this node leads.
+    pub under_replicated_partitions: usize,
+    /// `UnderMinIsrPartitionCount`, of those that this node leads.
+    pub under_min_isr_partitions: usize,
+    /// `ActiveControllerCount`: this node is the controller, and has a majority.
+    pub is_active_controller: bool,
+    /// `FencedBrokerCount`.
+    pub fenced_brokers: usize,
+    /// The voters on the metadata. Only the controller knows their log end offsets.
+    pub voters: Vec<QuorumMember>,
+    /// `current-state`: this node's role in the quorum.
+    pub quorum_role: &'static str,
+    /// `current-leader`; -1 while there is none.
+    pub quorum_leader: i32,
+    /// `current-epoch`.
+    pub quorum_epoch: i32,
+    /// `high-watermark` of the metadata log.
+    pub quorum_high_watermark: i64,
+    /// `log-end-offset` of this node's metadata log.
+    pub quorum_end_offset: i64,
+    /// The total behind `IsrShrinksPerSec`, in partitions that this node leads.
+    pub isr_shrinks: u64,
+    /// The total behind `IsrExpandsPerSec`, in partitions that this node leads.
+    pub isr_expands: u64,
+    /// The total behind `UncleanLeaderElectionsPerSec`: those that made this node a leader.
+    pub unclean_elections: u64,
+}
+
+/// Counts the changes of the partitions that one node leads.
+pub(super) struct ChangeCounters {
+    me: i32,
+    /// The metadata that a start replays is not counted.
+    has_caught_up: watch::Receiver<bool>,
+    isr_shrinks: AtomicU64,
+    isr_expands: AtomicU64,
+    unclean_elections: AtomicU64,
+}
+
+impl ChangeCounters {
+    pub(super) fn new(me: i32, has_caught_up: watch::Receiver<bool>) -> Arc<Self> {
+        Arc::new(Self { me, has_caught_up, isr_shrinks: 0.into(), isr_expands: 0.into(), unclean_elections: 0.into() })
+    }
+}
+
+impl ImageListener for ChangeCounters {
+    fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>) {
+        if !new.is_cluster() || !*self.has_caught_up.borrow() {
+            return;
+        }
+        let count = |counter: &AtomicU64, has_happened: bool| counter.fetch_add(has_happened.into(), Ordering::Relaxed);
+        for topic in new.topics() {
+            let Some(before) = old.topic_by_id(topic.id).filter(|before| !Arc::ptr_eq(before, topic)) else { continue };
+            for (old, new) in before.partitions.iter().zip(&topic.partitions).filter(|(_, new)| new.leader == self.me) {
+                count(&self.isr_shrinks, new.isr.len() < old.isr.len());
+                count(&self.isr_expands, new.isr.len() > old.isr.len());
+                count(&self.unclean_elections, new.recovering && !old.recovering);
+            }
+        }
+    }
+}
+
+impl Cluster {
+    /// The effective `min.insync.replicas` of a topic.
+    pub fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> usize {
+        self.rules.min_insync_replicas(image, topic)
+    }
+
+    /// The current values.
+    pub fn metrics(&self) -> ClusterMetrics {
+        let (image, view, me) = (self.quorum.image(), self.quorum_view(), self.config.node_id);
+        let (quorum_role, quorum_end_offset) = match self.quorum.raft().map(|raft| raft.local_state()) {
+            Some((role, last_index)) => (role, last_index.map_or(0, |index| index as i64 + 1)),
+            None => ("leader", view.high_watermark),
+        };
+        let mut metrics = ClusterMetrics {
+            quorum_role,
+            quorum_leader: view.leader,
+            quorum_epoch: view.epoch,
+            quorum_high_watermark: view.high_watermark,
+            quorum_end_offset,
+            is_active_controller: view.leader == me && self.quorum_problem().is_none(),
+            fenced_brokers: image.brokers.values().filter(|broker| broker.state == BrokerState::Fenced).count(),
+            voters: view.members.into_iter().filter(|member| member.votes).collect(),
+            isr_shrinks: self.counters.isr_shrinks.load(Ordering::Relaxed),
+            isr_expands: self.counters.isr_expands.load(Ordering::Relaxed),
+            unclean_elections: self.counters.unclean_elections.load(Ordering::Relaxed),
+            ..ClusterMetrics::default()
+        };
+        for topic in image.topics() {
+            for partition in &topic.partitions {
+                metrics.offline_partitions += usize::from(partition.leader == -1);
+                if partition.leader == me && partition.isr.len() + partition.adding.len() < partition.replicas.len() {
+                    let min_insync = partition.min_insync(self.rules.min_insync_replicas(&image, topic));
+                    metrics.under_replicated_partitions += 1;
+                    metrics.under_min_isr_partitions += usize::from(partition.isr.len() < min_insync);
+                }
+            }
+        }
+        metrics
+    }
+}

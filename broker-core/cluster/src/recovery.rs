@@ -1,0 +1,294 @@
+//! Disaster recovery: makes a stopped node the only voter of a new [generation](super::generation) of its cluster.
+//!
+//! It gives up invariants 1 and 4 for what the node lacks, so it has two steps: [`Recovery::prepare`] reports that, and
+//! [`Recovery::commit`] carries it out. The node's logs are not rewritten.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use levada_env::Env;
+use levada_env::net::TcpStream;
+use levada_env::time::{Duration, timeout};
+use rustls::ClientConfig;
+use serde::Serialize;
+use tokio::task::JoinSet;
+
+use super::calls::{NodeAnswer, NodeRequest};
+use super::generation::{FormerNodes, lift_fence};
+use super::identity::{Identity, IdentityError};
+use super::links::Links;
+use super::node::OTHER_RELEASE;
+use super::secret::{JoinSecret, node_credentials};
+use levada_broker_log::{LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
+use levada_broker_quorum::cluster::take_over_all;
+use levada_broker_quorum::raft::{Member, RaftError, Survivor};
+use levada_broker_quorum::{BoxFuture, METADATA_TOPIC, MetadataImage, TopicImage};
+use levada_broker_replica::incomplete_replicas;
+
+/// How long the other nodes have to respond.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a node cannot be recovered.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The directory is empty or that of a single node.
+    #[error(
+        "{} holds no node of a cluster. Name its data directory with --data-dir; a single node needs no recovery, and starts as it is",
+        .0.display()
+    )]
+    NotAMember(PathBuf),
+    /// A node runs on the directory.
+    #[error("{} is in use: stop the node first", .0.display())]
+    InUse(PathBuf),
+    /// The node was removed, or stopped before it received any metadata.
+    #[error("node {0} is not in its own metadata: it was removed, or never finished joining. Recover another node")]
+    NoMetadata(i32),
+    /// No recovery is needed.
+    #[error(
+        "the cluster needs no recovery: the node at {0} has a majority. To recover this node anyway, stop the other nodes first"
+    )]
+    HasQuorum(String),
+    /// A node runs that can neither report its quorum nor be fenced.
+    #[error("the node at {0} runs another release, and may have a majority: stop it first")]
+    OtherRelease(String),
+    /// A node may run, and cannot be asked without TLS.
+    #[error("the node at {0} uses TLS, and may have a majority: run the command with this node's configuration")]
+    NeedsTls(String),
+    /// Another node was recovered first.
+    #[error("the cluster was already recovered. Move this data directory aside, and start with --join {0}")]
+    AlreadyRecovered(String),
+    /// The logs cannot be opened.
+    #[error(transparent)]
+    Log(OpenError),
+    /// The node's identity cannot be read or written.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The metadata cannot be read or written.
+    #[error(transparent)]
+    Metadata(#[from] RaftError),
+    /// Another file cannot be read or written.
+    #[error("a file of the data directory cannot be used: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// What a recovery keeps, and what it may lose.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RecoveryReport {
+    /// The cluster's id, which stays the same.
+    pub cluster_id: String,
+    /// The node that is recovered.
+    pub node_id: i32,
+    /// Id and address of each node that is removed and fenced.
+    pub removed_nodes: Vec<(i32, String)>,
+    /// Addresses of nodes that accept connections but cannot be asked. The cluster may still run there.
+    pub unverified_addresses: BTreeSet<String>,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// Partitions that are known to be incomplete here.
+    pub at_risk: Vec<PartitionAtRisk>,
+    /// Topics with a log here that the metadata lacks. The next start sets their directories aside.
+    pub unknown_topics: BTreeSet<String>,
+}
+
+/// A partition whose records the recovered node does not all have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PartitionAtRisk {
+    /// Its topic.
+    pub topic: String,
+    /// Its number.
+    pub partition: i32,
+    /// Why.
+    pub risk: Risk,
+    /// Where the node's log ends.
+    pub log_end_offset: i64,
+}
+
+/// Why a partition is incomplete, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    /// The node holds no replica: the partition starts empty.
+    NoReplica,
+    /// Records of the replica are missing or damaged.
+    Damaged,
+    /// The replica was not in sync, and lacks the newest records.
+    OutOfSync,
+}
+
+/// A recovery that has not changed anything yet. It holds the lock of the log directory until [`Self::commit`] or [`Self::cancel`].
+pub struct Recovery {
+    env: Env,
+    log_dir: PathBuf,
+    identity: Identity,
+    logs: Arc<LogManager>,
+    survivor: Survivor,
+    unverified_addresses: BTreeSet<String>,
+}
+
+impl Recovery {
+    /// Opens the log directory of a stopped node, and checks that its cluster does not run. `tls` is for the calls to the other nodes.
+    pub fn prepare(
+        env: Env,
+        log_dir: PathBuf,
+        tls: Option<Arc<ClientConfig>>,
+    ) -> BoxFuture<'static, Result<Self, RecoveryError>> {
+        Box::pin(async move {
+            let identity = Identity::read(&env, &log_dir).await?;
+            let identity = identity.ok_or_else(|| RecoveryError::NotAMember(log_dir.clone()))?;
+            let logs = open_logs(&env, &log_dir, &identity).await?;
+            match inspect(&env, &log_dir, &identity, tls).await {
+                Ok((survivor, unverified_addresses)) => {
+                    Ok(Self { env, log_dir, identity, logs, survivor, unverified_addresses })
+                }
+                Err(error) => {
+                    logs.shutdown().await;
+                    Err(error)
+                }
+            }
+        })
+    }
+
+    /// What [`Self::commit`] would do.
+    pub fn report(&self) -> RecoveryReport {
+        let (image, me) = (self.survivor.image(), self.identity.place.broker_id);
+        let mut damaged: BTreeSet<_> = incomplete_replicas(&self.logs).into_iter().collect();
+        // A directory that is gone counts as a loss only once a broker has recreated its log.
+        damaged.extend(self.logs.absent(|_, _| true).iter().map(|name| (name.topic().clone(), name.partition())));
+        let mut at_risk = Vec::new();
+        for topic in image.topics() {
+            for (state, partition) in topic.partitions.iter().zip(0..) {
+                let log_end_offset = self.log(topic, partition).map_or(0, |log| log.log_end_offset());
+                let risk = if !state.replicas.contains(&me) && log_end_offset == 0 {
+                    Risk::NoReplica
+                } else if damaged.contains(&(topic.name.clone(), partition))
+                    || self.logs.is_unreadable(&TopicPartition::new(topic.name.clone(), partition))
+                {
+                    Risk::Damaged
+                } else if !state.is_candidate(me) {
+                    Risk::OutOfSync
+                } else {
+                    continue;
+                };
+                at_risk.push(PartitionAtRisk { topic: topic.name.to_string(), partition, risk, log_end_offset });
+            }
+        }
+        at_risk.sort_by_key(|partition| partition.risk);
+        let on_disk = self.logs.partitions().into_iter().map(|log| log.topic_partition().topic().to_string());
+        RecoveryReport {
+            cluster_id: self.identity.place.cluster_id.clone(),
+            node_id: me,
+            removed_nodes: other_nodes(&image, me),
+            unverified_addresses: self.unverified_addresses.clone(),
+            partitions: image.partition_count(),
+            at_risk,
+            unknown_topics: on_disk.filter(|name| name != METADATA_TOPIC && image.topic(name).is_none()).collect(),
+        }
+    }
+
+    /// Carries the recovery out. If it is interrupted, it can be run again.
+    pub fn commit(mut self) -> BoxFuture<'static, Result<(), RecoveryError>> {
+        Box::pin(async move {
+            let written = self.write().await;
+            self.logs.shutdown().await;
+            written
+        })
+    }
+
+    /// Releases the directory without a recovery.
+    pub fn cancel(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move { self.logs.shutdown().await })
+    }
+
+    async fn write(&mut self) -> Result<(), RecoveryError> {
+        let (image, place) = (self.survivor.image(), self.identity.place.clone());
+        let last_epoch = |topic: &str, index| Some(self.log(image.topic(topic)?, index)?.latest_epoch()?.epoch);
+        let recovered = image.apply(&take_over_all(&image, place.broker_id, last_epoch));
+        let mut addresses: BTreeSet<String> =
+            other_nodes(&image, place.broker_id).into_iter().map(|(_, address)| address).collect();
+        addresses.extend(self.identity.former_nodes.take().into_iter().flat_map(|former| former.addresses));
+        self.identity.former_nodes =
+            Some(FormerNodes { addresses: addresses.into_iter().collect(), recovered_at_ms: self.env.clock.wall_ms() });
+        self.identity.generation = self.identity.generation.next(&self.env);
+        // The generation first: the only voter must never be able to talk to the former ones.
+        self.identity.write(&self.env, &self.log_dir).await?;
+        let endpoint = image.brokers.get(&place.broker_id).and_then(|broker| broker.endpoints.first());
+        let address = endpoint.map(levada_broker_config::listeners::Endpoint::address).unwrap_or_default();
+        let member = Member { id: place.raft_id, broker_id: place.broker_id, address };
+        self.survivor.become_only_voter(member, &recovered).await?;
+        Ok(lift_fence(&self.env, &self.log_dir).await?)
+    }
+
+    fn log(&self, topic: &TopicImage, partition: i32) -> Option<PartitionLog> {
+        let log = self.logs.get(&TopicPartition::new(topic.name.clone(), partition))?;
+        log.topic_id().is_none_or(|id| id == topic.id).then_some(log)
+    }
+}
+
+async fn open_logs(env: &Env, log_dir: &Path, identity: &Identity) -> Result<Arc<LogManager>, RecoveryError> {
+    let options = LogManagerOptions {
+        node_id: identity.place.broker_id,
+        cluster_id: Some(identity.place.cluster_id.clone()),
+        require_data: true,
+        ..LogManagerOptions::new(log_dir)
+    };
+    LogManager::open(env.clone(), options).await.map_err(|error| match error {
+        OpenError::Locked(path) => RecoveryError::InUse(path),
+        OpenError::NoData(path) => RecoveryError::NotAMember(path),
+        other => RecoveryError::Log(other),
+    })
+}
+
+/// Reads the metadata, and asks the nodes in it whether a recovery is needed. Also returns [`RecoveryReport::unverified_addresses`].
+async fn inspect(
+    env: &Env,
+    log_dir: &Path,
+    identity: &Identity,
+    tls: Option<Arc<ClientConfig>>,
+) -> Result<(Survivor, BTreeSet<String>), RecoveryError> {
+    let survivor = Survivor::open(env, &log_dir.join(RAFT_DIR)).await?;
+    let (image, me) = (survivor.image(), identity.place.broker_id);
+    if !image.brokers.contains_key(&me) {
+        return Err(RecoveryError::NoMetadata(me));
+    }
+    let links = Links::new("levada-recover", JoinSecret::read(env, log_dir)?.map(node_credentials));
+    let has_tls = tls.is_some();
+    links.set_tls(tls);
+    links.set_cluster(&identity.place.cluster_id, &identity.generation);
+    let mut calls = JoinSet::new();
+    // This node's own address too: the directory may be a backup of a node that runs.
+    for endpoint in image.brokers.values().filter_map(|broker| broker.endpoints.first()) {
+        // The metadata has only the listener's name, not its protocol.
+        let lacks_tls = !has_tls && endpoint.name.ends_with("SSL");
+        calls.spawn(check_node(links.clone(), endpoint.address(), lacks_tls));
+    }
+    let mut unverified = BTreeSet::new();
+    while let Some(checked) = calls.join_next().await {
+        unverified.extend(checked.map_err(io::Error::other)??);
+    }
+    Ok((survivor, unverified))
+}
+
+/// Fails if the node at `address` rules a recovery out. Returns the address if it accepts connections but cannot be asked, which is no
+/// error: a proxy in front of a lost node does that too.
+async fn check_node(links: Links, address: String, lacks_tls: bool) -> Result<Option<String>, RecoveryError> {
+    let response = links.ask(&address, NodeRequest::CommittedHistory, TIMEOUT).await;
+    match response {
+        Ok(NodeAnswer::CommittedHistory(theirs)) if theirs.has_quorum => Err(RecoveryError::HasQuorum(address)),
+        Ok(NodeAnswer::Superseded) => Err(RecoveryError::AlreadyRecovered(address)),
+        Ok(NodeAnswer::Refused { reason, .. }) if reason.contains(OTHER_RELEASE) => {
+            Err(RecoveryError::OtherRelease(address))
+        }
+        Ok(_) => Ok(None),
+        Err(_) => {
+            let listens = matches!(timeout(TIMEOUT, TcpStream::connect(&address)).await, Ok(Ok(_)));
+            if listens && lacks_tls { Err(RecoveryError::NeedsTls(address)) } else { Ok(listens.then_some(address)) }
+        }
+    }
+}
+
+fn other_nodes(image: &MetadataImage, me: i32) -> Vec<(i32, String)> {
+    let others = image.brokers.values().filter(|broker| broker.id != me);
+    others.filter_map(|broker| Some((broker.id, broker.endpoints.first()?.address()))).collect()
+}

@@ -1,0 +1,54 @@
+//! What topics want of the controller, by their configuration.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use levada_broker_config::{BrokerConfig, ConfigLayers, TopicConfig};
+use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::{ConfigResource, MetadataImage, TopicImage, topic_config};
+
+/// The rules of the topics' own configurations over the broker's.
+#[derive(Debug, Clone)]
+pub struct ConfiguredRules(pub Arc<BrokerConfig>);
+
+impl ConfiguredRules {
+    fn of(&self, image: &MetadataImage, topic: &TopicImage) -> TopicConfig {
+        let overrides = image.config(&ConfigResource::Topic(topic.name.clone())).cloned().unwrap_or_default();
+        topic_config(&self.0, image, &overrides)
+    }
+
+    fn with_layers<T>(&self, image: &MetadataImage, look: impl FnOnce(&ConfigLayers<'_>) -> T) -> T {
+        let nothing = BTreeMap::new();
+        let dynamic = |resource| image.config(&resource).map_or(&nothing, |values| &**values);
+        look(&ConfigLayers {
+            broker: &self.0,
+            dynamic_broker: dynamic(ConfigResource::Broker(Some(self.0.node_id))),
+            dynamic_default: dynamic(ConfigResource::Broker(None)),
+        })
+    }
+}
+
+impl TopicRules for ConfiguredRules {
+    fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> usize {
+        usize::try_from(self.of(image, topic).min_insync_replicas).unwrap_or(1).max(1)
+    }
+
+    fn has_chosen_min_insync(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
+        let key = "min.insync.replicas";
+        let own = image.config(&ConfigResource::Topic(topic.name.clone()));
+        own.is_some_and(|own| own.contains_key(key))
+            || self.with_layers(image, |layers| layers.broker_value(key).is_some())
+    }
+
+    fn unclean_leader_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
+        let key = "unclean.leader.election.enable";
+        let own = image.config(&ConfigResource::Topic(topic.name.clone())).and_then(|own| own.get(key).cloned());
+        let value = own.unwrap_or_else(|| self.with_layers(image, |layers| layers.topic_default(key)));
+        value.trim().eq_ignore_ascii_case("true")
+    }
+
+    fn stays_in_place(&self, topic: &TopicImage) -> bool {
+        // All connectors would move with them.
+        self.0.worker_topics.contains(&*topic.name)
+    }
+}

@@ -1,0 +1,86 @@
+//! A transaction coordinator that loses its partition while the markers of a transaction are on their way.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use levada_broker_log::{LogConfig, LogManager, LogManagerOptions, TopicPartition};
+use levada_broker_quorum::{METADATA_TOPIC, METADATA_TOPIC_ID, ProducerIdAllocator, QuorumOptions, SingleNodeQuorum};
+use levada_client::BoxFuture;
+use levada_env::Env;
+use levada_env::sim::SimEnv;
+use levada_env::time::{Duration, sleep};
+use tokio::sync::mpsc;
+
+use super::*;
+use crate::group::memory_log::MemoryLog;
+use levada_broker_config::BrokerConfig;
+
+/// Passes markers on to the test, and never completes them.
+struct StalledMarkers(mpsc::UnboundedSender<Marker>);
+
+impl MarkerWriter for StalledMarkers {
+    fn write(&self, marker: Marker, _partitions: Partitions) -> BoxFuture<'static, Partitions> {
+        self.0.send(marker).unwrap();
+        Box::pin(std::future::pending())
+    }
+}
+
+struct Fixture {
+    coordinator: TransactionCoordinator,
+    log: Arc<MemoryLog>,
+    markers: mpsc::UnboundedReceiver<Marker>,
+    producer: Producer,
+}
+
+fn partitions() -> Partitions {
+    Partitions::from([("t".to_owned(), [0].into())])
+}
+
+async fn producer_ids(env: &Env, node_id: i32) -> Arc<ProducerIdAllocator> {
+    let options = LogManagerOptions { node_id, reserve_bytes: 0, ..LogManagerOptions::new("/data") };
+    let logs = LogManager::open(env.clone(), options).await.unwrap();
+    let name = TopicPartition::new(METADATA_TOPIC, 0);
+    let log = logs.create(name, Some(METADATA_TOPIC_ID), LogConfig::default()).await.unwrap();
+    let cluster_id = logs.cluster_id().to_owned();
+    let options = QuorumOptions { node_id, cluster_id, rack: None, endpoints: Vec::new(), on_disk: [].into() };
+    Arc::new(ProducerIdAllocator::new(SingleNodeQuorum::open(env, log, options).await.unwrap(), node_id))
+}
+
+/// A coordinator in leader epoch 3, at which the transactional id `a` has an open transaction.
+async fn open_transaction() -> Fixture {
+    let values = BTreeMap::from([("transaction.state.log.num.partitions".to_owned(), "1".to_owned())]);
+    let (env, config) = (SimEnv::new(1).env(), BrokerConfig::from_map(Path::new("/data"), &values).unwrap());
+    let options = TransactionOptions::from_config(&config);
+    let producer_ids = producer_ids(&env, config.node_id).await;
+    let (log, (sender, markers)) = (MemoryLog::new(Arc::default(), 1), mpsc::unbounded_channel());
+    log.leader_epoch.store(3, Ordering::Relaxed);
+    let writer = Arc::new(StalledMarkers(sender));
+    let coordinator = TransactionCoordinator::new(env, options, log.clone(), producer_ids, writer);
+    let producer = coordinator.init("a", 60_000, None).await.unwrap();
+    coordinator.add("a", producer, &partitions(), 1).await.unwrap();
+    Fixture { coordinator, log, markers, producer }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_producer_is_sent_to_the_new_coordinator() {
+    let Fixture { coordinator, log, producer, markers: _markers } = open_transaction().await;
+    coordinator.end("a", producer, true, 1).await.unwrap();
+    let hand_over = async {
+        sleep(Duration::from_millis(1)).await;
+        log.leads.store(false, Ordering::Relaxed);
+        coordinator.leadership_changed(0);
+    };
+    let next = partitions();
+    let (added, ()) = tokio::join!(coordinator.add("a", producer, &next, 1), hand_over);
+    assert_eq!(added, Err(TransactionError::NotCoordinator));
+}
+
+#[tokio::test(start_paused = true)]
+async fn markers_carry_the_epoch_in_which_the_outcome_was_decided() {
+    let Fixture { coordinator, log, producer, mut markers } = open_transaction().await;
+    log.leader_epoch.store(5, Ordering::Relaxed);
+    coordinator.end("a", producer, true, 1).await.unwrap();
+    assert_eq!(markers.recv().await.unwrap().coordinator_epoch, 3);
+}

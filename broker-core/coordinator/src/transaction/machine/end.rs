@@ -1,0 +1,85 @@
+//! How a transaction ends.
+
+use super::{EPOCH_PER_TRANSACTION, LAST_EPOCH, NO_ID, Partitions, Producer, Step, Transaction, TransactionState};
+use crate::transaction::TransactionError;
+
+impl Transaction {
+    /// Commits or aborts the open transaction of `producer`. The answer is the producer that the client goes on as: the same one, or from
+    /// `version` 2 on one with the next epoch. A request that comes twice gets the same answer.
+    pub fn end(
+        &self,
+        producer: Producer,
+        commits: bool,
+        version: i16,
+        fresh_id: Option<i64>,
+        now_ms: i64,
+    ) -> Result<Step<Producer>, TransactionError> {
+        let bumps = version >= EPOCH_PER_TRANSACTION;
+        let is_repeated = bumps && self.is_repeated(producer);
+        if producer.id != self.producer.id && !is_repeated {
+            return Err(TransactionError::UnknownProducer);
+        }
+        if producer.epoch != self.producer.epoch && !is_repeated {
+            return Err(TransactionError::Fenced);
+        }
+        let wanted = if commits { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
+        match self.state {
+            TransactionState::Ongoing => self.decided(wanted, version, fresh_id, now_ms),
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                Err(if self.state == wanted { TransactionError::Concurrent } else { TransactionError::InvalidState })
+            }
+            state if is_repeated || !bumps => {
+                let done = if commits { TransactionState::CompleteCommit } else { TransactionState::CompleteAbort };
+                if state == done { Ok(Step::Answer(self.producer)) } else { Err(TransactionError::InvalidState) }
+            }
+            // An abort without any record: the epoch is used all the same, so that nothing late gets into the next transaction.
+            _ if !commits => self.decided(wanted, version, fresh_id, now_ms),
+            _ => Err(TransactionError::InvalidState),
+        }
+    }
+
+    /// Whether the producer asks for the end again that gave it its next epoch.
+    fn is_repeated(&self, producer: Producer) -> bool {
+        let same_id = producer.id == self.producer.id && producer.epoch.checked_add(1) == Some(self.producer.epoch);
+        let is_open = matches!(self.state, TransactionState::Ongoing | TransactionState::Empty);
+        let next_id = producer.id == self.previous_id && producer.epoch >= LAST_EPOCH && self.producer.epoch == 0;
+        !is_open && (same_id || next_id)
+    }
+
+    fn decided(
+        &self,
+        state: TransactionState,
+        version: i16,
+        fresh_id: Option<i64>,
+        now_ms: i64,
+    ) -> Result<Step<Producer>, TransactionError> {
+        let mut next = Self { state, version, updated_ms: now_ms, next_id: NO_ID, ..self.clone() };
+        if version < EPOCH_PER_TRANSACTION {
+            return Ok(Step::Write(next, self.producer));
+        }
+        next.last_epoch = self.producer.epoch;
+        next.producer.epoch = self.producer.epoch.saturating_add(1);
+        if self.producer.epoch < LAST_EPOCH {
+            let producer = next.producer;
+            return Ok(Step::Write(next, producer));
+        }
+        next.next_id = fresh_id.ok_or(TransactionError::NeedsProducerId)?;
+        let producer = Producer { id: next.next_id, epoch: 0 };
+        Ok(Step::Write(next, producer))
+    }
+
+    /// The state once the outcome is known everywhere. `None` where nothing was decided.
+    pub fn completed(&self, now_ms: i64) -> Option<Self> {
+        let state = match self.state {
+            TransactionState::PrepareCommit => TransactionState::CompleteCommit,
+            TransactionState::PrepareAbort => TransactionState::CompleteAbort,
+            _ => return None,
+        };
+        let mut next = Self { state, partitions: Partitions::new(), updated_ms: now_ms, ..self.clone() };
+        if self.has_epoch_per_transaction() && self.next_id != NO_ID {
+            next.producer = Producer { id: self.next_id, epoch: 0 };
+            (next.previous_id, next.next_id) = (self.producer.id, NO_ID);
+        }
+        Some(next)
+    }
+}

@@ -1,0 +1,131 @@
+//! One transactional id, step by step.
+
+use super::*;
+use crate::transaction::TransactionError;
+
+const NOW: i64 = 1000;
+
+/// Has a step become durable; its answer.
+fn take<T>(transaction: &mut Transaction, step: Result<Step<T>, TransactionError>) -> T {
+    match step.unwrap() {
+        Step::Answer(answer) => answer,
+        Step::Write(next, answer) => {
+            *transaction = next;
+            answer
+        }
+    }
+}
+
+fn started() -> (Transaction, Producer) {
+    let mut transaction = Transaction::new(7, 60_000, NOW);
+    let step = transaction.init(None, 60_000, None, NOW);
+    let producer = take(&mut transaction, step).unwrap();
+    assert_eq!(producer, Producer { id: 7, epoch: 0 });
+    (transaction, producer)
+}
+
+fn partitions(indexes: &[i32]) -> Partitions {
+    Partitions::from([("t".to_owned(), indexes.iter().copied().collect())])
+}
+
+fn with_records(version: i16) -> (Transaction, Producer) {
+    let (mut transaction, producer) = started();
+    let step = transaction.add(producer, &partitions(&[0, 1]), version, NOW);
+    take(&mut transaction, step);
+    (transaction, producer)
+}
+
+fn complete(transaction: &mut Transaction) {
+    *transaction = transaction.completed(NOW).unwrap();
+}
+
+#[test]
+fn in_the_first_protocol_the_epoch_stays_and_repeated_requests_get_the_same_answer() {
+    let (mut transaction, producer) = with_records(0);
+    assert_eq!(transaction.add(producer, &partitions(&[1]), 0, NOW), Ok(Step::Answer(())));
+    assert_eq!(transaction.verify(producer, "t", 1), Ok(()));
+    assert_eq!(transaction.verify(producer, "t", 2), Err(TransactionError::NotInTransaction));
+    let step = transaction.end(producer, true, 0, None, NOW);
+    assert_eq!(take(&mut transaction, step), producer);
+    assert_eq!(transaction.end(producer, true, 0, None, NOW), Err(TransactionError::Concurrent));
+    assert_eq!(transaction.end(producer, false, 0, None, NOW), Err(TransactionError::InvalidState));
+    assert_eq!(transaction.add(producer, &partitions(&[0]), 0, NOW), Err(TransactionError::Concurrent));
+    complete(&mut transaction);
+    assert_eq!(transaction.end(producer, true, 0, None, NOW), Ok(Step::Answer(producer)));
+    assert_eq!(transaction.end(producer, false, 0, None, NOW), Err(TransactionError::InvalidState));
+    assert!(transaction.partitions.is_empty());
+}
+
+#[test]
+fn a_second_producer_has_the_open_transaction_aborted_and_fences_the_first() {
+    let (mut transaction, old) = with_records(0);
+    let step = transaction.init(None, 60_000, None, NOW);
+    assert_eq!(take(&mut transaction, step), None);
+    assert_eq!((transaction.state, transaction.producer.epoch), (TransactionState::PrepareAbort, 1));
+    assert_eq!(transaction.init(None, 60_000, None, NOW), Err(TransactionError::Concurrent));
+    assert_eq!(transaction.end(old, true, 0, None, NOW), Err(TransactionError::Fenced));
+    complete(&mut transaction);
+    let step = transaction.init(None, 60_000, None, NOW);
+    assert_eq!(take(&mut transaction, step), Some(Producer { id: 7, epoch: 2 }));
+    assert_eq!(transaction.add(old, &partitions(&[0]), 0, NOW), Err(TransactionError::Fenced));
+    assert_eq!(transaction.init(Some(old), 60_000, None, NOW), Err(TransactionError::Fenced));
+}
+
+#[test]
+fn a_producer_that_asks_for_its_next_epoch_twice_gets_the_same() {
+    let (mut transaction, first) = started();
+    for _ in 0..2 {
+        let step = transaction.init(Some(first), 60_000, None, NOW);
+        assert_eq!(take(&mut transaction, step), Some(Producer { id: 7, epoch: 1 }));
+    }
+}
+
+#[test]
+fn in_the_second_protocol_each_transaction_has_an_epoch_and_a_late_end_finds_the_next_one_closed_to_it() {
+    let (mut transaction, first) = with_records(2);
+    let step = transaction.end(first, true, 2, None, NOW);
+    let second = take(&mut transaction, step);
+    assert_eq!(second, Producer { id: 7, epoch: 1 });
+    assert_eq!(transaction.end(first, true, 2, None, NOW), Err(TransactionError::Concurrent));
+    complete(&mut transaction);
+    assert_eq!(transaction.end(first, true, 2, None, NOW), Ok(Step::Answer(second)));
+    let step = transaction.add(second, &partitions(&[0]), 2, NOW);
+    take(&mut transaction, step);
+    assert_eq!(transaction.end(first, true, 2, None, NOW), Err(TransactionError::Fenced));
+    // An abort without a record uses an epoch too.
+    let step = transaction.end(second, false, 2, None, NOW);
+    let third = take(&mut transaction, step);
+    complete(&mut transaction);
+    let step = transaction.end(third, false, 2, None, NOW);
+    assert_eq!(take(&mut transaction, step), Producer { id: 7, epoch: 3 });
+}
+
+#[test]
+fn when_the_epochs_are_used_up_the_producer_gets_another_id() {
+    let (mut transaction, _) = with_records(2);
+    transaction.producer.epoch = LAST_EPOCH;
+    let last = transaction.producer;
+    assert_eq!(transaction.end(last, true, 2, None, NOW), Err(TransactionError::NeedsProducerId));
+    let step = transaction.end(last, true, 2, Some(8), NOW);
+    assert_eq!(take(&mut transaction, step), Producer { id: 8, epoch: 0 });
+    assert_eq!(transaction.producer, Producer { id: 7, epoch: i16::MAX }, "in the markers");
+    complete(&mut transaction);
+    assert_eq!(transaction.end(last, true, 2, None, NOW), Ok(Step::Answer(Producer { id: 8, epoch: 0 })));
+
+    let (mut transaction, _) = started();
+    transaction.producer.epoch = LAST_EPOCH;
+    assert_eq!(transaction.init(None, 1, None, NOW), Err(TransactionError::NeedsProducerId));
+    let step = transaction.init(None, 1, Some(9), NOW);
+    assert_eq!(take(&mut transaction, step), Some(Producer { id: 9, epoch: 0 }));
+}
+
+#[test]
+fn a_transaction_whose_time_is_over_is_aborted_and_its_producer_fenced() {
+    let (transaction, producer) = with_records(0);
+    let aborted = transaction.timed_out(NOW).unwrap();
+    assert_eq!((aborted.state, aborted.producer.epoch), (TransactionState::PrepareAbort, 1));
+    assert_eq!(aborted.end(producer, true, 0, None, NOW), Err(TransactionError::Fenced));
+    assert_eq!(aborted.timed_out(NOW), None);
+    assert!(!transaction.is_expired(NOW + 10_000, 1));
+    assert!(aborted.completed(NOW).unwrap().is_expired(NOW + 10, 10));
+}

@@ -1,0 +1,62 @@
+//! The write of a transactional id's next state.
+
+use std::sync::Arc;
+
+use levada_env::time::Duration;
+use tokio::sync::oneshot;
+
+use super::TransactionError;
+use super::inner::Inner;
+use super::machine::Transaction;
+use crate::runtime::{EncodedRecord, Write};
+
+/// Between two tries to abort a transaction whose time is over.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(super) struct TransitionWrite {
+    pub id: String,
+    /// `None` removes the id.
+    pub next: Option<Transaction>,
+    pub record: EncodedRecord,
+    pub reply: Option<oneshot::Sender<Result<(), TransactionError>>>,
+}
+
+impl Write<Inner> for TransitionWrite {
+    fn waits_for_others(&self) -> bool {
+        false
+    }
+
+    fn size(&self) -> usize {
+        self.record.len()
+    }
+
+    fn records(&mut self, _inner: &Arc<Inner>) -> Vec<EncodedRecord> {
+        vec![self.record.clone()]
+    }
+
+    fn done(self: Box<Self>, inner: &Arc<Inner>, result: Result<(), TransactionError>) {
+        let Self { id, next, reply, .. } = *self;
+        inner.look(&id, |entry| {
+            entry.is_writing = false;
+            match (result, next) {
+                (Ok(()), Some(next)) => {
+                    (entry.transaction, entry.completed) = (next, None);
+                    inner.follow_up(entry);
+                }
+                (Ok(()), None) => inner.remove(entry),
+                // Nothing of it was ever durable.
+                (Err(_), _) if entry.transaction.producer.epoch < 0 => inner.remove(entry),
+                (Err(_), _) => {
+                    // A transaction whose time is over is aborted a little later then.
+                    entry.deadline = entry.deadline.map(|deadline| deadline.max(inner.now() + RETRY_DELAY));
+                    inner.rearm(entry);
+                }
+            }
+            entry.changes.send_replace(());
+        });
+        if let Some(reply) = reply {
+            let _ = reply.send(result);
+        }
+    }
+}

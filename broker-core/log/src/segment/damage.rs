@@ -1,0 +1,247 @@
+//! Damage in a segment's file: finding it, and reading on behind it.
+//!
+//! A batch whose header or checksum is wrong, with whatever follows up to the next whole batch, is a hole. Walks through the file pass over the
+//! holes that are known; the file itself stays as it is. Holes are found when a walk or a read meets the first of them, and are reported then.
+//!
+//! The checksum does not cover a batch's base offset. A wrong base offset shows where the offsets of neighbouring batches overlap.
+
+use std::io;
+use std::sync::Arc;
+
+use levada_env::DiskFile;
+use levada_wire::records::{BatchHeader, HEADER_LEN, MAGIC_OFFSET, RecordError};
+
+use super::{Found, HeaderScan, LOG_SUFFIX, Segment, parse_file_name};
+use crate::contents::write_losses;
+use crate::losses::{Loss, LossKind};
+
+/// Bytes looked through at a time for a whole batch.
+const SEARCH_BYTES: usize = 1 << 20;
+
+/// Bytes read at a time to hold batches against their checksums.
+const VERIFY_BYTES: u64 = 1 << 20;
+/// Ranges of a segment that are remembered as right: consumers read it in different places.
+const VERIFIED_RANGES: usize = 16;
+
+/// Bytes of a file that are no batches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Hole {
+    /// Where a batch should begin.
+    pub start: u64,
+    /// Where the next whole one does, or the end of the file.
+    pub end: u64,
+}
+
+/// Whether an error says that the bytes are wrong or not there, and not that they can't be read.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}
+
+impl Segment {
+    /// The holes known.
+    pub(super) fn holes(&self) -> Arc<Vec<Hole>> {
+        Arc::clone(&self.holes.lock())
+    }
+
+    /// Where the first hole after `position` begins, if there is one.
+    pub(crate) fn hole_after(&self, position: u64) -> Option<u64> {
+        self.holes().iter().map(|hole| hole.start).find(|start| *start >= position)
+    }
+
+    /// The file was cut to `size`: what was damaged behind is gone.
+    pub(crate) fn forget_holes_from(&self, size: u64) {
+        let mut holes = self.holes.lock();
+        if holes.iter().any(|hole| hole.end > size) {
+            *holes = Arc::new(holes.iter().copied().filter(|hole| hole.end <= size).collect());
+        }
+    }
+
+    /// Looks again where damage was met: all of it is known then, and walks pass over it. A defect of the memory or the cable is gone by then.
+    pub(crate) fn around_damage<T>(&self, look: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match look() {
+            Err(error) if is_damage(&error) && self.find_damage().is_ok() => look(),
+            looked => looked,
+        }
+    }
+
+    /// Reads the whole segment, notes and reports every hole, and has the indexes made again. Whether there are holes that were not known.
+    pub(crate) fn find_damage(&self) -> io::Result<bool> {
+        let (file, size) = (self.file()?, self.size());
+        let (mut holes, mut losses, mut position, mut next) = (Vec::new(), Vec::new(), 0, self.base_offset);
+        let mut buffer = Vec::new();
+        while position < size {
+            let cause = match whole_batch(&*file, position, size, next, &mut buffer) {
+                Ok(found) if self.is_shifted(&found, next, size)? => {
+                    format!("offset {} does not fit between the neighbouring batches", found.header.base_offset)
+                }
+                Ok(found) => {
+                    (position, next) = (found.end(), found.header.next_offset());
+                    continue;
+                }
+                Err(error) if is_damage(&error) => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            let found = search(&*file, position + 1, size, next)?;
+            let (end, to) = found.map_or((size, None), |found| (found.position, Some(found.header.base_offset)));
+            holes.push(Hole { start: position, end });
+            losses.push((next, to, format!("{cause}; bytes {position} to {end}")));
+            (position, next) = (end, to.unwrap_or(next));
+        }
+        {
+            let mut known = self.holes.lock();
+            if **known == holes {
+                return Ok(false);
+            }
+            *known = Arc::new(holes);
+        }
+        *self.indexes.lock() = None;
+        self.while_attached(|files| files.remove())?;
+        for (from, to, cause) in losses {
+            let to = to.or_else(|| self.next_base()).unwrap_or(from + 1);
+            // A hole behind the last batch of a segment whose records all are there costs nothing.
+            if to > from {
+                let (partition, path) = (self.dir.name().clone(), self.path(LOG_SUFFIX));
+                self.dir.losses().report(Loss { partition, kind: LossKind::Damaged, from, to, path, cause });
+            }
+        }
+        write_losses(&*self.disk, &self.dir);
+        Ok(true)
+    }
+
+    /// Whether damage has raised the batch's base offset: the batch overlaps its successor, and would fit if it began at `expected`.
+    fn is_shifted(&self, found: &Found, expected: i64, size: u64) -> io::Result<bool> {
+        let header = &found.header;
+        if header.base_offset == expected {
+            return Ok(false);
+        }
+        let successor = match HeaderScan::new(self.file()?, found.end(), size).next() {
+            Some(Ok(successor)) => Some(successor.header.base_offset),
+            Some(Err(error)) if is_damage(&error) => None,
+            Some(Err(error)) => return Err(error),
+            None => self.next_base(),
+        };
+        let expected_last = expected.saturating_add(i64::from(header.last_offset_delta));
+        Ok(successor.is_some_and(|base| expected_last < base && base <= header.last_offset()))
+    }
+
+    /// Checks the batches in `from..to` of the file against their checksums, once: what was read before, or written by this process, is not
+    /// read again. Their offsets must ascend, up to `next_base`, where the next segment begins.
+    pub(crate) fn verify(&self, from: u64, to: u64, next_base: Option<i64>) -> io::Result<()> {
+        if self.verified.lock().iter().any(|known| known.0 <= from && to <= known.1) {
+            return Ok(());
+        }
+        let (file, mut buffer, mut at, mut window) = (self.file()?, Vec::new(), from, VERIFY_BYTES);
+        let (mut next, mut overlaps) = (self.base_offset, false);
+        while at < to {
+            buffer.resize((to - at).min(window) as usize, 0);
+            file.read_exact_at(&mut buffer, at)?;
+            let mut rest = buffer.as_slice();
+            while rest.len() >= HEADER_LEN {
+                let found = HeaderScan::parse(rest, at, to)?;
+                let Some((batch, behind)) = rest.split_at_checked(found.header.size()) else { break };
+                found.header.verify_crc(batch).map_err(damaged)?;
+                overlaps |= found.header.base_offset < next;
+                (at, rest, next) = (found.end(), behind, found.header.next_offset());
+            }
+            if at < to && rest.len() == buffer.len() && at + rest.len() as u64 == to {
+                let text = format!("{} bytes at position {at} are not a valid batch", rest.len());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
+            // A batch that does not fit is read whole with the next window.
+            window = if rest.len() == buffer.len() { window * 2 } else { VERIFY_BYTES };
+        }
+        let successor = self.scan(to, self.size())?.next().and_then(Result::ok).map(|found| found.header.base_offset);
+        if overlaps || successor.or(next_base).is_some_and(|base| base < next) {
+            self.find_damage()?;
+            if self.hole_after(from).is_some_and(|hole| hole < to) {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the offsets of two batches overlap"));
+            }
+        }
+        let mut verified = self.verified.lock();
+        let (touching, mut others): (Vec<_>, Vec<_>) =
+            verified.iter().copied().partition(|known| known.0 <= to && from <= known.1);
+        let merged = touching.iter().fold((from, to), |all, known| (all.0.min(known.0), all.1.max(known.1)));
+        others.truncate(VERIFIED_RANGES - 1);
+        others.insert(0, merged);
+        *verified = others;
+        Ok(())
+    }
+
+    /// Has the next reads check their batches again.
+    pub(crate) fn forget_verified(&self) {
+        self.verified.lock().clear();
+    }
+
+    /// Checks at least one batch, and about `max_bytes`, from the one that holds `offset` on, whether or not they were checked before.
+    /// Returns the offset after them and their size; `None` if the segment has no further batch.
+    pub(crate) fn scrub(&self, offset: i64, max_bytes: u64) -> io::Result<Option<(i64, u64)>> {
+        let size = self.size();
+        let Some(first) = self.find_offset(offset, size)? else { return Ok(None) };
+        let end = self.hole_after(first.position).map_or(size, |hole| hole.min(size));
+        let (file, mut buffer) = (self.file()?, Vec::new());
+        let (mut position, mut next) = (first.position, first.header.base_offset);
+        while position == first.position || position < end.min(first.position + max_bytes) {
+            let found = whole_batch(&*file, position, size, next, &mut buffer)?;
+            (position, next) = (found.end(), found.header.next_offset());
+        }
+        Ok(Some((next, position - first.position)))
+    }
+
+    /// Where the segment behind this one begins, by the names in the directory.
+    fn next_base(&self) -> Option<i64> {
+        let entries = self.disk.read_dir(&self.dir).ok()?;
+        let bases = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
+        bases.filter(|(base, suffix)| *suffix == LOG_SUFFIX && *base > self.base_offset).map(|(base, _)| base).min()
+    }
+}
+
+/// The batch at `position`, if it is whole and its offsets are at least `next`.
+fn whole_batch(file: &dyn DiskFile, position: u64, size: u64, next: i64, buffer: &mut Vec<u8>) -> io::Result<Found> {
+    let mut header = [0; HEADER_LEN];
+    file.read_exact_at(&mut header, position)?;
+    let found = HeaderScan::parse(&header, position, size)?;
+    if found.header.base_offset < next {
+        let text = format!("offset {} where at least {next} was expected", found.header.base_offset);
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    check(file, &found, buffer)?;
+    Ok(found)
+}
+
+/// Holds a batch against its checksum.
+fn check(file: &dyn DiskFile, found: &Found, buffer: &mut Vec<u8>) -> io::Result<()> {
+    buffer.resize(found.header.size(), 0);
+    file.read_exact_at(buffer, found.position)?;
+    found.header.verify_crc(buffer).map_err(damaged)
+}
+
+fn damaged(error: RecordError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error.to_string())
+}
+
+/// The first whole batch at or after `from`.
+fn search(file: &dyn DiskFile, from: u64, size: u64, next: i64) -> io::Result<Option<Found>> {
+    let (mut window, mut batch, mut at) = (Vec::new(), Vec::new(), from);
+    let offsets = next..=next.saturating_add(i64::from(i32::MAX));
+    while at + HEADER_LEN as u64 <= size {
+        let length = (size - at).min(SEARCH_BYTES as u64) as usize;
+        window.resize(length, 0);
+        // A file that was cut short has nothing more.
+        match file.read_exact_at(&mut window, at) {
+            Err(error) if is_damage(&error) => return Ok(None),
+            read => read?,
+        }
+        for (skip, bytes) in window.windows(HEADER_LEN).enumerate() {
+            if bytes.get(MAGIC_OFFSET) != Some(&2) {
+                continue;
+            }
+            let position = at + skip as u64;
+            let is_candidate = BatchHeader::parse(bytes).is_ok_and(|header| offsets.contains(&header.base_offset));
+            if is_candidate && let Ok(found) = whole_batch(file, position, size, next, &mut batch) {
+                return Ok(Some(found));
+            }
+        }
+        at += (length + 1 - HEADER_LEN) as u64;
+    }
+    Ok(None)
+}

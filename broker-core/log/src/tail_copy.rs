@@ -1,0 +1,87 @@
+//! Copies the end of a log to a `-stray` directory, so that a truncation does not destroy acknowledged records.
+//!
+//! The directory holds segment files only. Without `partition.metadata` it is never taken for a replica.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use levada_env::{IoClass, OpenOptions};
+
+use super::manager::{STRAY_SUFFIX, name_aside};
+use super::partition_log::Inner;
+use super::segment::{LOG_SUFFIX, Segment, file_name};
+use super::{LogError, PartitionLog};
+
+/// Bytes copied at a time.
+const CHUNK_BYTES: u64 = 1 << 20;
+
+/// A byte range of one segment, and the offset of its first batch.
+struct TailPart {
+    segment: Arc<Segment>,
+    base_offset: i64,
+    start: u64,
+    end: u64,
+}
+
+impl PartitionLog {
+    /// Durably copies the batches from the one that holds `offset` on. Returns their directory, or `None` if there is no such batch.
+    /// The caller must keep the log from being appended to or truncated meanwhile.
+    pub async fn copy_tail_aside(&self, offset: i64) -> Result<Option<PathBuf>, LogError> {
+        if offset.max(self.log_start_offset()) >= self.log_end_offset() {
+            return Ok(None);
+        }
+        let copy = move |inner: &Arc<Inner>| {
+            inner.check_usable()?;
+            let tail = inner.tail(offset).map_err(LogError::io("setting records aside"))?;
+            // Leaves half of the reserve: a copy that fills the disk would fail the metadata log's next write.
+            inner.log_dir.admit_rewrite(tail.iter().map(|part| part.end - part.start).sum(), true)?;
+            let dir = name_aside(&inner.env, &inner.log_dir, &inner.topic_partition, STRAY_SUFFIX);
+            let copied = inner.copy_tail(&tail, &dir);
+            if copied.is_err() {
+                // The log still has the records, and the next attempt creates another directory.
+                let _ = inner.env.disk.remove_dir_all(&dir);
+            }
+            inner.log_dir.space_changed();
+            copied.map(|()| Some(dir)).map_err(LogError::io("setting records aside"))
+        };
+        self.run(IoClass::Maintenance, copy).await?
+    }
+}
+
+impl Inner {
+    /// The bytes of each segment from the batch that holds `offset` on.
+    fn tail(&self, offset: i64) -> io::Result<Vec<TailPart>> {
+        let segments = self.segments();
+        let holder = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
+        let mut parts = Vec::new();
+        for segment in segments.iter().skip(holder) {
+            let end = segment.size();
+            if let Some(first) = segment.around_damage(|| segment.find_offset(offset.max(segment.base_offset), end))? {
+                let (base_offset, start) = (first.header.base_offset, first.position);
+                parts.push(TailPart { segment: segment.clone(), base_offset, start, end });
+            }
+        }
+        Ok(parts)
+    }
+
+    fn copy_tail(&self, tail: &[TailPart], dir: &Path) -> io::Result<()> {
+        let disk = &self.env.disk;
+        disk.create_dir_all(dir)?;
+        let mut buffer = Vec::new();
+        for part in tail {
+            let source = part.segment.file()?;
+            let target = disk.open(&dir.join(file_name(part.base_offset, LOG_SUFFIX)), OpenOptions::REPLACE)?;
+            let mut position = part.start;
+            while position < part.end {
+                buffer.resize((part.end - position).min(CHUNK_BYTES) as usize, 0);
+                source.read_exact_at(&mut buffer, position)?;
+                target.write_all_at(&buffer, position - part.start)?;
+                position += buffer.len() as u64;
+            }
+            target.sync_all()?;
+        }
+        disk.sync_dir(dir)?;
+        disk.sync_dir(self.log_dir.path())
+    }
+}

@@ -1,0 +1,143 @@
+//! A leader asks for another in-sync set (Kafka's AlterPartition).
+
+use uuid::Uuid;
+
+use super::elections::{finish, first_of, remember_eligible};
+use super::reassignment::complete;
+use super::{Standing, TopicRules, standing};
+use crate::image::{MetadataImage, PartitionImage};
+use crate::record::MetadataRecord;
+
+/// A member of an in-sync set with the registration that the leader has heard from (KIP-903): a broker that has lost its disk
+/// and registered anew is not taken back by a request about its former self.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InSyncReplica {
+    /// The broker.
+    pub broker_id: i32,
+    /// Its broker epoch; -1 when the leader does not know it.
+    pub broker_epoch: i64,
+}
+
+/// What a leader asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IsrChange {
+    /// The topic.
+    pub topic_id: Uuid,
+    /// The partition.
+    pub index: i32,
+    /// Who asks.
+    pub leader: i32,
+    /// The epoch in which it leads.
+    pub leader_epoch: i32,
+    /// The partition epoch that it knows.
+    pub partition_epoch: i32,
+    /// The set that it wants.
+    pub isr: Vec<InSyncReplica>,
+    /// Whether it has dealt with the loss of an election outside of the in-sync set.
+    pub recovered: bool,
+}
+
+/// Why the set stays as it is. Mapped to Kafka codes where the answer is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum IsrError {
+    /// No such partition.
+    #[error("unknown topic or partition")]
+    Unknown,
+    /// The leader knows more than this controller, which is therefore none any more.
+    #[error("this node is no longer the controller")]
+    NotController,
+    /// Another leader has been elected.
+    #[error("leader epoch is fenced")]
+    FencedLeaderEpoch,
+    /// The partition has changed since.
+    #[error("the partition has changed")]
+    InvalidUpdateVersion,
+    /// The request makes no sense.
+    #[error("the request is not from the leader, or names other replicas")]
+    InvalidRequest,
+    /// A wanted member is not there, about to stop, or not the one that the leader knows.
+    #[error("broker {0} is not eligible for the ISR")]
+    IneligibleReplica(i32),
+}
+
+/// The record for another in-sync set. A reassignment whose replicas are then in sync ends with it.
+pub fn alter_isr(
+    image: &MetadataImage,
+    rules: &dyn TopicRules,
+    change: &IsrChange,
+) -> Result<MetadataRecord, IsrError> {
+    let topic = image.topic_by_id(change.topic_id).ok_or(IsrError::Unknown)?;
+    let old = topic.partition(change.index).ok_or(IsrError::Unknown)?;
+    check(image, old, change)?;
+    let min_insync = rules.min_insync_replicas(image, topic);
+    let mut new = old.clone();
+    new.isr = change.isr.iter().map(|member| member.broker_id).collect();
+    new.recovering &= !change.recovered;
+    remember_eligible(&mut new, old, min_insync);
+    complete(&mut new, min_insync, |id| standing(image, id));
+    let partition = finish(old, new).unwrap_or_else(|| {
+        // Nothing differs, but the leader waits for a partition epoch that is above its own.
+        PartitionImage { partition_epoch: old.partition_epoch + 1, ..old.clone() }
+    });
+    Ok(MetadataRecord::PartitionState { topic_id: topic.id, index: change.index, partition })
+}
+
+/// The record that takes the damaged replica of `broker` out of the candidates, so that it can be copied again. `None` while no other
+/// active ISR member can lead. A follower also stays while `min.insync.replicas` needs it: nobody reads from it.
+pub fn resign(
+    image: &MetadataImage,
+    rules: &dyn TopicRules,
+    (topic_id, index): (Uuid, i32),
+    broker: i32,
+) -> Option<MetadataRecord> {
+    let topic = image.topic_by_id(topic_id)?;
+    let old = topic.partition(index).filter(|old| old.leader != -1)?;
+    let mut new = old.clone();
+    new.isr.retain(|id| *id != broker);
+    new.eligible.retain(|id| *id != broker);
+    if old.leader == broker {
+        let active: Vec<i32> = new.isr.iter().copied().filter(|id| image.is_active(*id)).collect();
+        new.leader = first_of(&new.replicas, &active)?;
+    } else if old.isr.contains(&broker) && new.isr.len() < new.min_insync(rules.min_insync_replicas(image, topic)) {
+        return None;
+    }
+    let mut partition = finish(old, new)?;
+    // A new epoch voids the replica's earlier fetches. By those, the leader would add it to the ISR again while it empties its log.
+    partition.leader_epoch = old.leader_epoch + 1;
+    Some(MetadataRecord::PartitionState { topic_id, index, partition })
+}
+
+fn check(image: &MetadataImage, old: &PartitionImage, change: &IsrChange) -> Result<(), IsrError> {
+    if change.leader_epoch > old.leader_epoch || change.partition_epoch > old.partition_epoch {
+        return Err(IsrError::NotController);
+    }
+    if change.leader_epoch < old.leader_epoch {
+        return Err(IsrError::FencedLeaderEpoch);
+    }
+    if change.leader != old.leader {
+        return Err(IsrError::InvalidRequest);
+    }
+    if change.partition_epoch < old.partition_epoch {
+        return Err(IsrError::InvalidUpdateVersion);
+    }
+    let ids: Vec<i32> = change.isr.iter().map(|member| member.broker_id).collect();
+    let known = ids.iter().enumerate().all(|(at, id)| old.replicas.contains(id) && !ids[..at].contains(id));
+    let still_recovering = old.recovering && !change.recovered;
+    if !known || !ids.contains(&old.leader) || (still_recovering && ids.len() > 1) {
+        return Err(IsrError::InvalidRequest);
+    }
+    for member in &change.isr {
+        let registered = image.brokers.get(&member.broker_id).map(|broker| broker.epoch);
+        let is_itself = member.broker_epoch == -1 || registered == Some(member.broker_epoch);
+        // A leader that is about to stop stays in its own set until somebody takes over.
+        let allowed = match standing(image, member.broker_id) {
+            Standing::Full => true,
+            Standing::Leaving => member.broker_id == old.leader,
+            Standing::Gone => false,
+        };
+        if !allowed || !is_itself {
+            return Err(IsrError::IneligibleReplica(member.broker_id));
+        }
+    }
+    Ok(())
+}

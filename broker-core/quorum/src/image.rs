@@ -1,0 +1,566 @@
+//! The read model: what the metadata log says when replayed.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use levada_client::scram::{ScramCredential, ScramMechanism};
+use uuid::Uuid;
+
+use super::METADATA_TOPIC;
+use super::acl::AclSet;
+use super::client_quota::ClientQuotas;
+use super::record::MetadataRecord;
+use super::topic_name::metric_name;
+use levada_broker_config::listeners::Endpoint;
+
+/// The feature whose level says which records a metadata log may have.
+pub const METADATA_FEATURE: &str = "levada.metadata";
+
+/// From this level of [`METADATA_FEATURE`] on the log may have records of several nodes.
+pub const CLUSTER_LEVEL: i16 = 2;
+
+/// What a dynamic configuration belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ConfigResource {
+    /// A topic.
+    Topic(Arc<str>),
+    /// One broker, or all of them.
+    Broker(Option<i32>),
+}
+
+impl ConfigResource {
+    /// Type and name as in the configuration APIs.
+    pub(crate) fn wire(&self) -> (i8, String) {
+        match self {
+            Self::Topic(name) => (2, name.to_string()),
+            Self::Broker(id) => (4, id.map(|id| id.to_string()).unwrap_or_default()),
+        }
+    }
+
+    /// The reverse of [`Self::wire`].
+    pub fn from_wire(kind: i8, name: &str) -> Option<Self> {
+        match (kind, name) {
+            (2, name) => Some(Self::Topic(name.into())),
+            (4, "") => Some(Self::Broker(None)),
+            (4, id) => id.parse().ok().map(|id| Self::Broker(Some(id))),
+            _ => None,
+        }
+    }
+}
+
+/// A registered broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerImage {
+    /// Its id.
+    pub id: i32,
+    /// Offset of its registration.
+    pub epoch: i64,
+    /// New at every start.
+    pub incarnation: Uuid,
+    /// Rack.
+    pub rack: Option<String>,
+    /// What it tells clients, per listener.
+    pub endpoints: Vec<Endpoint>,
+    /// Whether it may lead partitions and be in sync.
+    pub state: BrokerState,
+    /// Its partitions are to move to others, and it gets no new ones.
+    pub draining: bool,
+}
+
+/// What the controller lets a registered broker do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum BrokerState {
+    /// It leads partitions and is in sync.
+    Active,
+    /// It has asked to stop: its partitions move to others, and it gets no new ones.
+    Stopping,
+    /// It is silent or has not caught up with the metadata yet: it leads nothing and is in no in-sync set.
+    Fenced,
+}
+
+impl BrokerState {
+    /// Its number in the metadata log.
+    pub(super) fn code(self) -> i8 {
+        match self {
+            Self::Active => 0,
+            Self::Stopping => 1,
+            Self::Fenced => 2,
+        }
+    }
+
+    /// The reverse of [`Self::code`].
+    pub(super) fn from_code(code: i8) -> Option<Self> {
+        [Self::Active, Self::Stopping, Self::Fenced].into_iter().find(|state| state.code() == code)
+    }
+}
+
+impl BrokerImage {
+    /// The endpoint of a listener; the first one if the broker has no listener of that name.
+    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
+        self.endpoints.iter().find(|endpoint| &*endpoint.name == listener).or_else(|| self.endpoints.first())
+    }
+}
+
+/// A partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartitionImage {
+    /// Brokers that hold it, the preferred leader first. While it moves: the target, then those that will go.
+    pub replicas: Vec<i32>,
+    /// Those in sync. When none of them is active the set stays as it was last: only its members have everything.
+    pub isr: Vec<i32>,
+    /// The leader; -1 when nobody may lead.
+    pub leader: i32,
+    /// Raised with each change of the leader, each start of it, and each removal of a replica.
+    pub leader_epoch: i32,
+    /// Raised with each change of this partition.
+    pub partition_epoch: i32,
+    /// Replicas that a reassignment adds.
+    pub adding: Vec<i32>,
+    /// Replicas that go once those are in sync.
+    pub removing: Vec<i32>,
+    /// Replicas that left the ISR and may lead when no ISR member can, because nothing was committed without them (KIP-966). The leader
+    /// has them dropped before it commits again.
+    pub eligible: Vec<i32>,
+    /// An election outside of the in-sync set lost records, and the leader has not said yet that it has dealt with it.
+    pub recovering: bool,
+}
+
+impl PartitionImage {
+    /// Whether the broker should have every committed record, and so may be elected.
+    pub fn is_candidate(&self, broker: i32) -> bool {
+        self.isr.contains(&broker) || self.eligible.contains(&broker)
+    }
+
+    /// How many replicas must be in sync for a record to be committed when the topic's `min.insync.replicas` is `wanted`: never more than
+    /// there were before a move began to add some, or a topic that grows could not be written meanwhile.
+    pub fn min_insync(&self, wanted: usize) -> usize {
+        wanted.min(self.replicas.len().saturating_sub(self.adding.len())).max(1)
+    }
+}
+
+/// A topic with its partitions, index = partition number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicImage {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its id.
+    pub id: Uuid,
+    /// Partitions in order.
+    pub partitions: Vec<PartitionImage>,
+}
+
+impl TopicImage {
+    /// One partition.
+    pub fn partition(&self, index: i32) -> Option<&PartitionImage> {
+        usize::try_from(index).ok().and_then(|index| self.partitions.get(index))
+    }
+
+    /// Whether the broker itself keeps its state in it.
+    pub fn is_internal(&self) -> bool {
+        is_internal_topic(&self.name)
+    }
+}
+
+/// Whether the broker itself keeps its state in the topic of that name.
+pub fn is_internal_topic(name: &str) -> bool {
+    matches!(name, "__consumer_offsets" | "__transaction_state" | METADATA_TOPIC)
+}
+
+/// The metadata at one point of its log. Immutable; a change makes a new one that shares what did not change.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MetadataImage {
+    /// One past the last record it has.
+    pub offset: i64,
+    /// The cluster's id; empty before the first start.
+    pub cluster_id: Arc<str>,
+    /// Finalized feature levels.
+    pub features: BTreeMap<String, i16>,
+    /// Registered brokers.
+    pub brokers: BTreeMap<i32, BrokerImage>,
+    /// First producer id not handed out.
+    pub next_producer_id: i64,
+    /// Quotas of users and client ids.
+    pub client_quotas: Arc<ClientQuotas>,
+    topics: BTreeMap<Arc<str>, Arc<TopicImage>>,
+    names: HashMap<Uuid, Arc<str>>,
+    /// Topics that have a `.` or `_`, by what their names are in metrics.
+    metric_names: HashMap<String, Arc<str>>,
+    partition_count: usize,
+    configs: BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>,
+    /// Topics whose replication factor somebody chose: it does not grow by itself, except back to what it was before a drain.
+    chosen_replication: BTreeMap<Uuid, Option<i16>>,
+    scram: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
+    acls: Arc<AclSet>,
+}
+
+impl MetadataImage {
+    /// A topic by name.
+    pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        self.topics.get(name)
+    }
+
+    /// A topic by id.
+    pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
+        self.names.get(&id).and_then(|name| self.topics.get(name))
+    }
+
+    /// A topic that differs from `name` in `.` and `_` only: in metric names they would be one.
+    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
+        self.metric_names.get(&metric_name(name)?).filter(|existing| &***existing != name)
+    }
+
+    /// Whether the log may have records of several nodes: the finalized feature level says so from the first join on.
+    pub fn is_cluster(&self) -> bool {
+        self.features.get(METADATA_FEATURE).is_some_and(|level| *level >= CLUSTER_LEVEL)
+    }
+
+    /// Whether the broker may lead partitions and be in sync.
+    pub fn is_active(&self, broker: i32) -> bool {
+        self.brokers.get(&broker).is_some_and(|broker| broker.state == BrokerState::Active)
+    }
+
+    /// Whether somebody chose the topic's replication factor. Others grow with the number of nodes.
+    pub fn has_chosen_replication(&self, topic: Uuid) -> bool {
+        self.chosen_replication.contains_key(&topic)
+    }
+
+    /// The chosen replication factor of a topic, if a drain has lowered it since.
+    pub(crate) fn factor_to_restore(&self, topic: Uuid) -> Option<usize> {
+        usize::try_from((*self.chosen_replication.get(&topic)?)?).ok()
+    }
+
+    /// How a user may log in by SCRAM.
+    pub fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
+        self.scram.get(user)?.get(&mechanism)
+    }
+
+    /// All users with their credentials, in the order of their names.
+    pub fn scram_credentials(&self) -> impl Iterator<Item = (&str, &ScramCredential)> {
+        self.scram.iter().flat_map(|(user, own)| own.values().map(move |credential| (user.as_str(), credential)))
+    }
+
+    /// All permissions.
+    pub fn acls(&self) -> &AclSet {
+        &self.acls
+    }
+
+    /// Partitions of all topics.
+    pub fn partition_count(&self) -> usize {
+        self.partition_count
+    }
+
+    /// All topics in the order of their names.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics.values()
+    }
+
+    /// Topics whose names come at or after `first`.
+    pub fn topics_from(&self, first: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics.range::<str, _>((std::ops::Bound::Included(first), std::ops::Bound::Unbounded)).map(|(_, t)| t)
+    }
+
+    /// Dynamic configuration of a resource, if it has any.
+    pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
+        self.configs.get(resource)
+    }
+
+    /// The controller as clients see it: with one node, that node.
+    pub fn controller_id(&self) -> i32 {
+        self.brokers.keys().next().copied().unwrap_or(-1)
+    }
+
+    /// Lay records over this image; the first of them is at `offset`. What refers to something that is not there is
+    /// skipped: the log was written by a decision on an image that had it, so only a bug could make that happen, and a
+    /// broker that starts without a stale partition is better than one that does not start.
+    #[must_use]
+    pub fn apply(&self, records: &[MetadataRecord]) -> Self {
+        let mut next = self.clone();
+        next.apply_all(records);
+        next
+    }
+
+    /// The same in place, for images that nobody else has yet.
+    pub fn apply_all(&mut self, records: &[MetadataRecord]) {
+        for record in records {
+            self.apply_one(record);
+            self.offset += 1;
+        }
+    }
+
+    /// Lay one record over this image in place.
+    pub(super) fn apply_one(&mut self, record: &MetadataRecord) {
+        match record {
+            MetadataRecord::FeatureLevel { name, level } => {
+                self.features.insert(name.clone(), *level);
+            }
+            MetadataRecord::ClusterId { id } => self.cluster_id = id.as_str().into(),
+            MetadataRecord::RegisterBroker { broker_id, incarnation, rack, endpoints } => {
+                let broker = BrokerImage {
+                    id: *broker_id,
+                    epoch: self.offset,
+                    incarnation: *incarnation,
+                    rack: rack.clone(),
+                    endpoints: endpoints.clone(),
+                    state: if self.is_cluster() { BrokerState::Fenced } else { BrokerState::Active },
+                    draining: self.brokers.get(broker_id).is_some_and(|former| former.draining),
+                };
+                self.brokers.insert(*broker_id, broker);
+                self.bump_leader_epochs(*broker_id);
+            }
+            // The name of the log that has these records. Earlier builds let clients make such a topic, which took the log's directory away.
+            // Its partitions and configs find no topic and are passed over too.
+            MetadataRecord::Topic { name, .. } if name == METADATA_TOPIC => {}
+            MetadataRecord::Topic { name, id } => {
+                let name: Arc<str> = name.as_str().into();
+                let topic = TopicImage { name: name.clone(), id: *id, partitions: Vec::new() };
+                self.names.insert(*id, name.clone());
+                if let Some(metric_name) = metric_name(&name) {
+                    self.metric_names.insert(metric_name, name.clone());
+                }
+                self.topics.insert(name, Arc::new(topic));
+            }
+            MetadataRecord::Partition { topic_id, index, replicas, isr, leader, leader_epoch } => {
+                let partition = PartitionImage {
+                    replicas: replicas.clone(),
+                    isr: isr.clone(),
+                    leader: *leader,
+                    leader_epoch: *leader_epoch,
+                    ..PartitionImage::default()
+                };
+                self.set_partition(*topic_id, *index, partition);
+            }
+            MetadataRecord::PartitionState { topic_id, index, partition } => {
+                self.set_partition(*topic_id, *index, partition.clone());
+            }
+            MetadataRecord::BrokerState { broker_id, epoch, state } => {
+                if let Some(broker) = self.brokers.get_mut(broker_id).filter(|broker| broker.epoch == *epoch) {
+                    broker.state = *state;
+                }
+            }
+            MetadataRecord::DrainBroker { broker_id, drain } => {
+                if let Some(broker) = self.brokers.get_mut(broker_id) {
+                    broker.draining = *drain;
+                }
+            }
+            MetadataRecord::RemoveBroker { broker_id } => {
+                self.brokers.remove(broker_id);
+                self.configs.remove(&ConfigResource::Broker(Some(*broker_id)));
+            }
+            MetadataRecord::ChosenReplication { topic_id, restore_to } => {
+                self.chosen_replication.insert(*topic_id, *restore_to);
+            }
+            MetadataRecord::ScramCredential { user, credential } => {
+                let own = Arc::make_mut(&mut self.scram).entry(user.clone()).or_default();
+                own.insert(credential.mechanism, credential.clone());
+            }
+            MetadataRecord::RemoveScramCredential { user, mechanism } => {
+                let all = Arc::make_mut(&mut self.scram);
+                if let Some(own) = all.get_mut(user) {
+                    own.remove(mechanism);
+                    if own.is_empty() {
+                        all.remove(user);
+                    }
+                }
+            }
+            MetadataRecord::ClientQuota(change) => Arc::make_mut(&mut self.client_quotas).apply(change),
+            MetadataRecord::Acl { binding } => Arc::make_mut(&mut self.acls).insert(binding.clone()),
+            MetadataRecord::RemoveAcl { binding } => Arc::make_mut(&mut self.acls).remove(binding),
+            MetadataRecord::RemoveTopic { id } => {
+                self.chosen_replication.remove(id);
+                if let Some(name) = self.names.remove(id) {
+                    let removed = self.topics.remove(&name);
+                    self.partition_count -= removed.map_or(0, |topic| topic.partitions.len());
+                    if let Some(metric_name) = metric_name(&name) {
+                        self.metric_names.remove(&metric_name);
+                    }
+                    self.configs.remove(&ConfigResource::Topic(name));
+                }
+            }
+            MetadataRecord::Config { resource, key, value } => self.set_config(resource, key, value.as_ref()),
+            MetadataRecord::ProducerIds { next, .. } => self.next_producer_id = *next,
+        }
+    }
+
+    /// This image with nobody in the place of one leader.
+    #[must_use]
+    pub(super) fn without_leader(&self, broker: i32) -> Self {
+        let mut image = self.clone();
+        for topic in image.topics.values_mut() {
+            if topic.partitions.iter().any(|partition| partition.leader == broker) {
+                let led = Arc::make_mut(topic).partitions.iter_mut().filter(|partition| partition.leader == broker);
+                led.for_each(|partition| partition.leader = -1);
+            }
+        }
+        image
+    }
+
+    /// A restart is an election: all partitions the broker leads get the next epoch (design section 5).
+    fn bump_leader_epochs(&mut self, broker_id: i32) {
+        for topic in self.topics.values_mut() {
+            if topic.partitions.iter().any(|partition| partition.leader == broker_id) {
+                let led = Arc::make_mut(topic).partitions.iter_mut().filter(|partition| partition.leader == broker_id);
+                led.for_each(|partition| {
+                    partition.leader_epoch += 1;
+                    partition.partition_epoch += 1;
+                });
+            }
+        }
+    }
+
+    fn set_partition(&mut self, topic_id: Uuid, index: i32, partition: PartitionImage) {
+        let Some(topic) = self.names.get(&topic_id).and_then(|name| self.topics.get_mut(name)) else { return };
+        let Ok(index) = usize::try_from(index) else { return };
+        let partitions = &mut Arc::make_mut(topic).partitions;
+        if let Some(slot) = partitions.get_mut(index) {
+            *slot = partition;
+        } else if index == partitions.len() {
+            // Partition records of a topic come in order.
+            partitions.push(partition);
+            self.partition_count += 1;
+        }
+    }
+
+    fn set_config(&mut self, resource: &ConfigResource, key: &str, value: Option<&String>) {
+        if matches!(resource, ConfigResource::Topic(name) if **name == *METADATA_TOPIC) {
+            return;
+        }
+        let values = Arc::make_mut(self.configs.entry(resource.clone()).or_default());
+        match value {
+            Some(value) => values.insert(key.to_owned(), value.clone()),
+            None => values.remove(key),
+        };
+        if values.is_empty() {
+            self.configs.remove(resource);
+        }
+    }
+
+    /// The records that make this image, each with the offset at which it is to be applied: [`BrokerImage::epoch`] is one.
+    pub fn records(&self) -> Vec<(i64, MetadataRecord)> {
+        let mut records = Vec::new();
+        let level = |(name, level): (&String, &i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };
+        records.extend(self.features.iter().map(level));
+        if !self.cluster_id.is_empty() {
+            records.push(MetadataRecord::ClusterId { id: self.cluster_id.to_string() });
+        }
+        // Before the partitions: a registration raises the leader epochs of what the broker leads.
+        let mut all: Vec<(i64, MetadataRecord)> = records.into_iter().map(|record| (0, record)).collect();
+        for broker in self.brokers.values() {
+            let registration = MetadataRecord::RegisterBroker {
+                broker_id: broker.id,
+                incarnation: broker.incarnation,
+                rack: broker.rack.clone(),
+                endpoints: broker.endpoints.clone(),
+            };
+            let (broker_id, epoch, state) = (broker.id, broker.epoch, broker.state);
+            all.extend([(epoch, registration), (epoch, MetadataRecord::BrokerState { broker_id, epoch, state })]);
+            if broker.draining {
+                all.push((epoch, MetadataRecord::DrainBroker { broker_id, drain: true }));
+            }
+        }
+        let mut rest = Vec::new();
+        for topic in self.topics.values() {
+            rest.push(MetadataRecord::Topic { name: topic.name.to_string(), id: topic.id });
+            rest.extend(topic.partitions.iter().zip(0..).map(|(partition, index)| MetadataRecord::PartitionState {
+                topic_id: topic.id,
+                index,
+                partition: partition.clone(),
+            }));
+        }
+        rest.extend(
+            self.chosen_replication
+                .iter()
+                .map(|(id, restore_to)| MetadataRecord::ChosenReplication { topic_id: *id, restore_to: *restore_to }),
+        );
+        rest.extend(self.scram_credentials().map(|(user, credential)| MetadataRecord::ScramCredential {
+            user: user.to_owned(),
+            credential: credential.clone(),
+        }));
+        rest.extend(self.client_quotas.changes().map(MetadataRecord::ClientQuota));
+        rest.extend(self.acls.iter().map(|binding| MetadataRecord::Acl { binding: binding.clone() }));
+        for (resource, values) in &self.configs {
+            rest.extend(values.iter().map(|(key, value)| MetadataRecord::Config {
+                resource: resource.clone(),
+                key: key.clone(),
+                value: Some(value.clone()),
+            }));
+        }
+        rest.push(MetadataRecord::ProducerIds { broker_id: -1, next: self.next_producer_id });
+        all.extend(rest.into_iter().map(|record| (self.offset, record)));
+        all
+    }
+
+    /// Topics of this image that `new` does not have any more (by id).
+    pub fn removed_topics<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        self.topics.values().filter(|topic| !new.names.contains_key(&topic.id))
+    }
+
+    /// Resources whose dynamic configuration differs between this image and `new`.
+    pub fn changed_configs(&self, new: &Self) -> BTreeSet<ConfigResource> {
+        let differs = |resource: &&ConfigResource| match (self.configs.get(*resource), new.configs.get(*resource)) {
+            (Some(a), Some(b)) => !Arc::ptr_eq(a, b) && a != b,
+            (None, None) => false,
+            _ => true,
+        };
+        self.configs.keys().chain(new.configs.keys()).filter(differs).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(name: &str, id: u128, partitions: i32, leader: i32) -> Vec<MetadataRecord> {
+        let id = Uuid::from_u128(id);
+        let mut records = vec![MetadataRecord::Topic { name: name.to_owned(), id }];
+        records.extend((0..partitions).map(|index| MetadataRecord::Partition {
+            topic_id: id,
+            index,
+            replicas: vec![leader],
+            isr: vec![leader],
+            leader,
+            leader_epoch: 0,
+        }));
+        records
+    }
+
+    fn register(broker_id: i32) -> MetadataRecord {
+        MetadataRecord::RegisterBroker { broker_id, incarnation: Uuid::nil(), rack: None, endpoints: Vec::new() }
+    }
+
+    #[test]
+    fn a_registration_bumps_the_leader_epochs_of_that_broker_only() {
+        let mut records = topic("a", 1, 2, 1);
+        records.extend(topic("b", 2, 1, 2));
+        records.push(register(1));
+        records.push(register(1));
+        let image = MetadataImage::default().apply(&records);
+        assert_eq!(image.topic("a").unwrap().partition(1).unwrap().leader_epoch, 2);
+        assert_eq!(image.topic("b").unwrap().partition(0).unwrap().leader_epoch, 0);
+        assert_eq!(image.brokers[&1].epoch, 6);
+        assert_eq!(image.offset, 7);
+    }
+
+    #[test]
+    fn a_topic_with_the_name_of_the_metadata_log_is_never_there() {
+        let image = MetadataImage::default().apply(&topic(METADATA_TOPIC, 7, 1, 1));
+        assert!(image.topic(METADATA_TOPIC).is_none() && image.topic_by_id(Uuid::from_u128(7)).is_none());
+        assert_eq!((image.topics().count(), image.partition_count(), image.offset), (0, 0, 2));
+        let removed = image.apply(&[MetadataRecord::RemoveTopic { id: Uuid::from_u128(7) }]);
+        assert_eq!(removed.offset, 3);
+    }
+
+    #[test]
+    fn removing_a_topic_takes_its_configs_along_and_an_older_image_keeps_it() {
+        let resource = ConfigResource::Topic("a".into());
+        let mut records = topic("a", 1, 1, 1);
+        records.push(MetadataRecord::Config { resource: resource.clone(), key: "k".into(), value: Some("v".into()) });
+        let with = MetadataImage::default().apply(&records);
+        let without = with.apply(&[MetadataRecord::RemoveTopic { id: Uuid::from_u128(1) }]);
+        assert!(with.topic("a").is_some() && with.config(&resource).is_some());
+        assert!(without.topic("a").is_none() && without.topic_by_id(Uuid::from_u128(1)).is_none());
+        assert!(without.config(&resource).is_none());
+        assert_eq!((with.partition_count(), without.partition_count()), (1, 0));
+        assert_eq!(with.removed_topics(&without).count(), 1);
+        assert_eq!(with.changed_configs(&without), BTreeSet::from([resource]));
+    }
+}

@@ -1,0 +1,86 @@
+//! A second copy of the metadata log, in a file of the log directory: without its metadata a cluster has no topics, and it is small.
+//!
+//! The copy has the same batches with the same offsets. It is written after a change counts, and read only where the log lacks records.
+
+use std::io;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use levada_env::disk::run;
+use levada_env::{Env, IoClass, OpenOptions};
+use levada_wire::records::{Batch, BatchIter};
+
+use levada_broker_log::PartitionLog;
+
+const FILE: &str = "cluster-metadata-copy";
+/// A larger metadata log has no copy.
+const LIMIT: u64 = 256 << 20;
+
+/// See the module.
+pub(super) struct MetadataCopy {
+    env: Env,
+    path: PathBuf,
+    /// Bytes that are known to be there; `None` while the copy lacks something, until the next start.
+    len: Option<u64>,
+}
+
+impl MetadataCopy {
+    /// The copy of `log`, which may not exist.
+    pub(super) fn of(log: &PartitionLog) -> Self {
+        Self { env: log.env().clone(), path: log.log_dir().path().join(FILE), len: None }
+    }
+
+    /// What it holds; nothing where it cannot be read.
+    pub(super) async fn read(&self) -> Bytes {
+        let (disk, path) = (self.env.disk.clone(), self.path.clone());
+        let read = run(&*self.env.disk, IoClass::Maintenance, move || disk.read_file(&path, LIMIT)).await;
+        match read {
+            Ok(Ok(bytes)) => bytes.into(),
+            Ok(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(path = %self.path.display(), %error, "the copy of the metadata log cannot be read");
+                Bytes::new()
+            }
+            _ => Bytes::new(),
+        }
+    }
+
+    /// The batches in `content`, up to the first that is damaged.
+    pub(super) fn whole(content: &Bytes) -> Bytes {
+        let whole = |batch: &Batch| batch.verify_crc().is_ok();
+        let batches = BatchIter::new(content.clone()).map_while(Result::ok).take_while(whole);
+        let size: usize = batches.map(|batch| batch.header.size()).sum();
+        content.slice(..size)
+    }
+
+    /// Has it hold `content` and nothing else, unless it does.
+    pub(super) async fn replace(&mut self, before: &Bytes, content: Vec<u8>) {
+        self.len = Some(content.len() as u64);
+        if *before == content || content.len() as u64 > LIMIT {
+            return;
+        }
+        let (disk, path) = (self.env.disk.clone(), self.path.clone());
+        self.write(move || disk.write_file_atomic(&path, &content)).await;
+    }
+
+    /// Adds the batches that were just written to the log.
+    pub(super) async fn add(&mut self, log: &PartitionLog, from: i64, end: i64) {
+        let Some(at) = self.len else { return };
+        let limits = levada_broker_log::ReadLimits { max_bytes: usize::MAX >> 1, end_offset: end, at_least_one: true };
+        let read = async { log.materialise(log.read(from, limits).await?.data).await };
+        let Ok(chunks) = read.await else {
+            self.len = None;
+            return;
+        };
+        let bytes = chunks.concat();
+        self.len = Some(at + bytes.len() as u64);
+        let (disk, path) = (self.env.disk.clone(), self.path.clone());
+        self.write(move || disk.open(&path, OpenOptions::CREATE)?.write_all_at(&bytes, at)).await;
+    }
+
+    async fn write(&mut self, work: impl FnOnce() -> io::Result<()> + Send + 'static) {
+        if let Ok(Err(error)) = run(&*self.env.disk, IoClass::Maintenance, work).await {
+            tracing::warn!(path = %self.path.display(), %error, "the copy of the metadata log is not written until the next start");
+            self.len = None;
+        }
+    }
+}

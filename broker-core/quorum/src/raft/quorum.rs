@@ -1,0 +1,431 @@
+//! [`MetadataQuorum`] over several nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use levada_env::time::{Duration, sleep, sleep_until, timeout};
+use levada_env::{Env, Instant};
+use openraft::error::{ClientWriteError, RaftError as Consensus};
+use openraft::raft::AppendEntriesRequest;
+use openraft::{ChangeMembers, Config, Raft, ServerState, SnapshotPolicy};
+use tokio::sync::watch;
+
+use super::entries::{Change, Member, NodeId, Outcome, Types};
+use super::history::History;
+use super::log_store::LogStore;
+use super::peers::{Connections, PeerAnswer, PeerRequest, Peers};
+use super::snapshot::StoredImage;
+use super::state_machine::{Applied, Start, StateMachine};
+use crate::image::MetadataImage;
+use crate::record::MetadataRecord;
+use crate::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
+
+/// The leader is looked for so long before a change is given up.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Time between two looks for a leader.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Voters that know their leader to be dead call the election one after the other, so far apart.
+const TURN: Duration = Duration::from_millis(30);
+
+/// Bytes of a snapshot that are sent at a time.
+const SNAPSHOT_CHUNK: u64 = 256 << 10;
+
+/// What a member starts with.
+#[derive(Debug, Clone)]
+pub struct RaftOptions {
+    /// Its id in the consensus.
+    pub id: NodeId,
+    /// Directory of its log, vote and snapshot.
+    pub dir: PathBuf,
+    /// Time between two heartbeats of the leader.
+    pub heartbeat: Duration,
+    /// A voter refuses its vote for twice this time after it heard its leader. After a further random time between once and twice this, it
+    /// calls an election.
+    pub election: Duration,
+    /// Entries after which a snapshot is written.
+    pub snapshot_after: u64,
+    /// This start of the node, where it does not go on with what it led: see [`Start`].
+    pub start: Option<Start>,
+}
+
+impl RaftOptions {
+    /// The usual times: a new leader well within a second.
+    pub fn new(id: NodeId, dir: PathBuf) -> Self {
+        let (heartbeat, election) = (Duration::from_millis(75), Duration::from_millis(150));
+        Self { id, dir, heartbeat, election, snapshot_after: 5000, start: None }
+    }
+}
+
+/// Why the quorum can't do what it is asked for. The text is for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum RaftError {
+    /// Its files can't be read or written.
+    #[error("metadata log: {0}")]
+    Disk(#[from] std::io::Error),
+    /// The consensus refuses.
+    #[error("metadata quorum: {0}")]
+    Refused(String),
+    /// The cluster has committed other metadata than this node's snapshot holds.
+    #[error(
+        "this node's metadata contradicts the running cluster's: a voter may have been restored from a backup. Move this data directory \
+         aside, and start with --join"
+    )]
+    Forked,
+}
+
+/// One member as the leader sees it, or as far as another member knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberState {
+    /// Its id in the consensus.
+    pub id: NodeId,
+    /// The node.
+    pub member: Member,
+    /// Whether it votes.
+    pub votes: bool,
+    /// Index of the last entry it is known to have; `None` where this node does not lead.
+    pub last_entry: Option<u64>,
+}
+
+/// Who may make a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Maker {
+    /// The leader, wherever it is.
+    Leader,
+    /// This node, if it is the leader.
+    Me,
+}
+
+pub(super) fn to_raft_error(error: impl std::fmt::Display) -> RaftError {
+    RaftError::Refused(error.to_string())
+}
+
+/// A member of the metadata quorum.
+pub struct RaftQuorum {
+    raft: Raft<Types>,
+    log: LogStore,
+    /// A leader has sent entries that contradict committed ones: see [`super::history`].
+    is_forked: AtomicBool,
+    applied: Arc<Applied>,
+    peers: Arc<dyn Peers>,
+    /// How long a voter refuses its vote after it heard its leader.
+    loyalty: Duration,
+}
+
+impl RaftQuorum {
+    /// Opens the directory and takes part. `first` is the metadata that a node without a snapshot has already: what it knew as a single
+    /// node.
+    pub async fn open(
+        env: &Env,
+        options: RaftOptions,
+        first: MetadataImage,
+        peers: Arc<dyn Peers>,
+    ) -> Result<Arc<Self>, RaftError> {
+        let log = LogStore::open(env, &options.dir).await?;
+        log.forget_leadership(options.id);
+        let machine = StateMachine::open(env, &options.dir, first, options.start).await?;
+        let applied = machine.applied();
+        let config = Config {
+            cluster_name: "levada".to_owned(),
+            heartbeat_interval: options.heartbeat.as_millis() as u64,
+            election_timeout_min: options.election.as_millis() as u64,
+            election_timeout_max: 2 * options.election.as_millis() as u64,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after),
+            max_in_snapshot_log_to_keep: options.snapshot_after / 5,
+            // For each chunk. The answer to the last one waits until the whole snapshot is read and on disk.
+            install_snapshot_timeout: PATIENCE.as_millis() as u64,
+            snapshot_max_chunk_size: SNAPSHOT_CHUNK,
+            ..Config::default()
+        };
+        let config = Arc::new(config.validate().map_err(to_raft_error)?);
+        let raft = Raft::new(options.id, config, Connections(peers.clone()), log.clone(), machine)
+            .await
+            .map_err(to_raft_error)?;
+        Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, peers, loyalty: 2 * options.election }))
+    }
+
+    /// Makes this node the first and only member, and its metadata that of the cluster.
+    pub async fn found(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
+        self.raft.initialize(BTreeMap::from([(id, member)])).await.map_err(to_raft_error)?;
+        let import = Change::Import(StoredImage::of(&self.applied.committed.load()));
+        self.decide(import, Maker::Leader).await.map(drop).map_err(to_raft_error)
+    }
+
+    /// Adds a member that copies and has no vote. Resolves once it has caught up.
+    #[cfg(test)]
+    pub(crate) async fn add_observer(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
+        self.raft.add_learner(id, member, true).await.map(drop).map_err(to_raft_error)
+    }
+
+    /// Adds a member that copies and has no vote, and does not wait for it: it may not run yet.
+    pub async fn invite(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
+        self.raft.add_learner(id, member, false).await.map(drop).map_err(to_raft_error)
+    }
+
+    /// Takes members without a vote out.
+    pub async fn remove_observers(&self, ids: BTreeSet<NodeId>) -> Result<(), RaftError> {
+        self.raft.change_membership(ChangeMembers::RemoveNodes(ids), true).await.map(drop).map_err(to_raft_error)
+    }
+
+    /// Makes these members the ones that vote; others stay as observers.
+    pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), RaftError> {
+        self.raft
+            .change_membership(ChangeMembers::ReplaceAllVoters(voters), true)
+            .await
+            .map(drop)
+            .map_err(to_raft_error)
+    }
+
+    /// The member that leads, as far as this node knows.
+    pub fn leader(&self) -> Option<(NodeId, Member)> {
+        let metrics = self.raft.metrics().borrow().clone();
+        let id = metrics.current_leader?;
+        let member = metrics.membership_config.membership().get_node(&id)?.clone();
+        Some((id, member))
+    }
+
+    /// Whether this node leads the consensus, as far as it knows: see [`Self::confirm_leadership`].
+    pub fn is_leader(&self) -> bool {
+        self.raft.metrics().borrow().state == ServerState::Leader
+    }
+
+    /// Resolves when [`Self::is_leader`] is true.
+    pub async fn until_leader(&self) {
+        let mut metrics = self.raft.metrics();
+        if metrics.wait_for(|metrics| metrics.state == ServerState::Leader).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The node `broker_id` seems to be dead. If it leads the consensus, this calls an election as soon as the other voters take part in one.
+    /// A leader that is heard meanwhile stays. Raft is safe whenever an election is called, and no lease depends on that time.
+    pub async fn replace_leader(&self, broker_id: i32) {
+        let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) else { return };
+        let Some(heard) = self.vote_renewed().await else { return };
+        // The lowest id first: within a term a higher id outranks it, so a later candidate wins where the earlier one lacks entries.
+        let me = self.id();
+        let turn = self.members().iter().filter(|other| other.votes && other.id != leader && other.id <= me).count();
+        sleep_until(heard + self.loyalty + TURN * turn as u32).await;
+        if self.vote_renewed().await == Some(heard)
+            && let Err(error) = self.raft.trigger().elect().await
+        {
+            tracing::debug!(%error, "cannot start an election");
+        }
+    }
+
+    /// When this member last heard its leader, or voted.
+    async fn vote_renewed(&self) -> Option<Instant> {
+        self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok().flatten()
+    }
+
+    /// Asks the other voters whether this node still leads. True means that nobody else led when this was called.
+    pub async fn confirm_leadership(&self) -> bool {
+        self.raft.get_read_log_id().await.is_ok()
+    }
+
+    /// This node's id in the consensus.
+    pub fn id(&self) -> NodeId {
+        self.raft.metrics().borrow().id
+    }
+
+    /// The term, which rises with each election.
+    pub fn term(&self) -> u64 {
+        self.raft.metrics().borrow().current_term
+    }
+
+    /// Why this node takes no part in the consensus any more, if it has failed: only a new start mends that.
+    pub fn failure(&self) -> Option<String> {
+        if self.is_forked.load(Ordering::Acquire) {
+            return Some(
+                "the controller has metadata that differs from what was committed here, as after a restore from a backup"
+                    .to_owned(),
+            );
+        }
+        let metrics = self.raft.metrics();
+        let fatal = metrics.borrow().running_state.as_ref().err().map(ToString::to_string);
+        // After a panic there is nobody left to say so.
+        fatal.or_else(|| metrics.has_changed().is_err().then(|| "it ended unexpectedly".to_owned()))
+    }
+
+    /// Index of the last entry that this node has applied.
+    pub fn last_applied(&self) -> Option<u64> {
+        self.raft.metrics().borrow().last_applied.map(|last| last.index)
+    }
+
+    /// This node's role under Kafka's name for it, and the index of the last entry in its log.
+    pub fn local_state(&self) -> (&'static str, Option<u64>) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let role = match metrics.state {
+            ServerState::Leader => "leader",
+            ServerState::Follower => "follower",
+            ServerState::Candidate => "candidate",
+            ServerState::Learner => "observer",
+            ServerState::Shutdown => "unattached",
+        };
+        (role, metrics.last_log_index)
+    }
+
+    /// The entries that this node knows to be committed.
+    pub fn committed_history(&self) -> History {
+        self.log.committed_index().map(|last| self.log.history(last)).unwrap_or_default()
+    }
+
+    /// All members.
+    pub fn members(&self) -> Vec<MemberState> {
+        let metrics = self.raft.metrics().borrow().clone();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let last = |id: &NodeId| {
+            let replication = metrics.replication.as_ref()?;
+            if *id == metrics.id { metrics.last_log_index } else { replication.get(id)?.map(|last| last.index) }
+        };
+        let state = |(id, member): (&NodeId, &Member)| MemberState {
+            id: *id,
+            member: member.clone(),
+            votes: voters.contains(id),
+            last_entry: last(id),
+        };
+        membership.nodes().map(state).collect()
+    }
+
+    /// Whether a change of the voters is half done: decisions need a majority of the old voters and one of the new.
+    pub fn is_joint(&self) -> bool {
+        self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
+    }
+
+    /// [`Self::members`], if no change of them is under way.
+    pub fn settled_members(&self) -> Option<Vec<MemberState>> {
+        // In this order: a change that arrives in between is seen as under way, or leaves outdated members.
+        let members = self.members();
+        let metrics = self.raft.metrics().borrow().clone();
+        let is_committed = *metrics.membership_config.log_id() <= metrics.last_applied;
+        let is_uniform = metrics.membership_config.membership().get_joint_config().len() <= 1;
+        (is_committed && is_uniform).then_some(members)
+    }
+
+    /// The metadata as the log has it; [`MetadataQuorum::image`] is what this start of the node may act on.
+    pub fn committed_image(&self) -> Arc<MetadataImage> {
+        self.applied.committed.load_full()
+    }
+
+    /// Offsets of the images as they come.
+    pub fn progress(&self) -> watch::Receiver<i64> {
+        self.applied.offset.subscribe()
+    }
+
+    /// Answers another member.
+    pub async fn answer(&self, request: PeerRequest) -> PeerAnswer {
+        match request {
+            PeerRequest::Append(request) if self.forks(&request).await => PeerAnswer::Submit(None),
+            PeerRequest::Append(request) => PeerAnswer::Append(self.raft.append_entries(request).await),
+            PeerRequest::Vote(request) => PeerAnswer::Vote(self.raft.vote(request).await),
+            PeerRequest::Snapshot(request) => PeerAnswer::Snapshot(self.raft.install_snapshot(request).await),
+            PeerRequest::Submit(change) => PeerAnswer::Submit(self.write(change).await.ok()),
+        }
+    }
+
+    /// Whether this member must not take the entries, now or later in this start. A deposed leader's may differ; the consensus rejects them.
+    async fn forks(&self, request: &AppendEntriesRequest<Types>) -> bool {
+        let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+        if self.log.contradicts(ids)
+            && self.raft.with_raft_state(|state| *state.vote_ref()).await.is_ok_and(|vote| request.vote >= vote)
+        {
+            self.is_forked.store(true, Ordering::Release);
+        }
+        self.is_forked.load(Ordering::Acquire)
+    }
+
+    /// Leaves the consensus. Waits until its files are closed.
+    pub async fn shutdown(&self) {
+        if let Err(error) = self.raft.shutdown().await {
+            tracing::warn!(%error, "the metadata quorum did not shut down gracefully");
+        }
+    }
+
+    async fn write(&self, change: Change) -> Result<Outcome, Consensus<NodeId, ClientWriteError<NodeId, Member>>> {
+        self.raft.client_write(change).await.map(|written| written.data)
+    }
+
+    /// Has this node make a change as the leader, or nobody: a former leader's successor must not act on what the former one saw.
+    pub fn submit_as_leader(
+        self: &Arc<Self>,
+        based_on: i64,
+        records: &[MetadataRecord],
+    ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
+        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, records), Maker::Me));
+        Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
+    }
+
+    /// Has the leader decide.
+    async fn decide(&self, change: Change, maker: Maker) -> Result<Outcome, QuorumError> {
+        loop {
+            let target = match self.write(change.clone()).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(_))) if maker == Maker::Me => {
+                    return Err(QuorumError::Log("this node no longer leads the metadata quorum".to_owned()));
+                }
+                Err(Consensus::Fatal(error)) => return Err(QuorumError::Log(error.to_string())),
+                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(forward))) => forward.leader_node,
+                Err(Consensus::APIError(error)) => return Err(QuorumError::Log(error.to_string())),
+            };
+            if let Some(leader) = target {
+                let answer = self.peers.call(&leader, PeerRequest::Submit(change.clone()), PATIENCE / 2).await;
+                // A lost answer is asked for again: if the change was made, the next try says that the metadata has moved on, and the
+                // caller decides anew on an image that has it.
+                if let Ok(PeerAnswer::Submit(Some(outcome))) = answer {
+                    return Ok(outcome);
+                }
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn submit_change(
+        self: Arc<Self>,
+        based_on: i64,
+        change: Change,
+        maker: Maker,
+    ) -> Result<Arc<MetadataImage>, QuorumError> {
+        let none =
+            || QuorumError::Log("the metadata quorum has no leader: is the majority of its nodes running?".to_owned());
+        let outcome = timeout(PATIENCE, self.decide(change, maker)).await.map_err(|_| none())??;
+        // This node may learn of the newest metadata a little later than the leader. Who has to decide again needs it too.
+        let wanted = if let Outcome::Applied(offset) = outcome { offset } else { based_on + 1 };
+        let mut seen = self.applied.offset.subscribe();
+        let seen = timeout(PATIENCE, seen.wait_for(|seen| *seen >= wanted)).await;
+        seen.map_err(|_| none())?.map_err(|_| QuorumError::Closed)?;
+        match outcome {
+            Outcome::Applied(_) => Ok(self.applied.image.load_full()),
+            Outcome::Conflict | Outcome::Nothing => Err(QuorumError::Conflict),
+        }
+    }
+}
+
+/// The quorum as the rest of the broker sees it.
+impl MetadataQuorum for Arc<RaftQuorum> {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.applied.image.load_full()
+    }
+
+    fn submit(
+        &self,
+        based_on: i64,
+        records: Vec<MetadataRecord>,
+    ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
+        // On a task of its own: a submitted change completes whatever happens to its caller.
+        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, &records), Maker::Leader));
+        Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
+    }
+
+    fn subscribe(&self, listener: Arc<dyn ImageListener>) {
+        self.applied.listeners.lock().push(listener);
+    }
+
+    fn was_removed(&self, _topic: uuid::Uuid) -> bool {
+        false
+    }
+}

@@ -1,0 +1,292 @@
+//! A quorum of one: the metadata log on this node's disk, every change synced before it counts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use levada_env::Env;
+use levada_wire::records::RecordBatchBuilder;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use uuid::Uuid;
+
+use super::image::{CLUSTER_LEVEL, METADATA_FEATURE, MetadataImage};
+use super::metadata_copy::MetadataCopy;
+use super::record::MetadataRecord;
+use super::replay::{Replayed, replay};
+use super::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
+use levada_broker_config::listeners::Endpoint;
+use levada_broker_log::{AppendOrigin, AppendRequest, LogError, PartitionLog, ValidationRules};
+
+/// The level this build writes and the highest it reads.
+const METADATA_LEVEL: i16 = 1;
+
+/// More than one record hands out at once.
+const PRODUCER_IDS_PER_RECORD: i64 = 1 << 20;
+
+/// A lost stretch of the log had fewer starts than this.
+const MOST_STARTS: usize = 1000;
+
+/// Changes that may wait for their turn.
+const QUEUE: usize = 1024;
+
+/// What this node registers with.
+#[derive(Debug, Clone)]
+pub struct QuorumOptions {
+    /// Id of this node.
+    pub node_id: i32,
+    /// The cluster id on disk.
+    pub cluster_id: String,
+    /// Rack.
+    pub rack: Option<String>,
+    /// What clients are told, per listener.
+    pub endpoints: Vec<Endpoint>,
+    /// Ids of the topics whose partitions were found on disk: which of them were deleted is remembered.
+    pub on_disk: BTreeSet<Uuid>,
+}
+
+/// Why the metadata log cannot be opened. The text is for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumOpenError {
+    /// Reading or writing failed.
+    #[error("metadata log: {0}")]
+    Log(#[from] LogError),
+    /// A record cannot be read.
+    #[error("metadata log, offset {offset}: {reason}")]
+    Record {
+        /// Where.
+        offset: i64,
+        /// Why.
+        reason: String,
+    },
+    /// The log belongs to another cluster.
+    #[error("metadata log belongs to cluster {found}, the log directory to cluster {expected}")]
+    Cluster {
+        /// In the metadata log.
+        found: String,
+        /// In `meta.properties`.
+        expected: String,
+    },
+    /// The log was written by a newer release.
+    #[error(
+        "metadata log has {METADATA_FEATURE} level {0}, this release knows levels up to {METADATA_LEVEL}; run a newer release"
+    )]
+    Newer(i16),
+    /// The registration was refused.
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
+}
+
+struct Submission {
+    based_on: i64,
+    records: Vec<MetadataRecord>,
+    answer: oneshot::Sender<Result<Arc<MetadataImage>, QuorumError>>,
+}
+
+/// What the worker does, in the order in which it is asked.
+enum Work {
+    Change(Submission),
+    Hold(oneshot::Sender<HeldMetadata>),
+}
+
+/// The metadata while nothing may change it, so that it can move to a quorum of several nodes. Dropping it lets changes go on here.
+pub struct HeldMetadata {
+    /// All that was changed until now.
+    pub image: Arc<MetadataImage>,
+    over: oneshot::Sender<()>,
+}
+
+impl HeldMetadata {
+    /// The metadata lives elsewhere from now on: this log takes no more changes, and earlier releases refuse it.
+    pub fn hand_over(self) {
+        // A worker that is gone takes no changes either.
+        let _ = self.over.send(());
+    }
+}
+
+struct Shared {
+    image: ArcSwap<MetadataImage>,
+    listeners: Mutex<Vec<Arc<dyn ImageListener>>>,
+}
+
+/// [`MetadataQuorum`] of a single node.
+pub struct SingleNodeQuorum {
+    shared: Arc<Shared>,
+    /// Topics found on disk that the log says were deleted.
+    removed: BTreeSet<Uuid>,
+    /// Records that the log should have and nobody has.
+    lost: i64,
+    submissions: mpsc::Sender<Work>,
+}
+
+impl SingleNodeQuorum {
+    /// Replay `log`, then register this node, which gives every partition it leads the next leader epoch.
+    pub async fn open(env: &Env, log: PartitionLog, options: QuorumOptions) -> Result<Arc<Self>, QuorumOpenError> {
+        let mut removed = BTreeSet::new();
+        let Replayed { image, lost, copy } = replay(&log, |record| match record {
+            MetadataRecord::RemoveTopic { id } if options.on_disk.contains(id) => drop(removed.insert(*id)),
+            _ => {}
+        })
+        .await?;
+        if let Some(level) = image.features.get(METADATA_FEATURE).filter(|level| **level > METADATA_LEVEL) {
+            return Err(QuorumOpenError::Newer(*level));
+        }
+        if !image.cluster_id.is_empty() && *image.cluster_id != *options.cluster_id {
+            let found = image.cluster_id.to_string();
+            return Err(QuorumOpenError::Cluster { found, expected: options.cluster_id });
+        }
+        let leader_epoch = log.latest_epoch().map_or(0, |latest| latest.epoch + 1);
+        log.assign_leader_epoch(leader_epoch);
+        // A registration may be among what was lost, and leader epochs must not go back: one for each that there may have been.
+        let lost: i64 = lost.iter().map(|range| range.end - range.start).sum();
+        let shared = Arc::new(Shared { image: ArcSwap::from_pointee(image), listeners: Mutex::default() });
+        let (submissions, queue) = mpsc::channel(QUEUE);
+        let worker = Worker { shared: shared.clone(), log, leader_epoch, env: env.clone(), copy };
+        tokio::spawn(worker.run(queue));
+        let quorum = Arc::new(Self { shared, removed, lost, submissions });
+        quorum.register(env, options).await?;
+        Ok(quorum)
+    }
+
+    /// Waits for the changes that were submitted, and holds up later ones.
+    pub async fn hold(&self) -> Result<HeldMetadata, QuorumError> {
+        let (answer, held) = oneshot::channel();
+        self.submissions.send(Work::Hold(answer)).await.map_err(|_| QuorumError::Closed)?;
+        held.await.map_err(|_| QuorumError::Closed)
+    }
+
+    async fn register(&self, env: &Env, options: QuorumOptions) -> Result<(), QuorumError> {
+        let image = self.image();
+        let mut records = Vec::new();
+        if image.cluster_id.is_empty() {
+            records.push(MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: METADATA_LEVEL });
+            records.push(MetadataRecord::ClusterId { id: options.cluster_id });
+        }
+        if self.lost > 0 {
+            // Blocks of producer ids may be among what was lost.
+            let next = image.next_producer_id.saturating_add(self.lost.saturating_mul(PRODUCER_IDS_PER_RECORD));
+            records.push(MetadataRecord::ProducerIds { broker_id: options.node_id, next });
+        }
+        let registration = MetadataRecord::RegisterBroker {
+            broker_id: options.node_id,
+            incarnation: Uuid::from_bytes(env.rng.uuid_bytes()),
+            rack: options.rack,
+            endpoints: options.endpoints,
+        };
+        let starts = 1 + usize::try_from(self.lost).unwrap_or_default().min(MOST_STARTS);
+        records.extend(std::iter::repeat_n(registration, starts));
+        self.submit(image.offset, records).await.map(|_| ())
+    }
+}
+
+impl MetadataQuorum for SingleNodeQuorum {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.shared.image.load_full()
+    }
+
+    fn submit(
+        &self,
+        based_on: i64,
+        records: Vec<MetadataRecord>,
+    ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
+        let submissions = self.submissions.clone();
+        Box::pin(async move {
+            let (answer, outcome) = oneshot::channel();
+            let submission = Work::Change(Submission { based_on, records, answer });
+            submissions.send(submission).await.map_err(|_| QuorumError::Closed)?;
+            outcome.await.map_err(|_| QuorumError::Closed)?
+        })
+    }
+
+    fn subscribe(&self, listener: Arc<dyn ImageListener>) {
+        self.shared.listeners.lock().push(listener);
+    }
+
+    fn was_removed(&self, topic: Uuid) -> bool {
+        self.removed.contains(&topic)
+    }
+
+    fn has_lost_records(&self) -> bool {
+        self.lost > 0
+    }
+}
+
+/// Carries changes out one after the other; ends when the quorum is dropped.
+struct Worker {
+    shared: Arc<Shared>,
+    log: PartitionLog,
+    leader_epoch: i32,
+    env: Env,
+    copy: MetadataCopy,
+}
+
+impl Worker {
+    async fn run(mut self, mut queue: mpsc::Receiver<Work>) {
+        while let Some(work) = queue.recv().await {
+            let submission = match work {
+                Work::Change(submission) => submission,
+                Work::Hold(answer) => {
+                    let (over, handed_over) = oneshot::channel();
+                    let held = HeldMetadata { image: self.shared.image.load_full(), over };
+                    if answer.send(held).is_ok() && handed_over.await.is_ok() {
+                        return self.seal().await;
+                    }
+                    continue;
+                }
+            };
+            let outcome = self.commit(submission.based_on, &submission.records).await;
+            if let Err(QuorumError::Log(cause)) = &outcome {
+                tracing::error!(cause, "metadata log cannot be written");
+            }
+            // The caller may have gone; the change stands all the same.
+            let _ = submission.answer.send(outcome);
+        }
+    }
+
+    /// Writes what makes releases refuse this log that know of one node only: they would go on where the cluster began.
+    async fn seal(mut self) {
+        let level = MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: CLUSTER_LEVEL };
+        if let Err(error) = self.write(&[level]).await {
+            tracing::warn!(%error, "the metadata log of the single node can't be marked as superseded");
+        }
+    }
+
+    async fn commit(&mut self, based_on: i64, records: &[MetadataRecord]) -> Result<Arc<MetadataImage>, QuorumError> {
+        let old = self.shared.image.load_full();
+        if old.offset != based_on {
+            return Err(QuorumError::Conflict);
+        }
+        if records.is_empty() {
+            return Ok(old);
+        }
+        self.write(records).await?;
+        let new = Arc::new(old.apply(records));
+        self.shared.image.store(new.clone());
+        let listeners = self.shared.listeners.lock().clone();
+        for listener in listeners {
+            listener.on_image(&old, &new);
+        }
+        Ok(new)
+    }
+
+    async fn write(&mut self, records: &[MetadataRecord]) -> Result<(), QuorumError> {
+        let failed = |error: &dyn std::fmt::Display| QuorumError::Log(error.to_string());
+        let now_ms = self.env.clock.wall_ms();
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        for record in records {
+            builder.append(now_ms, None, Some(&record.encode()), []).map_err(|error| failed(&error))?;
+        }
+        let config = self.log.config();
+        let rules = ValidationRules::new(&config, now_ms, AppendOrigin::Coordinator);
+        let batches = self.log.validate(Bytes::from(builder.finish()), &rules).await.map_err(|error| failed(&error))?;
+        let batches = batches.map_err(|error| failed(&error))?;
+        let permit = self.log.reserve(batches.size()).await.map_err(|error| failed(&error))?;
+        let append = self.log.append(AppendRequest::coordinator(batches, self.leader_epoch), permit);
+        let info = append.await.map_err(|error| failed(&error))?;
+        self.log.wait_durable(info.last_offset + 1).await.map_err(|error| failed(&error))?;
+        self.log.set_high_watermark(info.last_offset + 1);
+        self.copy.add(&self.log, info.base_offset, info.last_offset + 1).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,54 @@
+//! What a broker's partitions need of the rest of the cluster. The layer that knows the other nodes implements it.
+
+use std::sync::Arc;
+
+use levada_client::Transport;
+use uuid::Uuid;
+
+use super::state::{IsrAnswer, WantedIsr};
+use levada_broker_quorum::BoxFuture;
+
+/// Another broker cannot be reached at the moment.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("broker {broker} cannot be reached: {cause}")]
+pub struct LinkError {
+    /// The broker.
+    pub broker: i32,
+    /// Why not.
+    pub cause: String,
+}
+
+/// The way from this broker's partitions to other brokers and to the controller.
+pub trait ClusterLink: Send + Sync {
+    /// A way to another broker, for the fetches of followers. The caller asks for a new one after an error.
+    fn connect(&self, broker: i32) -> BoxFuture<'static, Result<Arc<dyn Transport>, LinkError>>;
+
+    /// Asks the controller for another in-sync set of a partition that this broker leads (Kafka's AlterPartition).
+    fn alter_isr(&self, topic: Uuid, partition: i32, wanted: WantedIsr) -> BoxFuture<'static, IsrAnswer>;
+
+    /// Asks to lead a partition in place of the leader of `leader_epoch`, which lacks committed records that this broker has. The last
+    /// record here is of `last_epoch`. The outcome arrives with the metadata.
+    fn reclaim(&self, _partition: (Uuid, i32), _leader_epoch: i32, _last_epoch: i32) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Asks to take this broker's damaged replica out of the ISR, and for another leader if it leads. The outcome arrives with the metadata.
+    fn resign(&self, _partition: (Uuid, i32)) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Whether the metadata on this broker include the registration of its present start.
+    fn is_registered(&self) -> bool {
+        true
+    }
+
+    /// Whether this broker may answer alone for what it leads. One that is cut off from the others may not for long: they elect another leader.
+    fn holds_lease(&self) -> bool {
+        true
+    }
+
+    /// Resolves once that is so.
+    fn lease(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+}

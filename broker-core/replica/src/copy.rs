@@ -1,0 +1,199 @@
+//! One partition of a follower: what its leader answers is carried out on the log.
+
+use std::sync::Arc;
+
+use levada_env::Instant;
+use levada_wire::ErrorCode;
+use levada_wire::messages::fetch::{EpochEndOffset, PartitionData};
+
+use uuid::Uuid;
+
+use super::Partition;
+use super::divergence::Resolution;
+use crate::ReplicaError;
+use levada_broker_log::{AppendOrigin, AppendRequest, LogError, ValidationRules};
+
+/// A partition that is copied from the leader of one epoch.
+#[derive(Clone)]
+pub(super) struct Copied {
+    pub(super) partition: Arc<Partition>,
+    pub(super) leader_epoch: i32,
+    /// It has not been asked for in this epoch.
+    pub(super) is_new: bool,
+    /// It is not asked for earlier.
+    pub(super) not_before: Instant,
+    /// How often in a row the leader was not ready.
+    pub(super) refusals: u32,
+}
+
+/// Why a partition is asked for again after a pause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Retry {
+    /// The leader is not ready, or no longer the leader: metadata will tell.
+    Leader,
+    /// This broker could not write what came.
+    Disk,
+}
+
+impl Copied {
+    pub(super) fn new(partition: &Arc<Partition>) -> Self {
+        let (leader_epoch, not_before) = (partition.leader_epoch(), partition.now());
+        Self { partition: partition.clone(), leader_epoch, is_new: true, not_before, refusals: 0 }
+    }
+
+    /// Whether the partition still follows the leader of this epoch.
+    pub(super) fn is_current(&self) -> bool {
+        self.partition.follows_in(self.leader_epoch)
+    }
+
+    /// Topic, partition and epoch.
+    pub(super) fn key(&self) -> (Uuid, i32, i32) {
+        (self.partition.topic_id(), self.partition.index(), self.leader_epoch)
+    }
+
+    /// Whether `other` is the same partition in the same epoch.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.partition, &other.partition) && self.leader_epoch == other.leader_epoch
+    }
+
+    /// Waits until everything in the log is on disk, and answers whether it is. The leader takes the offset of a fetch for that (invariant 1),
+    /// and this broker may have led itself a moment ago.
+    pub(super) async fn is_durable(&self) -> bool {
+        let log = self.partition.log();
+        if self.is_new && log.settle(self.leader_epoch).await.is_err() {
+            return false;
+        }
+        log.wait_durable(log.log_end_offset()).await.is_ok()
+    }
+
+    /// Brings the log on: everything that came is on disk when this resolves.
+    pub(super) async fn take(&self, data: PartitionData) -> Result<(), Retry> {
+        let divergence = self.diverges_at(&data.diverging_epoch);
+        let taken = match ErrorCode::from_code_or_unknown(data.error_code) {
+            ErrorCode::None => match divergence {
+                Some(offset) => self.cut(offset, &data).await,
+                None => self.append(data).await,
+            },
+            ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => self.start_anew(data.log_start_offset).await,
+            _ => return Err(Retry::Leader),
+        };
+        taken.map_err(|error| match error {
+            // Another leader was elected meanwhile.
+            ReplicaError::NotLeader | ReplicaError::Log(LogError::FencedLeaderEpoch { .. } | LogError::Closed) => {
+                Retry::Leader
+            }
+            error => {
+                let partition = self.partition.log().topic_partition();
+                tracing::error!(%partition, %error, "cannot replicate the leader's records; retrying");
+                Retry::Disk
+            }
+        })
+    }
+
+    async fn append(&self, data: PartitionData) -> Result<(), ReplicaError> {
+        let log = self.partition.log();
+        let records = data.records.as_ref().and_then(levada_wire::RecordSet::to_bytes).unwrap_or_default();
+        if !records.is_empty() {
+            let config = log.config();
+            let rules = ValidationRules::new(&config, log.env().clock.wall_ms(), AppendOrigin::Replica);
+            let batches = log.validate(records, &rules).await??;
+            let permit = log.reserve(batches.size()).await?;
+            let appended = log.append(AppendRequest::replica(batches, self.leader_epoch), permit).await?;
+            // Only what is on disk is asked past: the leader counts on it (invariant 1).
+            log.wait_durable(appended.last_offset + 1).await?;
+        }
+        self.partition.leader_says(self.leader_epoch, data.high_watermark);
+        let start = data.log_start_offset.min(self.partition.high_watermark());
+        if start > log.log_start_offset() {
+            log.delete_records_before(start).await?;
+        }
+        Ok(())
+    }
+
+    /// The offset from which this log has records that the leader lacks, if there are any. The leader has `diverging.epoch` up to an
+    /// offset; a log that never saw that epoch goes back to the end of the last one before, and asks again.
+    fn diverges_at(&self, diverging: &EpochEndOffset) -> Option<i64> {
+        let log = self.partition.log();
+        if diverging.epoch < 0 {
+            // Only metadata that was restored from a backup names a leader that is older than records here.
+            let is_ahead = log.latest_epoch().is_some_and(|latest| latest.epoch > self.leader_epoch);
+            return is_ahead.then(|| log.end_offset_for_epoch(self.leader_epoch).end_offset.max(0));
+        }
+        let own = log.end_offset_for_epoch(diverging.epoch);
+        let offset = match own.epoch {
+            -1 => diverging.end_offset,
+            epoch if epoch == diverging.epoch => diverging.end_offset.min(own.end_offset),
+            _ => own.end_offset,
+        };
+        Some(offset.max(0))
+    }
+
+    /// Removes the records from `offset` on, which the leader lacks (invariant 3), or replaces a leader that should have had them.
+    async fn cut(&self, offset: i64, response: &PartitionData) -> Result<(), ReplicaError> {
+        // This broker may be about to lead: then its log is the one that counts.
+        let turn = self.partition.turn.lock().await;
+        if !self.is_current() {
+            return Ok(());
+        }
+        let log = self.partition.log();
+        let before = log.log_end_offset();
+        match self.partition.divergence(offset, response).resolve() {
+            Resolution::Truncate => {}
+            Resolution::SetAside => self.set_aside(offset).await?,
+            Resolution::Reclaim => {
+                drop(turn);
+                self.reclaim(offset).await;
+                return Err(ReplicaError::NotLeader);
+            }
+        }
+        let end = log.truncate_to(offset).await?;
+        tracing::info!(partition = %log.topic_partition(), from = before, to = end, "truncated the log to match its new leader");
+        self.partition.was_cut(end);
+        Ok(())
+    }
+
+    /// Keeps the records from `offset` on for the operator, before they are truncated.
+    async fn set_aside(&self, offset: i64) -> Result<(), LogError> {
+        let log = self.partition.log();
+        if let Some(path) = log.copy_tail_aside(offset).await? {
+            tracing::error!(
+                partition = %log.topic_partition(), from = offset, to = log.log_end_offset(),
+                high_watermark = log.high_watermark(), path = %path.display(),
+                "the leader lacks records that may have been acknowledged; they are removed from this replica and kept in another \
+                 directory. Read them with kafka-dump-log, and delete the directory when they are no longer needed"
+            );
+        }
+        Ok(())
+    }
+
+    async fn reclaim(&self, offset: i64) {
+        let log = self.partition.log();
+        if self.refusals == 0 {
+            tracing::error!(
+                partition = %log.topic_partition(), from = offset, to = log.high_watermark(),
+                "the leader lacks committed records: it may have been restored from a backup. This replica has them and takes over"
+            );
+        }
+        let (topic_id, index, leader_epoch) = self.key();
+        let last_epoch = log.latest_epoch().map_or(-1, |latest| latest.epoch);
+        self.partition.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
+    }
+
+    /// The leader no longer has, or never had, what would come next: the copy begins where the leader's log does.
+    async fn start_anew(&self, offset: i64) -> Result<(), ReplicaError> {
+        let _turn = self.partition.turn.lock().await;
+        if !self.is_current() {
+            return Ok(());
+        }
+        let log = self.partition.log();
+        let (from, end) = (log.log_start_offset(), log.log_end_offset());
+        tracing::warn!(partition = %log.topic_partition(), from, end, offset, "replicating the partition again from its leader's log start offset");
+        if offset < end {
+            self.set_aside(from).await?;
+        }
+        log.truncate_fully_and_start_at(offset).await?;
+        self.partition.was_cut(offset);
+        self.partition.leader_says(self.leader_epoch, offset);
+        Ok(())
+    }
+}
