@@ -3,6 +3,7 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin:$(CURDIR)/target/test-tools/rust/bin
 PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
+BESIDE = scripts/beside.sh
 RELEASE = cargo build --release --locked -p levada
 .DEFAULT_GOAL := help
 .PHONY: help build plugins java-host demo check test test-long test-placements test-rust test-foreign fuzz bench package lint fmt clean-tools
@@ -30,10 +31,10 @@ java-host: ## the host for Kafka Connect plugin jars, in target/java-host; needs
 demo: PROFILE ?= quick
 demo: ## files, PostgreSQL, S3, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
 	@echo "The first run takes about 8 minutes on two cores, later ones about one."
-	@echo "[1/3] Installing what the demo needs"
-	@scripts/setup-test-tools.sh demo
-	@echo "[2/3] Building Levada with the profile '$(PROFILE)'"
-	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench --bin levada --bin order-totals \
+	@echo "[1/3] Installing the compilers"
+	@scripts/setup-test-tools.sh compilers
+	@echo "[2/3] Building Levada with the profile '$(PROFILE)', and installing what the demo needs"
+	@$(BESIDE) "scripts/setup-test-tools.sh demo" cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench --bin levada --bin order-totals \
 		--no-default-features --features levada/http,levada/iceberg,levada/postgres,levada/s3,levada/sql
 	@echo "[3/3] Running the demo"
 	@scripts/demo.sh $(PROFILE)
@@ -45,21 +46,20 @@ check: ## formatting, clippy and the tests of one crate: make check CRATE=levada
 	scripts/rust-tests.sh $(CRATE) $(ARGS)
 
 test: export PROPTEST_RNG_SEED ?= 1 # the same histories at each run; `make test-long` tries others
-test: ## everything CI runs: linters, Rust tests, packages, foreign clients against the release binary
+test: ## everything CI runs: linters, Rust tests and the foreign-client suites, on one development build
 	@$(PART) --begin
-	@$(PART) "test tools" scripts/setup-test-tools.sh test
+	@$(PART) "build tools" scripts/setup-test-tools.sh check levada-bus
 	@$(PART) formatting cargo fmt --all --check
+	@$(PART) "clippy and build, beside the installation of the test tools" \
+		$(BESIDE) "scripts/setup-test-tools.sh test && scripts/java-host.sh" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Python and JavaScript linters" scripts/lint-scripts.sh
 	@$(PART) "dependency rules" cargo deny --locked check --hide-inclusion-graph bans licenses sources
-	@$(PART) "release build" $(RELEASE)
-	@$(PART) "Java host" scripts/java-host.sh
-	@$(PART) "clippy and build of all targets" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Rust tests" scripts/rust-tests.sh workspace
-	@$(PART) packages scripts/package.sh
 	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15 --numprocesses 2 --dist loadfile
 	@$(PART) --end
 
-test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Rust API, and a soak test (LEVADA_SOAK_SECONDS, 3600)
+test-long test-placements: export LEVADA_BIN ?= $(CURDIR)/target/release/levada
+test-long: ## the release build, more seeds, more kill -9 rounds, a second S3 server, the public Rust API, and a soak test (LEVADA_SOAK_SECONDS, 3600)
 	@scripts/setup-test-tools.sh long
 	scripts/check-api.sh
 	scripts/java-host.sh
@@ -67,7 +67,6 @@ test-long: ## more seeds, more kill -9 rounds, a second S3 server, the public Ru
 	scripts/rust-tests.sh workspace
 	NEXTEST_PROFILE=long scripts/rust-tests.sh workspace --run-ignored only
 	scripts/test-seaweedfs.sh
-	@scripts/package.sh
 	$(PYTEST) tests/foreign --rounds 10
 	$(MAKE) test-placements
 
@@ -83,9 +82,8 @@ test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 
 test-foreign: ## only the foreign-client suites; ARGS go to pytest
 	@scripts/setup-test-tools.sh test
-	$(RELEASE)
-	@scripts/package.sh
-	cargo build --locked -p levada-connector-api -p levada-streams --examples
+	@scripts/java-host.sh
+	scripts/cargo-dev.sh build -p levada -p levada-connector-api -p levada-streams --bins --examples
 	$(PYTEST) tests/foreign $(ARGS)
 
 fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [ARGS='TARGET|all SECONDS']
@@ -108,7 +106,7 @@ lint: ## all linters: rustfmt, clippy, tidy, cargo-deny, ruff, mypy, ESLint
 	@scripts/setup-test-tools.sh lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
-	cargo clippy --locked --workspace --all-targets -- -D warnings
+	scripts/cargo-dev.sh check --workspace --all-targets
 	cargo xtask tidy
 	cargo deny --locked check --hide-inclusion-graph bans licenses sources
 	scripts/lint-scripts.sh

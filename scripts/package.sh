@@ -4,13 +4,14 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 BINARY=${LEVADA_BIN:-target/release/levada}
-OUT=target/package
+OUT=${LEVADA_PACKAGE_DIR:-target/package}
+LEVEL=${LEVADA_PACKAGE_COMPRESSION_LEVEL:-6}
 VERSION=$("$BINARY" --version | cut -d' ' -f2)
 MACHINE=$(uname -m)
 TREE=$OUT/levada-$VERSION-$MACHINE
 
 rm -rf "$OUT"
-install -D -m 755 "$BINARY" "$TREE/usr/bin/levada"
+install -D -m 755 --strip "$BINARY" "$TREE/usr/bin/levada"
 install -D -m 644 deploy/debian/levada.toml "$TREE/etc/levada/levada.toml"
 install -D -m 644 deploy/debian/levada.service "$TREE/usr/lib/systemd/system/levada.service"
 install -D -m 644 connector-api/connector.h "$TREE/usr/include/levada/connector.h"
@@ -36,7 +37,7 @@ complete fish usr/share/fish/vendor_completions.d/levada.fish
 
 checksums() { (cd "$OUT" && sha256sum -- "$@" >SHA256SUMS); echo "$OUT/SHA256SUMS"; }
 
-tar -czf "$TREE.tar.gz" --owner=0 --group=0 -C "$OUT" "$(basename "$TREE")"
+tar -cf "$TREE.tar.gz" --use-compress-program "gzip -$LEVEL" --owner=0 --group=0 -C "$OUT" "$(basename "$TREE")"
 echo "$TREE.tar.gz"
 
 if ! command -v dpkg-deb >/dev/null; then
@@ -67,7 +68,7 @@ Description: Kafka-compatible log with connectors in one program
  are deployed by the REST interface of Kafka Connect.
 C
 DEB=$OUT/levada_${VERSION}_$ARCHITECTURE.deb
-dpkg-deb --root-owner-group -Zxz --build "$TREE" "$DEB" >/dev/null
+dpkg-deb --root-owner-group -Zxz "-z$LEVEL" --build "$TREE" "$DEB" >/dev/null
 rm -r "$TREE/DEBIAN"
 echo "$DEB"
 checksums "${TREE##*/}.tar.gz" "${DEB##*/}"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the cross-process suites, the demo and the benches need, and nothing that is already there.
+#   scripts/setup-test-tools.sh compilers  a C compiler and the Rust toolchain
 #   scripts/setup-test-tools.sh build    what `cargo build` needs (C and C++ compilers, make, OpenSSL's headers, the Rust toolchain)
 #   scripts/setup-test-tools.sh package  ... and perl, to compile OpenSSL, and what the Java host needs
 #   scripts/setup-test-tools.sh java-host  a JDK and Maven
@@ -399,6 +400,7 @@ setup_check() { # setup_check CRATE
 }
 
 case "${1:-test}" in
+  compilers) want_compilers; apt_install; check_cargo ;;
   build) want_build; apt_install; check_cargo ;;
   package) want_build; want_package; want_java; apt_install; check_cargo ;;
   java-host) want_java; apt_install ;;
@@ -409,5 +411,5 @@ case "${1:-test}" in
   long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
     setup_duckdb_iceberg; setup_iceberg_sink ;;
-  *) say "unknown: $1 (build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
+  *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac

@@ -15,7 +15,7 @@ import time
 import requests
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-BINARY = pathlib.Path(os.environ.get("LEVADA_BIN", ROOT / "target/release/levada"))
+BINARY = pathlib.Path(os.environ.get("LEVADA_BIN", ROOT / "target/debug/levada"))
 TOOLS = ROOT / "target/test-tools"
 # With `process` or `dylib`, daemons take their connectors from the libraries of `make plugins`, in that placement.
 PLACEMENT = os.environ.get("LEVADA_TEST_PLACEMENT")

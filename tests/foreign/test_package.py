@@ -12,19 +12,22 @@ import pytest
 import connect
 import levada
 
-PACKAGES = levada.ROOT / "target/package"
 
-
-@pytest.fixture(autouse=True)
-def own_binary(external):
+@pytest.fixture(scope="module", autouse=True)
+def packages(external, tmp_path_factory):
+    """The directory with the packages of the binary under test."""
     if external:
         pytest.skip("is about Levada's own packages")
+    directory = tmp_path_factory.mktemp("packages")
+    options = {"LEVADA_BIN": str(levada.BINARY.resolve()), "LEVADA_PACKAGE_DIR": str(directory), "LEVADA_PACKAGE_COMPRESSION_LEVEL": "1"}
+    subprocess.run([levada.ROOT / "scripts/package.sh"], env=os.environ | options, check=True)
+    return directory
 
 
 @pytest.fixture(params=["tar.gz", "deb"])
-def tree(request, tmp_path):
+def tree(request, packages, tmp_path):
     """The root of what a package holds."""
-    (package,) = PACKAGES.glob(f"*.{request.param}")
+    (package,) = packages.glob(f"*.{request.param}")
     root = tmp_path / "root"
     if request.param == "deb":
         if not shutil.which("dpkg-deb"):
@@ -95,17 +98,17 @@ def test_the_links_of_the_readme_and_the_configuration_lead_to_packaged_files(tr
     assert [link for link in links if not (manual / link).exists()] == []
 
 
-def test_checksums_cover_every_package():
-    listed = dict(reversed(line.split()) for line in (PACKAGES / "SHA256SUMS").read_text().splitlines())
-    files = [file for file in PACKAGES.glob("levada*") if file.is_file()]
+def test_checksums_cover_every_package(packages):
+    listed = dict(reversed(line.split()) for line in (packages / "SHA256SUMS").read_text().splitlines())
+    files = [file for file in packages.glob("levada*") if file.is_file()]
     assert files and listed == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
 
 
-def test_the_scripts_of_the_debian_package_are_sound(tmp_path):
+def test_the_scripts_of_the_debian_package_are_sound(packages, tmp_path):
     for script in (levada.ROOT / "deploy/debian" / name for name in ("postinst", "prerm", "postrm")):
         subprocess.run(["sh", "-n", script], check=True, timeout=10)
     if shutil.which("dpkg-deb"):
-        (package,) = PACKAGES.glob("*.deb")
+        (package,) = packages.glob("*.deb")
         fields = subprocess.run(["dpkg-deb", "-f", package], capture_output=True, text=True, check=True, timeout=30).stdout
         assert "Package: levada\n" in fields and "libc6 (>= 2." in fields
         subprocess.run(["dpkg-deb", "-e", package, tmp_path / "control"], check=True, timeout=30)
