@@ -21,7 +21,7 @@ use std::{
 pub struct Host {
     pub(crate) process: Arc<Process>,
     last_object: AtomicU32,
-    /// The level that the child knows.
+    /// The log level that was last sent to the child.
     log_level: Mutex<&'static str>,
 }
 

@@ -19,7 +19,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// Threads that will look at `jobs` before they end. There are never fewer than jobs.
+    /// Threads that will check `jobs` before they exit. There are never fewer than jobs.
     available: usize,
 }
 

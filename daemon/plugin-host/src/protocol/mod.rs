@@ -1,4 +1,4 @@
-//! What both ends share: frames, requests in both directions, and the forms of errors and of other payloads.
+//! What both ends share: frames, requests in both directions, and the encodings of errors and other payloads.
 
 mod error;
 mod frame;

@@ -1,4 +1,4 @@
-//! The payloads that the plugin ABI has no form for.
+//! The payloads for which the plugin ABI has no encoding.
 
 use super::message::decode;
 use bytes::{Buf, BufMut, Bytes};

@@ -111,7 +111,7 @@ impl Peer {
         let outcome = if kind == Kind::Result { Ok(Reply { result, data }) } else { Err(error_from_json(&result)) };
         let mut calls = self.calls.lock();
         match calls.waiting.remove(&id) {
-            // The caller waits, and its channel has room for this one response.
+            // The caller is waiting, and its channel has capacity for this one response.
             Some(caller) => drop(caller.send(outcome)),
             None if calls.closed.is_some() => {}
             None => return Err(FrameError::UnknownId(id)),

@@ -128,7 +128,7 @@ impl TaskObject {
         object.logged(method, object.call(method, params, data)).map(|reply| reply.result)
     }
 
-    /// Also releases it, so that a successor never meets its locks or files.
+    /// Also releases the object, so that a successor never finds its locks or files in use.
     pub(super) fn stop(&mut self) {
         if let Ok(object) = &mut self.0 {
             object.stop();

@@ -16,13 +16,13 @@ use std::{
     time::Duration,
 };
 
-/// How long a REST request waits for the task's opinion of a signal. The task can still reject the signal later.
+/// How long a REST request waits for the task to validate a signal. The task can still reject the signal later.
 const SIGNAL_CHECK_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct SourceProxy {
     task: TaskObject,
     version: String,
-    /// Of the last poll.
+    /// The transaction boundaries of the last poll.
     transaction_ends: Vec<TransactionEnd>,
 }
 

@@ -42,7 +42,7 @@ impl Plugins {
     }
 
     fn of_library(path: &Path) -> Result<Self, LibraryError> {
-        // SAFETY: nothing vouches for the library, which is why this process does nothing else.
+        // SAFETY: the library is untrusted, which is why this process does nothing else.
         let (library, stages) = unsafe { (load(path)?, load_transforms(path)?) };
         Ok(Self { connectors: library.connectors.into_iter().map(connector).collect(), stages })
     }

@@ -1,4 +1,4 @@
-//! The calls that a child has not answered yet, and their deadlines.
+//! The calls to which a child has not responded yet, and their deadlines.
 
 use super::cause::Cause;
 use crate::spec::Deadline;

@@ -1,4 +1,4 @@
-//! Why a child ended, in words for its connector's status.
+//! Why a child ended, as a message for its connector's status.
 
 use crate::{protocol::FrameError, spec::Deadline};
 use levada_env::child::{Exit, signal_name};

@@ -9,21 +9,21 @@ use std::{
     sync::Arc,
 };
 
-/// Each unanswered request has a thread.
+/// Each pending request has a thread.
 const MAX_REQUESTS: usize = 1024;
 const MAX_REQUEST_BYTES: usize = 2 * (MAX_DATA_BYTES + MAX_HEAD_BYTES);
 
 /// A child's requests whose response is not yet written.
 #[derive(Default)]
-struct Unanswered {
+struct PendingRequests {
     count: usize,
     bytes: usize,
 }
 
 pub(super) fn read(process: &Arc<Process>) {
-    let unanswered = Arc::default();
+    let pending = Arc::default();
     let end = process.peer.read(|message| match message.id {
-        Some(id) => request(process, id, message, &unanswered),
+        Some(id) => request(process, id, message, &pending),
         None => {
             notification(process, message);
             Ok(())
@@ -55,9 +55,9 @@ fn request(
     process: &Arc<Process>,
     id: u32,
     mut message: Message,
-    unanswered: &Arc<Mutex<Unanswered>>,
+    pending: &Arc<Mutex<PendingRequests>>,
 ) -> Result<(), FrameError> {
-    let mut total = unanswered.lock();
+    let mut total = pending.lock();
     total.count += 1;
     total.bytes += message.bytes;
     // A child may send its next request before the thread that responded to the last one has subtracted it.
@@ -65,7 +65,7 @@ fn request(
         return Err(FrameError::TooManyRequests);
     }
     drop(total);
-    let (own, unanswered) = (Arc::clone(process), Arc::clone(unanswered));
+    let (own, pending) = (Arc::clone(process), Arc::clone(pending));
     process.in_background(move || {
         let outcome = match own.listener(message.object) {
             Some(listener) => catch_unwind(AssertUnwindSafe(|| listener.requested(&mut message)))
@@ -73,7 +73,7 @@ fn request(
             None => Err(ConnectorError::cancelled()),
         };
         own.peer.respond(id, &message.method, outcome);
-        let mut total = unanswered.lock();
+        let mut total = pending.lock();
         total.count -= 1;
         total.bytes -= message.bytes;
     });

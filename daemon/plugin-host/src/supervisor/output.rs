@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 const LOGGER: &str = "plugin";
 /// The rest of a longer line is dropped.
 const MAX_LINE_BYTES: usize = 2000;
-/// So much more of a line is read, to recognize a secret that the cut would divide.
+/// This much more of a line is read, to recognize a secret that spans the truncation point.
 const MASKING_MARGIN_BYTES: usize = 16 << 10;
 const MAX_LOG_MESSAGE_BYTES: usize = 64 << 10;
 /// Printed lines beyond this are counted instead of logged.
@@ -122,8 +122,8 @@ struct Lines {
 impl Lines {
     fn push(&mut self, bytes: &[u8], mut complete: impl FnMut(&str)) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let room = MAX_LINE_BYTES + MASKING_MARGIN_BYTES - self.partial.len();
-            self.partial.extend_from_slice(&piece[..piece.len().min(room)]);
+            let capacity = MAX_LINE_BYTES + MASKING_MARGIN_BYTES - self.partial.len();
+            self.partial.extend_from_slice(&piece[..piece.len().min(capacity)]);
             if !piece.ends_with(b"\n") {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Children that crash, hang, leak or speak nonsense, and the end of those that do not.
+//! Children that crash, hang, leak or violate the protocol, and the shutdown of those that behave.
 
 use crate::{
     calls::{sink_task, source_task},
@@ -127,7 +127,7 @@ fn shell(script: &str) -> HostSpec {
 }
 
 #[test]
-fn a_program_that_is_no_host_is_rejected_with_the_reason() {
+fn rejects_a_program_that_is_not_a_host_with_the_reason() {
     let version_2 =
         r#"head -c 16 >/dev/null; printf '\3\0\0\0\1\0\0\0\16\0\0\0\0\0\0\0{"protocol":2}' >&0; cat >/dev/null"#;
     for (script, expected) in [

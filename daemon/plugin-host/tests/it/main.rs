@@ -4,6 +4,5 @@ mod acceptance;
 mod calls;
 mod children;
 mod faults;
-#[path = "../host/probe.rs"]
 mod probe;
 mod recorder;
