@@ -580,6 +580,7 @@ paths:
                     health: {enum: [STARTING, HEALTHY, PAUSED, STOPPED, DEGRADED, STALLED, FAILED]}
                     since: {type: [integer, "null"], description: "since when, in milliseconds since 1970"}
                     causes: {type: array, items: {type: string}}
+                    cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                     findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                     tasks: {type: integer, minimum: 0}
                     records_per_second: {type: [number, "null"], description: over the last 10 s}
@@ -610,6 +611,7 @@ paths:
                   name: {type: string}
                   health: {enum: [STARTING, HEALTHY, PAUSED, STOPPED, DEGRADED, STALLED, FAILED]}
                   causes: {type: array, items: {type: string}}
+                  cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                   findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
@@ -1694,6 +1696,10 @@ components:
         placement: {enum: [static, dylib, process, java], description: Where it runs by default}
         location: {type: [string, "null"], description: Its library or jar}
       additionalProperties: false
+    CauseKinds:
+      type: array
+      description: The kind of each element of causes, in the same order. Later releases may add kinds
+      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction]}
     SnapshotProgress:
       description: Null unless a snapshot is running
       type: [object, "null"]

@@ -1,4 +1,4 @@
-//! How long the prefix of acknowledged records is (invariant 7). Pure; for implementations of
+//! Tracks the length of the prefix of acknowledged records (invariant 7). Pure; for implementations of
 //! [`super::BusProducer`].
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
-//! What every bus must do, as functions that a test of each implementation calls.
+//! The conformance suite for buses. A test of each implementation calls it.
 //!
-//! A check makes topics and groups of its own under `prefix`, and answers what is wrong in words.
+//! Each check creates its own topics and groups under `prefix`, and returns a description of any failure.
 
 use super::{
     Bus, BusConsumer, BusError, BusProducer, ConsumerEvent, ConsumerOptions, NewTopic, OwnerToken, ProducerOptions,
@@ -16,15 +16,15 @@ use std::{
     time::Duration,
 };
 
-/// What a check says is wrong.
+/// The result of a check, with a description of the failure.
 pub type Check = Result<(), String>;
 
-/// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Time between two looks at what can only be asked for.
-const LOOK: Duration = Duration::from_millis(20);
+/// The timeout of any step.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The polling interval for conditions that cannot be awaited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs every check; the names of those that failed, with what is wrong.
+/// Runs every check, and returns the name and description of each failure.
 pub async fn failures(bus: &dyn Bus, prefix: &str) -> Vec<(&'static str, String)> {
     let mut failures = Vec::new();
     let mut note = |name, result: Check| {
@@ -40,7 +40,7 @@ pub async fn failures(bus: &dyn Bus, prefix: &str) -> Vec<(&'static str, String)
     note("two members share partitions and one takes over", members_share(bus, prefix).await);
     note("a reader reads to the end and follows", reader(bus, prefix).await);
     note("administration", administration(bus, prefix).await);
-    note("what can't be appended is refused by name", refusals(bus, prefix).await);
+    note("what can't be appended is refused by name", rejections(bus, prefix).await);
     note("a topic with a low limit takes many small records", low_limit(bus, prefix).await);
     note("a pause loses and repeats nothing", pauses(bus, prefix).await);
     note("a paused partition holds back no other", partition_pauses(bus, prefix).await);
@@ -65,12 +65,12 @@ async fn create(bus: &dyn Bus, name: &str, partitions: i32) -> Check {
     known(bus, name).await
 }
 
-/// Brokers learn of a new topic a moment after its controller has answered.
+/// Brokers learn of a new topic shortly after the controller has responded.
 async fn known(bus: &dyn Bus, name: &str) -> Check {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while bus.describe_topic(name, &[]).await.map_err(wrong("describe_topic"))?.is_none() {
         ensure(Instant::now() < end, || format!("topic {name} does not appear"))?;
-        time::sleep(LOOK).await;
+        time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -94,18 +94,18 @@ async fn produce(bus: &dyn Bus, topic: &str, count: u64) -> Check {
             timestamp: Some(1000 + number as i64),
             headers: &headers,
         };
-        if !producer.has_room() {
-            producer.room().await.map_err(wrong("room"))?;
+        if !producer.has_capacity() {
+            producer.wait_for_capacity().await.map_err(wrong("room"))?;
         }
         batches.insert(producer.append(record).map_err(wrong("append"))?);
     }
     acknowledged(&mut *producer, count, &batches).await
 }
 
-/// All records are acknowledged, and with them each batch that one of them went into, once.
+/// Checks that all records are acknowledged, and that each of their batches is reported exactly once.
 async fn acknowledged(producer: &mut dyn BusProducer, count: u64, batches: &BTreeSet<u64>) -> Check {
     producer.flush().map_err(wrong("flush"))?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let (mut done, mut written) = (Vec::new(), 0);
     loop {
         let report = producer.acks();
@@ -155,7 +155,7 @@ impl Seen {
         self.keys.values().map(Vec::len).sum()
     }
 
-    /// Polls once and takes note.
+    /// Polls once and records the result.
     async fn poll(&mut self, consumer: &mut dyn BusConsumer) -> Check {
         match consumer.poll(Duration::from_millis(50)).await.map_err(wrong("poll"))? {
             ConsumerEvent::Idle => {}
@@ -195,9 +195,9 @@ impl Seen {
         what: &str,
         mut holds: impl FnMut(&Self) -> bool,
     ) -> Check {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !holds(self) {
-            ensure(Instant::now() < end, || format!("{what} did not come within {} s", PATIENCE.as_secs()))?;
+            ensure(Instant::now() < end, || format!("{what} did not come within {} s", TIMEOUT.as_secs()))?;
             self.poll(consumer).await?;
         }
         Ok(())
@@ -252,7 +252,7 @@ async fn commits_come_back(bus: &dyn Bus, prefix: &str) -> Check {
     }
     again.poll(&mut *second).await?;
     ensure(again.count() == 0, || "committed records came again".to_owned())?;
-    // Moved back, it reads from there.
+    // After a seek backwards, it reads from the new position.
     let partition = TopicPartition { topic: topic.as_str().into(), partition: 0 };
     second.seek(&partition, 0).map_err(wrong("seek"))?;
     again.until(&mut *second, "records after a seek", |seen| seen.count() > 0).await?;
@@ -294,7 +294,7 @@ async fn members_share(bus: &dyn Bus, prefix: &str) -> Check {
     let options = group(prefix, "members", &topic);
     let (mut first, mut second) = (consumer(bus, options.clone()).await?, consumer(bus, options.clone()).await?);
     let (mut one, mut two) = (Seen::default(), Seen::default());
-    // Each waits for the other in a rebalance, so they poll side by side.
+    // Each member waits for the other in a rebalance, so they poll concurrently.
     let share = |seen: &Seen| seen.owned.len() == 2;
     let (a, b) = tokio::join!(one.until(&mut *first, "half", share), two.until(&mut *second, "half", share));
     a.and(b)?;
@@ -337,7 +337,7 @@ async fn reader(bus: &dyn Bus, prefix: &str) -> Check {
     let given_up = given_up(bus, &topic).await?;
     ensure(given_up == 502, || format!("{given_up} of 502 records come when reads are given up and begun again"))?;
     bus.write(&topic, vec![write(9, Some("followed"))]).await.map_err(wrong("write"))?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let followed = reader.next(Duration::from_secs(1)).await.map_err(wrong("next"))?;
         if followed.iter().any(|record| record.value.as_deref() == Some(b"followed")) {
@@ -347,10 +347,10 @@ async fn reader(bus: &dyn Bus, prefix: &str) -> Check {
     }
 }
 
-/// Reads a topic to its end by reads that are dropped after ever more of their steps, and counts the records.
+/// Reads a topic to its end with futures that are dropped after increasingly many polls, and counts the records.
 async fn given_up(bus: &dyn Bus, topic: &str) -> Result<usize, String> {
     let mut reader = bus.reader(topic).await.map_err(wrong("reader"))?;
-    let (end, mut records, mut steps) = (Instant::now() + PATIENCE, 0, 0);
+    let (end, mut records, mut steps) = (Instant::now() + TIMEOUT, 0, 0);
     loop {
         let mut each = |_| records += 1;
         let mut read = reader.read_to_end(&mut each);
@@ -401,7 +401,7 @@ async fn administration(bus: &dyn Bus, prefix: &str) -> Check {
     ensure(offsets.is_empty(), || "a deleted group has offsets".to_owned())
 }
 
-/// A batch that is not full waits for more records while it lingers, and `flush` waits for nothing.
+/// A batch that is not full waits for more records while it lingers, but `flush` submits it at once.
 async fn lingers(bus: &dyn Bus, prefix: &str) -> Check {
     let name = format!("{prefix}-linger");
     create(bus, &name, 1).await?;
@@ -415,14 +415,15 @@ async fn lingers(bus: &dyn Bus, prefix: &str) -> Check {
     let batch = producer.append(record).map_err(wrong("append"))?;
     producer.submit_idle().map_err(wrong("submit_idle"))?;
     producer.submit_lingered().map_err(wrong("submit_lingered"))?;
-    // At once, since nothing is in flight.
+    // This returns at once, because nothing is in flight.
     producer.progress().await;
     let report = producer.acks();
     ensure(report.done.is_empty(), || "a batch did not linger".to_owned())?;
     acknowledged(&mut *producer, 1, &BTreeSet::from([batch])).await
 }
 
-/// The first batch of a topic waits for its log: nobody drives it while the next topic is looked up, unless that does.
+/// The first batch of a topic waits for the topic's log. Nothing else drives that batch, so the lookup of the next
+/// topic must.
 async fn new_topics(bus: &dyn Bus, prefix: &str) -> Check {
     let producer = bus.producer(ProducerOptions::default(), OwnerToken::new());
     let mut producer = producer.await.map_err(wrong("producer"))?;
@@ -431,7 +432,7 @@ async fn new_topics(bus: &dyn Bus, prefix: &str) -> Check {
         let name = format!("{prefix}-new-{number}");
         create(bus, &name, 1).await?;
         let topic: Arc<str> = name.as_str().into();
-        let loaded = time::timeout(PATIENCE, producer.load_topic(&topic, false)).await;
+        let loaded = time::timeout(TIMEOUT, producer.load_topic(&topic, false)).await;
         loaded.map_err(|_| format!("topic {name} is not looked up"))?.map_err(wrong("load_topic"))?;
         let record = ProducerRecord {
             topic: &topic,
@@ -447,7 +448,7 @@ async fn new_topics(bus: &dyn Bus, prefix: &str) -> Check {
     acknowledged(&mut *producer, 8, &batches).await
 }
 
-async fn refusals(bus: &dyn Bus, prefix: &str) -> Check {
+async fn rejections(bus: &dyn Bus, prefix: &str) -> Check {
     let name = format!("{prefix}-refusals");
     create(bus, &name, 1).await?;
     let (topic, unknown): (Arc<str>, Arc<str>) = (name.as_str().into(), "no-such-topic".into());
@@ -543,7 +544,7 @@ async fn record_metadata(bus: &dyn Bus, prefix: &str) -> Check {
         expected.push(Some(RecordMetadata::new(topic.clone(), partition, i64::from(number / 3), timestamp)));
     }
     producer.flush().map_err(wrong("flush"))?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         reported.extend(producer.acks().metadata);
         if reported.len() >= expected.len() || Instant::now() >= end {
@@ -556,8 +557,8 @@ async fn record_metadata(bus: &dyn Bus, prefix: &str) -> Check {
 async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {
     let topic = format!("{prefix}-static");
     create(bus, &topic, 1).await?;
-    // A session that is longer than the wait for the group to be empty.
-    let (instance_id, session_timeout) = (Some("one".to_owned()), PATIENCE * 2);
+    // The session timeout exceeds the wait for the group to become empty.
+    let (instance_id, session_timeout) = (Some("one".to_owned()), TIMEOUT * 2);
     let options = ConsumerOptions { instance_id, session_timeout, ..group(prefix, "static", &topic) };
     for is_revoked in [false, true] {
         let owner = OwnerToken::new();
@@ -568,7 +569,7 @@ async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {
         } else {
             consumer.close().await.map_err(wrong("close"))?;
         }
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while bus
             .describe_group(&options.group)
             .await
@@ -576,7 +577,7 @@ async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {
             .is_some_and(|group| group.members > 0)
         {
             ensure(Instant::now() < end, || format!("the member stays (revoked: {is_revoked})"))?;
-            time::sleep(LOOK).await;
+            time::sleep(POLL_INTERVAL).await;
         }
     }
     Ok(())
@@ -603,7 +604,7 @@ async fn transactions(bus: &dyn Bus, prefix: &str) -> Check {
         };
         let batch = producer.append(record).map_err(wrong("append"))?;
         producer.flush().map_err(wrong("flush"))?;
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !producer.acks().done.contains(&batch) {
             ensure(Instant::now() < end, || "a record of a transaction is not acknowledged".to_owned())?;
             let _ = time::timeout_at(end, producer.progress()).await;
@@ -623,7 +624,7 @@ async fn transactions(bus: &dyn Bus, prefix: &str) -> Check {
     second.commit_transaction().await.map_err(wrong("commit"))?;
     let (mut reader, mut values) = (bus.reader(&name).await.map_err(wrong("reader"))?, Vec::new());
     let mut each = |record: super::TopicRecord| values.extend(record.value);
-    let read = time::timeout(PATIENCE, reader.read_to_end(&mut each)).await;
+    let read = time::timeout(TIMEOUT, reader.read_to_end(&mut each)).await;
     read.map_err(|_| "the reader does not pass the last marker".to_owned())?.map_err(wrong("read_to_end"))?;
     ensure(values == ["first", "second"], || format!("the reader got {values:?}"))
 }

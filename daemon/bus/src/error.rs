@@ -11,57 +11,57 @@ pub enum BusError {
     /// There is no such topic, or none loaded yet.
     #[error("topic {topic} does not exist")]
     UnknownTopic {
-        /// Topic.
+        /// The topic's name.
         topic: String,
     },
     /// There is no such partition.
     #[error("topic {topic} has no partition {partition}")]
     UnknownPartition {
-        /// Topic.
+        /// The topic's name.
         topic: String,
-        /// Partition asked for.
+        /// The requested partition.
         partition: i32,
     },
-    /// One record is larger than the log takes.
+    /// A record exceeds the topic's size limit.
     #[error("a record of {size} bytes for topic {topic} is above the limit of {limit} bytes; raise max.message.bytes")]
     RecordTooLarge {
-        /// Topic.
+        /// The topic's name.
         topic: String,
         /// The record's size.
         size: usize,
         /// The limit.
         limit: usize,
     },
-    /// The log refused the request for good.
+    /// The log rejected the request permanently.
     #[error("{action} was rejected: {code}{detail}")]
-    Refused {
-        /// What was asked, for example `produce to t-0`.
+    Rejected {
+        /// The request, for example `produce to t-0`.
         action: String,
         /// Kafka's name of the error.
         code: &'static str,
-        /// The log's own text with a leading `: `, or empty.
+        /// The broker's message with a leading `: `, or empty.
         detail: String,
     },
-    /// A try later may work.
+    /// A retry may succeed.
     #[error("{action} failed: {cause}")]
     Retriable {
-        /// What was asked.
+        /// A description of the request.
         action: String,
         /// Why it failed.
         cause: String,
     },
-    /// No answer within the call's deadline.
+    /// There was no response within the call's timeout.
     #[error("{action} got no response within {} ms", after.as_millis())]
     Timeout {
-        /// What was asked.
+        /// A description of the request.
         action: String,
-        /// The deadline.
+        /// The timeout.
         after: Duration,
     },
     /// The member was removed from its group; its partitions are lost until it joins again.
     #[error("{subject}: the member was removed from the group: {cause}")]
     NotMember {
-        /// What was refused, for example `group g`.
+        /// The subject of the rejected request, for example `group g`.
         subject: String,
         /// Kafka's name of the error.
         cause: &'static str,
@@ -69,7 +69,7 @@ pub enum BusError {
     /// The transaction timed out, or another producer has taken the transactional id.
     #[error("{cause}")]
     Fenced {
-        /// The log's answer.
+        /// The error that the log returned.
         cause: String,
     },
     /// The bus is shut down.

@@ -1,11 +1,11 @@
-//! What the Connect runtime asks of a log: produce with acks in order, group consumption with
-//! commits that carry metadata, whole-topic reads for the stores, and a little administration.
+//! The Connect runtime's interface to a log: producing with ordered acknowledgements, group consumption with commit
+//! metadata, whole-topic reads for the stores, and basic administration.
 //!
 //! Called by the task runners and by the herder's stores. Implementations: [`native`] over
 //! `levada-client`, and `rdkafka` over librdkafka for an external cluster. Each one passes [`conformance`].
 //!
-//! Every handle that can append or commit on a task's behalf takes an [`OwnerToken`] and asks it
-//! before each submission (invariant 8): once the token is revoked the handle can't write any more.
+//! Every handle that can append or commit on a task's behalf checks an [`OwnerToken`] before each submission (invariant
+//! 8). Once the token is revoked, the handle cannot write.
 
 mod ack_tracker;
 pub mod conformance;
@@ -47,9 +47,9 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
     /// A reader over all partitions of `topic` from their starts, outside of any group.
     fn reader(&self, topic: &str) -> BoxFuture<'_, Result<Box<dyn TopicReader>>>;
 
-    /// Appends a few records, in order per partition, the partition chosen by the key's hash unless
-    /// it is given. Returns when all are acknowledged by every in-sync replica (invariant 1). With an
-    /// `owner`, refuses before anything is appended once that is revoked (invariant 8).
+    /// Appends a few records, in order per partition. A record without a partition goes to that of its key's hash.
+    /// Returns when every in-sync replica has acknowledged all records (invariant 1). If `owner` is revoked, it fails
+    /// before appending anything (invariant 8).
     fn write_as(&self, topic: &str, records: Vec<WriteRecord>, owner: Option<&OwnerToken>)
     -> BoxFuture<'_, Result<()>>;
 
@@ -58,8 +58,8 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
         self.write_as(topic, records, None)
     }
 
-    /// The same log with the logins and client settings of one connector, whose placeholders are resolved. `None` where all
-    /// connectors use this bus. Never waits: a wrong setting fails the first call that needs it.
+    /// The same log with the credentials and client settings of one connector, whose placeholders must be resolved.
+    /// `None` if all connectors use this bus. Never blocks: an invalid setting fails the first call that needs it.
     fn for_connector(&self, _config: &Config) -> Option<Arc<dyn Bus>> {
         None
     }
@@ -73,10 +73,10 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
 
 /// Administration.
 pub trait BusAdmin: Send + Sync {
-    /// Creates a topic. `Ok(false)` when it was there already.
+    /// Creates a topic. Returns `Ok(false)` if it already exists.
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>>;
 
-    /// Partition count and the configs asked about; `None` when there is no such topic.
+    /// The partition count and the requested configs. `None` if the topic does not exist.
     fn describe_topic(&self, topic: &str, configs: &[&str]) -> BoxFuture<'_, Result<Option<TopicDescription>>>;
 
     /// Names of all topics.
@@ -88,7 +88,7 @@ pub trait BusAdmin: Send + Sync {
     /// Everything a group has committed.
     fn group_offsets(&self, group: &str) -> BoxFuture<'_, Result<Vec<Committed>>>;
 
-    /// Where the group of such a consumer is in each partition of its topics, whether anybody consumes or not.
+    /// The positions of this consumer's group in each partition of its topics, even if the group has no members.
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>>;
 
     /// One fetch from `offset` with the credentials and isolation level of such a consumer, outside of its group. Creates no topic.
@@ -109,36 +109,36 @@ pub trait BusAdmin: Send + Sync {
         offsets: Vec<(TopicPartition, Option<i64>)>,
     ) -> BoxFuture<'_, Result<()>>;
 
-    /// Deletes a group without members, its offsets included. Fine when there is none.
+    /// Deletes an empty group and its offsets. Succeeds if the group does not exist.
     fn delete_group(&self, group: &str) -> BoxFuture<'_, Result<()>>;
 }
 
 /// Appends a source task's records.
 ///
-/// Records are numbered in order of [`BusProducer::append`], from 0, and gathered into batches.
-/// [`BusProducer::acks`] answers how long the prefix of acknowledged numbers is, and which batches are
-/// done: what invariant 7 needs for all records together and for those of one source partition.
+/// Records are numbered from 0 in the order of [`BusProducer::append`], and collected into batches.
+/// [`BusProducer::acks`] returns the length of the acknowledged prefix and the completed batches. Invariant 7 needs the
+/// former for all records together, and the latter for those of one source partition.
 pub trait BusProducer: Send {
-    /// Makes `topic` known; its partition count, or `None` when it does not exist. With `create` the
-    /// log may make it when its own rules say so (`auto.create.topics.enable`).
+    /// Loads a topic's metadata and returns its partition count, or `None` if it does not exist. With `create`, the
+    /// broker may create it (`auto.create.topics.enable`).
     fn load_topic<'a>(&'a mut self, topic: &'a Arc<str>, create: bool) -> BoxFuture<'a, Result<Option<i32>>>;
 
     /// Checks at once whether a loaded topic has new partitions. That also happens by itself, every ten seconds.
     fn refresh_topic<'a>(&'a mut self, topic: &'a str) -> BoxFuture<'a, ()>;
 
-    /// Copies one record into the open batch of its partition and never waits; the batch's name is the number of its
-    /// first record. Full batches are submitted. [`BusError::UnknownTopic`] until [`BusProducer::load_topic`] found the
-    /// topic.
+    /// Copies a record into the open batch of its partition without blocking. Returns the batch's id, which is the
+    /// number of its first record. Full batches are submitted. Fails with [`BusError::UnknownTopic`] until
+    /// [`BusProducer::load_topic`] has found the topic.
     fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64>;
 
     /// Whether less than the byte limit is open or in flight.
-    fn has_room(&self) -> bool;
+    fn has_capacity(&self) -> bool;
 
-    /// Waits for [`BusProducer::has_room`].
-    fn room(&mut self) -> BoxFuture<'_, Result<()>>;
+    /// Waits for [`BusProducer::has_capacity`].
+    fn wait_for_capacity(&mut self) -> BoxFuture<'_, Result<()>>;
 
-    /// Submits the open batches of partitions that have nothing in flight, once they have lingered; the others go on
-    /// filling until an answer comes. Called after each poll of the source.
+    /// Submits the open batches that have lingered, for partitions with nothing in flight. The others keep filling
+    /// until a response arrives. Called after each poll of the source.
     fn submit_idle(&mut self) -> Result<()>;
 
     /// Submits all open batches that have lingered. Called when the source has nothing more for now.
@@ -147,18 +147,18 @@ pub trait BusProducer: Send {
     /// Submits all open batches.
     fn flush(&mut self) -> Result<()>;
 
-    /// What has been acknowledged or refused by now.
+    /// The acknowledgements and rejections so far.
     fn acks(&mut self) -> AckReport;
 
     /// Fills [`AckReport::metadata`] for the records appended from now on, and forgets earlier ones. Call it while no batch is
     /// open. It costs time and memory for each record.
     fn track_metadata(&mut self);
 
-    /// Waits until something new is acknowledged or refused; at once when nothing is in flight.
+    /// Waits for a new acknowledgement or rejection. Returns at once if nothing is in flight.
     fn progress(&mut self) -> BoxFuture<'_, ()>;
 
-    /// Counts a refused batch as done, so that the acknowledged prefix passes it. Only for a task
-    /// that tolerates the loss (`errors.tolerance=all`).
+    /// Counts a rejected batch as done, so that the acknowledged prefix advances past it. Only for a task that
+    /// tolerates the loss (`errors.tolerance=all`).
     fn accept_failure(&mut self, first: u64);
 
     /// Waits until all records are acknowledged and commits their transaction. May be called again after a retriable error, or after its
@@ -171,14 +171,14 @@ pub trait BusProducer: Send {
     /// Bytes open or in flight.
     fn bytes_in_flight(&self) -> usize;
 
-    /// Lets go of buffers that wait for the next batches.
+    /// Frees the buffers that are kept for future batches.
     fn release_idle_memory(&mut self) {}
 }
 
 /// A sink task's membership and fetch positions.
 ///
-/// Heartbeats go on in the background, whatever the caller does between polls; a rebalance is told
-/// by the next poll. An owner token that is revoked makes the member leave its group.
+/// Heartbeats continue in the background between polls, and the next poll reports a rebalance. The member leaves its
+/// group when its owner token is revoked.
 pub trait BusConsumer: Send {
     /// The next event: a rebalance step to act on, records, or nothing within `max_wait`. Dropping
     /// the future is safe only through [`BusConsumer::waker`].
@@ -208,12 +208,12 @@ pub trait BusConsumer: Send {
     /// Records between the positions and the known ends of the owned partitions.
     fn lag(&self) -> u64;
 
-    /// The id of a topic that is read: another one under the same name has another id.
+    /// The id of a subscribed topic. A recreated topic has a new id.
     fn topic_id(&self, _topic: &str) -> Option<String> {
         None
     }
 
-    /// The error after which the last [`BusConsumer::poll`] found nothing and is to be tried again.
+    /// The transient error that caused the last [`BusConsumer::poll`] to return nothing.
     fn transient_error(&self) -> Option<String> {
         None
     }

@@ -42,7 +42,7 @@ impl Default for ProducerOptions {
 /// A record to append; only borrowed, the producer copies what it needs.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerRecord<'a> {
-    /// Topic.
+    /// The topic's name.
     pub topic: &'a Arc<str>,
     /// Partition, or `None`: murmur2 of the key, or sticky without a key.
     pub partition: Option<i32>,
@@ -56,33 +56,33 @@ pub struct ProducerRecord<'a> {
     pub headers: &'a [RawHeader],
 }
 
-/// What became of appended records.
+/// The outcomes of appended records.
 #[derive(Debug, Default)]
 pub struct AckReport {
     /// Every record with a number below this is acknowledged (or accepted as lost).
     pub acknowledged: u64,
-    /// Batches that were acknowledged or accepted as lost since the last report, by the names that
-    /// [`super::BusProducer::append`] gave; also those behind the prefix.
+    /// The batches that were acknowledged or accepted as lost since the last report, including those beyond the prefix,
+    /// by the ids that [`super::BusProducer::append`] returned.
     pub done: Vec<u64>,
     /// How many records were acknowledged since the last report.
     pub written: u64,
-    /// Batches refused since the last report.
+    /// Batches rejected since the last report.
     pub failures: Vec<ProduceFailure>,
     /// Where the next records in append order were written; `None` for one that was accepted as lost. Empty without
     /// [`super::BusProducer::track_metadata`].
     pub metadata: Vec<Option<RecordMetadata>>,
 }
 
-/// A batch that the log refused for good.
+/// A batch that the log rejected permanently.
 #[derive(Clone, Debug)]
 pub struct ProduceFailure {
-    /// Number of the batch's first record; names the batch.
+    /// The number of the batch's first record, which is the batch's id.
     pub first: u64,
     /// How many records it held.
     pub records: usize,
     /// Topic partition.
     pub partition: TopicPartition,
-    /// Why.
+    /// The reason for the rejection.
     pub error: BusError,
 }
 
@@ -94,7 +94,7 @@ pub enum OffsetReset {
     Earliest,
     /// At the end.
     Latest,
-    /// Nowhere: an error.
+    /// Fail with an error.
     None,
 }
 
@@ -105,7 +105,7 @@ pub struct ConsumerOptions {
     pub client_id: String,
     /// `group.id`.
     pub group: String,
-    /// `group.instance.id`: the task that comes back under it need not wait for its old session to end.
+    /// `group.instance.id`: a task that rejoins with it need not wait for its old session to expire.
     pub instance_id: Option<String>,
     /// Topics by name.
     pub topics: Vec<String>,
@@ -117,9 +117,9 @@ pub struct ConsumerOptions {
     pub offset_reset: OffsetReset,
     /// `isolation.level=read_committed`.
     pub read_committed: bool,
-    /// Bytes that one fetch brings at most.
+    /// The maximum bytes of one fetch.
     pub fetch_bytes: usize,
-    /// Records that one poll brings at most.
+    /// The maximum records of one poll.
     pub max_poll_records: usize,
     /// `session.timeout.ms`.
     pub session_timeout: Duration,
@@ -162,18 +162,18 @@ impl Default for ConsumerOptions {
 pub enum ConsumerEvent {
     /// Nothing within the wait.
     Idle,
-    /// These partitions go away: finish their work and commit, then poll again. With `lost` they
-    /// already belong to someone else and nothing may be committed for them.
+    /// These partitions are being revoked: finish their work, commit, and poll again. With `lost`, another member
+    /// already owns them and nothing may be committed for them.
     Revoked {
         /// The partitions.
         partitions: Vec<TopicPartition>,
-        /// Whether they are gone already.
+        /// Whether the member has already lost them.
         lost: bool,
     },
-    /// These partitions came, with what was committed for them. Fetching starts at the committed
-    /// offset, or as `offset_reset` says, unless [`super::BusConsumer::seek`] moves it.
+    /// These partitions were assigned, with their committed offsets. Fetching starts at the committed offset, or
+    /// according to `offset_reset`, unless [`super::BusConsumer::seek`] moves it.
     Assigned {
-        /// The new ones.
+        /// The newly assigned partitions.
         added: Vec<Committed>,
         /// All that the member now holds.
         owned: Vec<TopicPartition>,
@@ -189,27 +189,27 @@ pub struct LostRecords {
     pub partition: TopicPartition,
     /// Offset of the first one.
     pub from: i64,
-    /// Offset behind the last one.
+    /// The offset after the last one.
     pub to: i64,
 }
 
-/// Where a group is in the topics of its consumer.
+/// A group's positions in the topics of its consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupPositions {
-    /// All partitions of the topics that there are.
+    /// All partitions of the topics that exist.
     pub partitions: Vec<GroupPosition>,
-    /// Topics that there are none of.
+    /// The topics that do not exist.
     pub missing: Vec<String>,
 }
 
-/// Where a group is in one partition.
+/// A group's position in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPosition {
     /// Topic partition.
     pub partition: TopicPartition,
     /// The offset that is committed.
     pub committed: Option<i64>,
-    /// The first offset that there is.
+    /// The log start offset.
     pub start: i64,
     /// The offset after the last record that the consumer may read.
     pub end: i64,
@@ -291,7 +291,7 @@ pub struct TopicDescription {
     pub name: String,
     /// Partition count.
     pub partitions: i32,
-    /// The configs asked about that the topic has.
+    /// The requested configs that the topic has.
     pub configs: Vec<(String, String)>,
 }
 

@@ -1,4 +1,4 @@
-//! Who may write on a task's behalf.
+//! The token that permits writes on a task's behalf.
 
 use super::{BusError, Result};
 use levada_client::producer::Gate;
@@ -6,18 +6,18 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The right to append and commit for one incarnation of a task (invariant 8).
+/// The permission to append and commit for one run of a task (invariant 8).
 ///
-/// Handles hold it while they submit; [`OwnerToken::revoke`] waits for such a submission, so that
-/// after it has returned nothing more is written by this incarnation. Clones share the right.
+/// Handles hold it while they submit. [`OwnerToken::revoke`] waits for such a submission, so this run writes nothing
+/// after it has returned. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct OwnerToken(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
     revoked: RwLock<bool>,
-    /// For who waits for the end.
-    told: watch::Sender<bool>,
+    /// Notifies those that wait for the revocation.
+    notifier: watch::Sender<bool>,
 }
 
 /// Proof that the owner was valid and can't be revoked while this lives. Held over a submission,
@@ -33,30 +33,31 @@ impl OwnerToken {
         Self::default()
     }
 
-    /// Holds off a revocation for the length of a submission.
+    /// Blocks revocation for the duration of a submission.
     pub fn hold(&self) -> Result<OwnerGuard<'_>> {
-        // Recursive, for a store may hold it around a bus that holds it too while a revocation waits.
+        // The lock is recursive, because a store may hold it around a bus call that also takes it while a revocation is
+        // waiting.
         let read = self.0.revoked.read_recursive();
         if *read { Err(BusError::Revoked) } else { Ok(OwnerGuard { _read: read }) }
     }
 
-    /// Ends the right for all clones. May be called again.
+    /// Revokes the token and all its clones. Idempotent.
     pub fn revoke(&self) {
         *self.0.revoked.write() = true;
-        self.0.told.send_replace(true);
+        self.0.notifier.send_replace(true);
     }
 
-    /// Whether the right has ended.
+    /// Whether the token is revoked.
     pub fn is_revoked(&self) -> bool {
         *self.0.revoked.read()
     }
 
-    /// True once the right has ended.
+    /// A receiver that becomes true when the token is revoked.
     pub fn watch(&self) -> watch::Receiver<bool> {
-        self.0.told.subscribe()
+        self.0.notifier.subscribe()
     }
 
-    /// Waits for the end of the right.
+    /// Waits until the token is revoked.
     pub async fn revoked(&self) {
         // The sender lives as long as this token does.
         let _ = self.watch().wait_for(|revoked| *revoked).await;

@@ -1,37 +1,38 @@
-//! Derived health of a connector (invariant 11): Connect's states say what was wanted and what broke; this says
-//! whether it also moves. Pure; REST's `/v1` paths and metrics call it. Never written into Connect's own states.
+//! Derives a connector's health (invariant 11). Kafka Connect's states show what was requested and what failed; health
+//! also shows whether records flow. Pure. It is served under `/v1` and as metrics, and never changes Connect's own
+//! states.
 
 use super::{
-    herder::ConnectorStatus,
-    store::State,
+    store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
 use levada_bus::LostRecords;
 use levada_connector_api::{Severity, TopicPartition};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
+use serde::{Deserialize, Serialize};
 
-/// How a connector is.
+/// The overall health of a connector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthState {
     /// Not started yet.
     Starting,
-    /// As wanted.
+    /// Running normally.
     Healthy,
     /// Paused on request.
     Paused,
     /// Stopped on request.
     Stopped,
-    /// Some of it has failed, or some records do not move.
+    /// Part of the connector has failed, or some records are not delivered.
     Degraded,
-    /// It runs and does not move though there is work.
+    /// Running, but making no progress on pending work.
     Stalled,
-    /// None of it works.
+    /// All tasks have failed, or the connector has failed and has no tasks.
     Failed,
 }
 
 impl HealthState {
-    /// Name for people and machines.
+    /// The name in REST responses, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Starting => "STARTING",
@@ -45,31 +46,84 @@ impl HealthState {
     }
 }
 
-/// A connector's health and why it is not better.
+/// The kind of a [`Cause`]. Clients branch on this, never on the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CauseKind {
+    /// The connector or a task is FAILED.
+    Failed,
+    /// A call into the connector, or an operation on it, has not returned.
+    Hung,
+    /// A call keeps failing and is being retried.
+    Retrying,
+    /// A task has pending records but makes no progress.
+    NoProgress,
+    /// The connector itself has reported a problem.
+    Reported,
+    /// Most records fail and are skipped.
+    SkippedRecords,
+    /// Records were deleted before the sink read them.
+    LostRecords,
+    /// An open transaction blocks the sink.
+    OpenTransaction,
+    /// A kind that a newer node has sent, or that an older node has not named.
+    #[serde(other)]
+    Unknown,
+}
+
+/// One reason why a connector is not healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    /// The kind of problem.
+    pub kind: CauseKind,
+    /// One line for users.
+    pub message: String,
+}
+
+impl CauseKind {
+    pub(crate) fn with(self, message: String) -> Cause {
+        Cause { kind: self, message }
+    }
+}
+
+/// A connector's health, with the reasons for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// How it is.
+    /// The overall health.
     pub state: HealthState,
-    /// One line for each cause.
-    pub causes: Vec<String>,
-    /// What people should know of although it is no cause: one line each.
+    /// Why the connector is not healthy.
+    pub causes: Vec<Cause>,
+    /// Warnings that do not affect the health, one line each.
     pub findings: Vec<String>,
 }
 
-/// A call into a connector that lasts longer is a stall. Below the 10 s within which it must be seen (invariant 11).
+impl Health {
+    /// The message of each cause.
+    pub fn cause_messages(&self) -> Vec<String> {
+        self.causes.iter().map(|cause| cause.message.clone()).collect()
+    }
+
+    /// The kind of each cause, in the same order.
+    pub fn cause_kinds(&self) -> Vec<CauseKind> {
+        self.causes.iter().map(|cause| cause.kind).collect()
+    }
+}
+
+/// A longer call into a connector is a stall. The limit is below the 10 s within which a stall must be visible
+/// (invariant 11).
 const SLOW_CALL: Duration = Duration::from_secs(8);
 
-/// Work that lies this long without progress is a stall.
+/// Pending work without progress for this long is a stall.
 const NO_PROGRESS: Duration = Duration::from_secs(8);
 
-/// A call that fails for longer is a stall: one that goes well at its next try is none.
+/// A call that keeps failing for longer is a stall. One that succeeds on its next retry is not.
 const RETRIED: Duration = Duration::from_secs(5);
 
-/// Length of a cause behind which no further ones are added.
+/// Once a cause's message is this long, no further nested causes are appended.
 const LONG_CAUSE: usize = 500;
 
-/// Derives the health from the statuses, from what the running tasks say, and from what is being done to the connector
-/// and for how long. One that has never started has no status.
+/// Derives the health from the statuses, the reports of running tasks, and the operation in progress with its duration.
+/// A connector that has never started has no status.
 pub fn derive(
     status: Option<&ConnectorStatus>,
     tasks: &[(usize, TaskHealth)],
@@ -77,21 +131,22 @@ pub fn derive(
 ) -> Health {
     let slow = operation.filter(|(_, age)| *age > SLOW_CALL);
     let slow = slow.map(|(what, age)| format!("connector: its {what} has been running for {} s", age.as_secs()));
+    let slow = slow.map(|message| CauseKind::Hung.with(message));
     let Some(status) = status else {
         let state = if slow.is_some() { HealthState::Stalled } else { HealthState::Starting };
         return Health { state, causes: slow.into_iter().collect(), findings: Vec::new() };
     };
     let mut causes = Vec::new();
     let connector = status.connector.state;
-    // Who is not to move is in no trouble because nothing moves.
-    let rests = matches!(connector, State::Paused | State::Stopped);
-    let tasks = if rests { &[] } else { tasks };
+    // A paused or stopped connector is not expected to make progress.
+    let is_inactive = matches!(connector, State::Paused | State::Stopped);
+    let tasks = if is_inactive { &[] } else { tasks };
     if connector == State::Failed {
-        causes.push(format!("connector: {}", cause(status.connector.trace.as_deref())));
+        causes.push(CauseKind::Failed.with(format!("connector: {}", cause(status.connector.trace.as_deref()))));
     }
     let failed: Vec<_> = status.tasks.iter().filter(|(_, task)| task.state == State::Failed).collect();
     for (number, task) in &failed {
-        causes.push(format!("task {number}: {}", cause(task.trace.as_deref())));
+        causes.push(CauseKind::Failed.with(format!("task {number}: {}", cause(task.trace.as_deref()))));
     }
     let failures = !causes.is_empty();
     causes.extend(slow);
@@ -119,37 +174,39 @@ pub fn derive(
     } else {
         HealthState::Healthy
     };
-    let mut findings: Vec<String> = reported(tasks, Severity::Note).collect();
+    let mut findings: Vec<String> = reported(tasks, Severity::Note).map(|note| note.message).collect();
     findings.extend(tasks.iter().filter_map(|(number, health)| {
-        let FailedRecords { total, stage, error, .. } = health.failed_records.as_ref().filter(|failed| !failed.most)?;
+        let FailedRecords { total, stage, error, .. } =
+            health.failed_records.as_ref().filter(|failed| !failed.is_majority)?;
         let failed = counted(total, "record failed and was", "records failed and were");
         Some(format!("task {number}: {failed} skipped, the last one in {stage}: {error}"))
     }));
     Health { state, causes, findings }
 }
 
-/// What tasks report of themselves.
-fn reported(tasks: &[(usize, TaskHealth)], severity: Severity) -> impl Iterator<Item = String> {
-    // What an ended task reported last is not true any more.
+/// The problems of this severity that the tasks report.
+fn reported(tasks: &[(usize, TaskHealth)], severity: Severity) -> impl Iterator<Item = Cause> {
+    // The last report of an ended task is obsolete.
     tasks.iter().filter(|(_, health)| !health.ended).flat_map(move |(number, health)| {
         let of_that = health.problems.iter().filter(move |problem| problem.severity == severity);
-        of_that.map(move |problem| format!("task {number}: {}", problem.text))
+        of_that.map(move |problem| CauseKind::Reported.with(format!("task {number}: {}", problem.text)))
     })
 }
 
-fn stall(number: usize, health: &TaskHealth) -> Option<String> {
+fn stall(number: usize, health: &TaskHealth) -> Option<Cause> {
     if health.abandoned {
-        return Some(format!("task {number}: its thread hangs in connector code"));
+        return Some(CauseKind::Hung.with(format!("task {number}: its thread hangs in connector code")));
     }
     if health.ended {
         return None;
     }
     if let Some((call, age)) = health.call.filter(|(_, age)| *age > SLOW_CALL) {
-        return Some(format!("task {number}: {call} has been running for {} s", age.as_secs()));
+        return Some(CauseKind::Hung.with(format!("task {number}: {call} has been running for {} s", age.as_secs())));
     }
     if let Some(failing) = health.failing.iter().find(|failing| failing.since > RETRIED) {
         let FailingCall { call, since, error, .. } = failing;
-        return Some(format!("task {number}: {call} has failed for {} s and is retried: {error}", since.as_secs()));
+        let message = format!("task {number}: {call} has failed for {} s and is retried: {error}", since.as_secs());
+        return Some(CauseKind::Retrying.with(message));
     }
     let since = health.since_progress;
     if since <= NO_PROGRESS {
@@ -157,21 +214,24 @@ fn stall(number: usize, health: &TaskHealth) -> Option<String> {
     }
     if let Some(unread) = health.unread.filter(|unread| *unread > 0) {
         let unread = counted(unread, "record", "records");
-        return Some(format!("task {number}: {unread} behind and no progress for {} s", since.as_secs()));
+        let message = format!("task {number}: {unread} behind and no progress for {} s", since.as_secs());
+        return Some(CauseKind::NoProgress.with(message));
     }
     (health.in_flight_bytes > 0).then(|| {
         let bytes = health.in_flight_bytes;
-        format!("task {number}: {bytes} bytes wait for the log and no progress for {} s", since.as_secs())
+        let message =
+            format!("task {number}: {bytes} bytes wait for the log and no progress for {} s", since.as_secs());
+        CauseKind::NoProgress.with(message)
     })
 }
 
-/// Records that go missing while others move.
-fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = String> {
-    let failed = health.failed_records.iter().filter(|failed| failed.most && !health.ended);
+/// Records that are skipped or lost while the task otherwise makes progress.
+fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = Cause> {
+    let failed = health.failed_records.iter().filter(|failed| failed.is_majority && !health.ended);
     let failed = failed.map(move |failed| {
         let FailedRecords { total, stage, error, .. } = failed;
-        let mend = mend(*stage);
-        format!("task {number}: most records fail and are skipped ({total} so far), the last one in {stage}: {error}; {mend}")
+        let suggested_fix = suggested_fix(*stage);
+        format!("task {number}: most records fail and are skipped ({total} so far), the last one in {stage}: {error}; {suggested_fix}")
     });
     let lost = health.lost.iter().map(move |lost| {
         let LostRecords { partition: TopicPartition { topic, partition }, from, to } = lost;
@@ -182,11 +242,12 @@ fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = String> {
             to - 1
         )
     });
-    failed.chain(lost)
+    let failed = failed.map(|message| CauseKind::SkippedRecords.with(message));
+    failed.chain(lost.map(|message| CauseKind::LostRecords.with(message)))
 }
 
-/// What to look at where records fail.
-fn mend(stage: Stage) -> &'static str {
+/// The suggested fix for records that fail in `stage`.
+fn suggested_fix(stage: Stage) -> &'static str {
     match stage {
         Stage::KeyConverter => "set key.converter and its schemas.enable to what the topic holds",
         Stage::ValueConverter => "set value.converter and its schemas.enable to what the topic holds",
@@ -197,8 +258,8 @@ fn mend(stage: Stage) -> &'static str {
     }
 }
 
-/// What a trace says in one line: its messages without the names of Java's classes, and without those that Connect wraps
-/// around every failure.
+/// Summarizes a trace in one line: its messages without Java class names, and without Kafka Connect's generic wrapper
+/// messages.
 fn cause(trace: Option<&str>) -> String {
     const WRAPPERS: [&str; 2] =
         ["Exiting WorkerSinkTask due to unrecoverable exception.", "Tolerance exceeded in error handler"];
@@ -244,8 +305,8 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_what_people_need_of_a_trace() {
-        for (trace, told) in [
+    fn summarizes_a_trace_in_one_line() {
+        for (trace, expected) in [
             ("boom\n\tat put", "boom"),
             (
                 "org.apache.kafka.connect.errors.ConnectException: Exiting WorkerSinkTask due to unrecoverable exception.\n\
@@ -260,17 +321,17 @@ mod tests {
             ),
             ("", "failed"),
         ] {
-            assert_eq!(cause(Some(trace)), told);
+            assert_eq!(cause(Some(trace)), expected);
         }
     }
 
     #[test]
-    fn records_that_go_missing_are_told_while_others_move() {
+    fn reports_skipped_and_lost_records_despite_progress() {
         let derived = |health| derive(Some(&status(State::Running, &[State::Running])), &[(0, health)], None);
-        let failed = |most| TaskHealth {
+        let failed = |is_majority| TaskHealth {
             failed_records: Some(FailedRecords {
                 total: 9,
-                most,
+                is_majority,
                 stage: Stage::ValueConverter,
                 error: "no JSON".into(),
             }),
@@ -278,22 +339,24 @@ mod tests {
         };
         let health = derived(failed(true));
         assert_eq!(health.state, HealthState::Degraded);
-        assert!(health.causes[0].contains("no JSON; set value.converter"), "{:?}", health.causes);
+        assert!(health.causes[0].message.contains("no JSON; set value.converter"), "{:?}", health.causes);
         let health = derived(failed(false));
         assert_eq!((health.state, health.findings.len()), (HealthState::Healthy, 1));
         let partition = TopicPartition { topic: "t".into(), partition: 3 };
         let lost = vec![LostRecords { partition, from: 5, to: 9 }];
         let health = derived(TaskHealth { lost, ..TaskHealth::default() });
         assert_eq!(health.state, HealthState::Degraded);
-        assert!(health.causes[0].contains("topic t, partition 3") && health.causes[0].contains("5 and 8"));
+        assert!(
+            health.causes[0].message.contains("topic t, partition 3") && health.causes[0].message.contains("5 and 8")
+        );
     }
 
     #[test]
-    fn what_tasks_report_is_health() {
+    fn reported_problems_affect_health() {
         use levada_connector_api::Problem;
         let derived = |problems: &[Problem]| {
-            let told = TaskHealth { problems: problems.to_vec(), ..TaskHealth::default() };
-            derive(Some(&status(State::Running, &[State::Running])), &[(0, told)], None)
+            let expected = TaskHealth { problems: problems.to_vec(), ..TaskHealth::default() };
+            derive(Some(&status(State::Running, &[State::Running])), &[(0, expected)], None)
         };
         let (note, part, all) = (Problem::note("n"), Problem::degraded("d"), Problem::stalled("s"));
         let health = derived(std::slice::from_ref(&note));
@@ -302,9 +365,24 @@ mod tests {
             (HealthState::Healthy, 0, vec!["task 0: n".into()])
         );
         let health = derived(&[note.clone(), part.clone()]);
-        assert_eq!((health.state, health.causes), (HealthState::Degraded, vec!["task 0: d".into()]));
+        assert_eq!((health.state, health.cause_messages()), (HealthState::Degraded, vec!["task 0: d".into()]));
         let health = derived(&[part, note, all]);
-        assert_eq!((health.state, health.causes), (HealthState::Stalled, vec!["task 0: s".into(), "task 0: d".into()]));
+        assert_eq!(
+            (health.state, health.cause_messages()),
+            (HealthState::Stalled, vec!["task 0: s".into(), "task 0: d".into()])
+        );
+    }
+
+    #[test]
+    fn causes_have_kinds() {
+        let kinds = |state, task| derive(Some(&status(State::Running, &[state])), &[(0, task)], None).cause_kinds();
+        let (idle, long) = (TaskHealth::default, Duration::from_secs(60));
+        assert_eq!(kinds(State::Failed, idle()), [CauseKind::Failed]);
+        assert_eq!(kinds(State::Running, TaskHealth { abandoned: true, ..idle() }), [CauseKind::Hung]);
+        assert_eq!(kinds(State::Running, TaskHealth { call: Some(("put", long)), ..idle() }), [CauseKind::Hung]);
+        let lagging = TaskHealth { since_progress: long, unread: Some(5), ..idle() };
+        assert_eq!(kinds(State::Running, lagging), [CauseKind::NoProgress]);
+        assert_eq!(derive(None, &[], Some(("start", long))).cause_kinds(), [CauseKind::Hung]);
     }
 
     #[test]
@@ -320,13 +398,13 @@ mod tests {
             (Stopped, &[], HealthState::Stopped),
             (Running, &[Unassigned], HealthState::Starting),
         ];
-        for (connector, tasks, wanted) in cases {
-            assert_eq!(derive(Some(&status(connector, tasks)), &[], None).state, wanted, "{connector:?} {tasks:?}");
+        for (connector, tasks, expected) in cases {
+            assert_eq!(derive(Some(&status(connector, tasks)), &[], None).state, expected, "{connector:?} {tasks:?}");
         }
         let stuck = TaskHealth { since_progress: Duration::from_secs(60), unread: Some(5), ..TaskHealth::default() };
         let health = derive(Some(&status(Running, &[Running])), &[(0, stuck)], None);
         assert_eq!(health.state, HealthState::Stalled);
-        assert_eq!(health.causes, ["task 0: 5 records behind and no progress for 60 s"]);
+        assert_eq!(health.cause_messages(), ["task 0: 5 records behind and no progress for 60 s"]);
         let stuck = TaskHealth { since_progress: Duration::from_secs(60), unread: Some(5), ..TaskHealth::default() };
         let paused = derive(Some(&status(Paused, &[Paused])), &[(0, stuck)], None);
         assert_eq!((paused.state, paused.causes.len()), (HealthState::Paused, 0));
@@ -344,15 +422,15 @@ mod tests {
         let retried = TaskHealth { failing: vec![failing(6)], ..TaskHealth::default() };
         let derived = derive(Some(&status(State::Running, &[State::Running])), &[(0, retried)], None);
         assert_eq!(derived.state, HealthState::Stalled);
-        assert!(derived.causes[0].contains("disk full"), "{:?}", derived.causes);
+        assert!(derived.causes[0].message.contains("disk full"), "{:?}", derived.causes);
         let slow = TaskHealth { call: Some(("put", Duration::from_secs(11))), ..TaskHealth::default() };
         assert_eq!(derive(Some(&status(Running, &[Running])), &[(0, slow)], None).state, HealthState::Stalled);
-        assert_eq!(derive(Some(&status(Running, &[Failed])), &[], None).causes, ["task 0: boom"]);
+        assert_eq!(derive(Some(&status(Running, &[Failed])), &[], None).cause_messages(), ["task 0: boom"]);
         let operation = |seconds| Some(("start", Duration::from_secs(seconds)));
         assert_eq!(derive(None, &[], operation(1)).state, HealthState::Starting);
         let hangs = derive(None, &[], operation(9));
         assert_eq!(
-            (hangs.state, hangs.causes),
+            (hangs.state, hangs.cause_messages()),
             (HealthState::Stalled, vec!["connector: its start has been running for 9 s".into()])
         );
         assert_eq!(derive(Some(&status(Running, &[Running])), &[], operation(9)).state, HealthState::Stalled);

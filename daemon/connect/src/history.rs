@@ -1,6 +1,6 @@
-//! How connectors fared in the last hour: records per second, lag, failed records, and since when their health is as it is.
+//! The last hour of each connector: records per second, lag, failed records, and the time of the last health change.
 //!
-//! Looks at the herder's view every [`INTERVAL`]; REST's `/v1` paths read what it has seen.
+//! It samples the herder's view every [`INTERVAL`]. The `/v1` routes read the samples.
 
 use super::{
     health::HealthState,
@@ -18,33 +18,33 @@ use std::{
     sync::{Arc, Weak, atomic::Ordering},
 };
 
-/// Time between two looks.
+/// The time between two samples.
 pub const INTERVAL: Duration = Duration::from_secs(10);
-/// With very many connectors there are fewer looks: they take at most this part of the time.
-const REST_FACTOR: u32 = 200;
-/// Looks that are remembered: an hour.
+/// The pause after a sample is at least this many times its duration, so many connectors are sampled less often.
+const PAUSE_FACTOR: u32 = 200;
+/// The number of samples that are kept, which covers an hour.
 const KEPT: usize = 360;
 
-/// Tasks that run here, those of one connector together.
+/// The tasks on this worker, grouped by connector.
 pub type Running = [(TaskId, Arc<dyn RunningTask>)];
 
-/// A connector at one look.
+/// One sample of a connector.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Point {
     /// Milliseconds since the epoch.
     pub at: i64,
-    /// Records moved per second since the look before.
+    /// Records per second since the previous sample.
     pub records_per_second: f32,
     /// Records that a sink's group has not committed.
     pub lag: Option<u64>,
-    /// Records that failed for good since the look before.
+    /// Records that failed permanently since the previous sample.
     pub failed: u32,
 }
 
-/// What is known of a connector without looking at its past.
+/// The current figures of a connector.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Latest {
-    /// Since when its health is as it is, in milliseconds since the epoch.
+    /// When its health last changed, in milliseconds since the epoch.
     pub since: Option<i64>,
     /// Records moved per second.
     pub records_per_second: Option<f32>,
@@ -52,19 +52,19 @@ pub struct Latest {
 
 #[derive(Default)]
 struct Track {
-    /// Records moved and failed of each task at the last look.
+    /// Each task's counts of processed and failed records at the last sample.
     counted: BTreeMap<usize, (u64, u64)>,
-    /// Time of the last look, also of one that did not find the connector yet.
-    looked: Option<i64>,
+    /// The time of the last sample, even if the connector did not exist then.
+    sampled_at: Option<i64>,
     points: VecDeque<Point>,
     health: Option<(HealthState, i64)>,
 }
 
-/// See the module's documentation.
+/// The samples of all connectors.
 pub struct History {
     tracks: Mutex<BTreeMap<String, Track>>,
-    /// Time of the last look.
-    looked: Mutex<Option<i64>>,
+    /// The time of the last sample.
+    sampled_at: Mutex<Option<i64>>,
     clock: Arc<dyn Clock>,
     watch: Mutex<Option<tokio::task::JoinHandle<()>>>,
 }
@@ -78,12 +78,12 @@ impl Drop for History {
 }
 
 impl History {
-    /// An empty one that nobody fills.
+    /// An empty history that takes no samples.
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { tracks: Mutex::default(), looked: Mutex::default(), clock, watch: Mutex::default() })
+        Arc::new(Self { tracks: Mutex::default(), sampled_at: Mutex::default(), clock, watch: Mutex::default() })
     }
 
-    /// Follows the herder's connectors on the current runtime, until it is dropped.
+    /// Samples the herder's connectors on the current runtime until the history is dropped.
     pub fn follow(herder: HerderHandle, clock: Arc<dyn Clock>) -> Arc<Self> {
         let history = Self::new(clock);
         let watch = tokio::spawn(watch(Arc::downgrade(&history), herder));
@@ -91,14 +91,14 @@ impl History {
         history
     }
 
-    /// Looks once.
-    pub fn look(&self, view: &View) {
+    /// Takes one sample.
+    pub fn sample(&self, view: &View) {
         let now = self.clock.wall_ms();
-        let looked = self.looked.lock().replace(now);
+        let sampled_at = self.sampled_at.lock().replace(now);
         let names = view.names();
         let running = view.running_tasks();
         let by_connector = by_connector(&running);
-        // They come sorted.
+        // The names are sorted.
         self.tracks.lock().retain(|name, _| names.binary_search(name).is_ok());
         for name in names {
             let tasks = by_connector.get(name.as_str()).copied().unwrap_or_default();
@@ -106,7 +106,7 @@ impl History {
             let lag = view.positions(&name).map(|positions| positions.lag());
             let counted = tasks.iter().filter_map(|(id, task)| Some((id.task, counts(&**task)?))).collect();
             let mut tracks = self.tracks.lock();
-            tracks.entry(name).or_insert_with(|| Track::new(looked)).add(now, health.state, lag, counted);
+            tracks.entry(name).or_insert_with(|| Track::new(sampled_at)).add(now, health.state, lag, counted);
         }
     }
 
@@ -116,7 +116,7 @@ impl History {
         tracks.get(connector).map(|track| track.points.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// What is known of a connector whose health is `state` now.
+    /// The current figures of a connector whose health is `state`.
     pub fn latest(&self, connector: &str, state: HealthState) -> Latest {
         let now = self.clock.wall_ms();
         let tracks = self.tracks.lock();
@@ -131,29 +131,30 @@ async fn watch(history: Weak<History>, herder: HerderHandle) {
     loop {
         let began = Instant::now();
         match history.upgrade() {
-            Some(history) => history.look(herder.view()),
+            Some(history) => history.sample(herder.view()),
             None => return,
         }
-        time::sleep(INTERVAL.max(began.elapsed() * REST_FACTOR)).await;
+        time::sleep(INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
     }
 }
 
 impl Track {
-    /// Of a connector that the look at `looked` did not find: all that its tasks have counted was moved since then.
-    fn new(looked: Option<i64>) -> Self {
-        Self { looked, ..Self::default() }
+    /// For a connector that did not exist at the previous sample, so all records that its tasks have counted belong to
+    /// this interval.
+    fn new(sampled_at: Option<i64>) -> Self {
+        Self { sampled_at, ..Self::default() }
     }
 
     fn add(&mut self, now: i64, state: HealthState, lag: Option<u64>, counted: BTreeMap<usize, (u64, u64)>) {
         if self.health.is_none_or(|(known, _)| known != state) {
             self.health = Some((state, now));
         }
-        let before = self.looked.replace(now);
+        let before = self.sampled_at.replace(now);
         let (mut moved, mut failed) = (0, 0);
         for (task, (records, failures)) in &counted {
-            // A task that was started anew counts from 0.
+            // A restarted task counts from 0.
             let known = self.counted.get(task).filter(|(known, _)| known <= records).copied().unwrap_or_default();
-            // What was counted before the first look belongs to no interval.
+            // Records counted before the first sample belong to no interval.
             if before.is_some() {
                 moved += records - known.0;
                 failed += failures.saturating_sub(known.1);
@@ -174,14 +175,14 @@ impl Track {
     }
 }
 
-/// Records that a task has moved, and those that failed for good.
+/// A task's counts of processed and of permanently failed records.
 fn counts(task: &dyn RunningTask) -> Option<(u64, u64)> {
     let metrics = task.metrics()?;
     let read = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     Some((read(&metrics.source_record_write) + read(&metrics.sink_record_send), read(&metrics.record_failures)))
 }
 
-/// The running tasks of each connector. They come sorted.
+/// Groups the running tasks, which are sorted, by connector.
 pub fn by_connector(running: &Running) -> BTreeMap<&str, &Running> {
     let parts = running.chunk_by(|(a, _), (b, _)| a.connector == b.connector);
     parts.filter_map(|part| Some((&*part.first()?.0.connector, part))).collect()
@@ -192,12 +193,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_count_what_was_moved_between_two_looks() {
+    fn rates_count_the_records_between_two_samples() {
         let mut track = Track::default();
         let counted = |records: u64, failed: u64| BTreeMap::from([(0, (records, failed))]);
         track.add(0, HealthState::Starting, None, counted(5000, 3));
         track.add(10_000, HealthState::Healthy, Some(7), counted(5100, 4));
-        // Started anew: what it has counted since is what it has moved.
+        // After a restart, the whole count belongs to the interval.
         track.add(20_000, HealthState::Healthy, Some(0), counted(50, 0));
         let rates: Vec<_> = track.points.iter().map(|point| (point.records_per_second, point.failed)).collect();
         assert_eq!(rates, [(0.0, 0), (10.0, 1), (5.0, 0)]);
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_new_connector_moves_before_it_is_first_seen_counts() {
+    fn counts_a_new_connectors_records_before_its_first_sample() {
         let mut track = Track::new(Some(0));
         track.add(10_000, HealthState::Healthy, None, BTreeMap::from([(0, (500, 2))]));
         let rates: Vec<_> = track.points.iter().map(|point| (point.records_per_second, point.failed)).collect();

@@ -1,6 +1,6 @@
 //! The Connect worker: herder, tasks, converters, stores, plugins.
 //!
-//! Nothing in here knows the broker: everything goes through [`levada_bus`].
+//! This crate does not depend on the broker. All access to the log goes through [`levada_bus`].
 
 pub mod config_provider;
 pub mod group;

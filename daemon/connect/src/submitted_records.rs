@@ -1,14 +1,13 @@
-//! Which source offsets may be committed.
+//! Tracks which source offsets may be committed.
 //!
-//! Called by the source task runner on its own thread. Invariant 7: an offset becomes committable
-//! only when the records it stands for have been acknowledged. Those are all records before its
-//! checkpoint, or ([`Reach::Partition`]) the ones of its source partition; and in each source partition
-//! offsets become committable in order. So a topic partition that is stuck holds back only the source
-//! partitions with records in it.
+//! The source task runner calls this on its own thread. An offset becomes committable only when the records that it
+//! covers are acknowledged (invariant 7). Those are all records before its checkpoint or, with [`Reach::Partition`],
+//! those of its source partition. Within a source partition, offsets become committable in order. A stuck topic
+//! partition therefore blocks only the source partitions that have records in it.
 //!
-//! The bus names the batch that each record went into and tells which batches are done; a checkpoint
-//! keeps the number of its records that are in batches which are not. Memory is bounded (invariant 9) by
-//! the records in flight, and checkpoints that wait are thinned out past [`MOST_WAITING`].
+//! The bus reports the batch that each record joined, and which batches are done. A checkpoint counts its records in
+//! unfinished batches. Memory is bounded by the records in flight (invariant 9), and pending checkpoints are merged
+//! beyond [`MAX_WAITING`].
 
 use indexmap::IndexMap;
 use levada_connector_api::{Reach, SourceOffset, SourcePartition};
@@ -21,36 +20,36 @@ use std::{
 pub(crate) type Committable = (Arc<SourcePartition>, SourceOffset);
 
 /// Checkpoints that may wait before newer ones replace older ones of the same source partition.
-const MOST_WAITING: usize = 4096;
-/// Entries of the open run after which those of one batch are put together.
+const MAX_WAITING: usize = 4096;
+/// The length of the open run above which entries of the same batch are merged.
 const COMPACT_FROM: usize = 1024;
 
 /// Checkpoints in order, and how far their records are acknowledged. Pure state.
 #[derive(Debug, Default)]
 pub(crate) struct SubmittedRecords {
-    /// Records handed over.
+    /// The number of records passed to the producer.
     appended: u64,
     /// How many of them are acknowledged without a gap.
     acknowledged: u64,
-    /// The records since the last checkpoint: how many of them are in which batch that is not done.
+    /// The records since the last checkpoint, as counts per unfinished batch.
     run: Vec<(u64, u64)>,
     /// Whether there are records since the last checkpoint, done or not.
     run_has_records: bool,
     /// Entries of the run at which it is compacted next.
     compact_at: usize,
-    /// Every record that belongs to no source partition in particular has a number below this.
+    /// All records without a specific source partition have a number below this.
     common: u64,
     /// Checkpoints that wait, by source partition.
     queues: IndexMap<Arc<SourcePartition>, Queue>,
     /// How many wait in all queues.
     waiting: usize,
-    /// By batch: whose records it holds.
+    /// For each batch, the checkpoints whose records it holds.
     shares: HashMap<u64, Vec<Share>>,
     /// Latest acknowledged offset of each partition that is not yet committed.
     committable: IndexMap<Arc<SourcePartition>, SourceOffset>,
 }
 
-/// The checkpoints of one source partition that wait.
+/// The pending checkpoints of one source partition.
 #[derive(Debug, Default)]
 struct Queue {
     /// Number of the first one.
@@ -63,7 +62,7 @@ struct Waiting {
     offset: SourceOffset,
     /// Its own records that are not acknowledged.
     records: u64,
-    /// How long the acknowledged prefix of all records must be besides.
+    /// The length that the acknowledged prefix of all records must also reach.
     prefix: u64,
 }
 
@@ -77,7 +76,7 @@ struct Share {
 }
 
 impl SubmittedRecords {
-    /// A record was handed over and is in this batch.
+    /// Notes that the producer added a record to this batch.
     pub(crate) fn appended(&mut self, batch: u64) {
         self.appended += 1;
         self.run_has_records = true;
@@ -93,7 +92,7 @@ impl SubmittedRecords {
         }
     }
 
-    /// Adds a checkpoint behind the records handed over so far.
+    /// Adds a checkpoint after the records that were appended so far.
     pub(crate) fn checkpoint(&mut self, partition: Arc<SourcePartition>, offset: SourceOffset, reach: Reach) {
         let has_records = std::mem::take(&mut self.run_has_records);
         let (run, prefix) = match reach {
@@ -119,9 +118,10 @@ impl SubmittedRecords {
         }
     }
 
-    /// Puts a checkpoint behind those of its partition and tells its number; `None` when it is committable at once.
+    /// Appends a checkpoint to its partition's queue and returns its number. Returns `None` if it is committable at
+    /// once.
     fn enqueue(&mut self, partition: &Arc<SourcePartition>, new: Waiting) -> Option<u64> {
-        let full = self.waiting >= MOST_WAITING;
+        let full = self.waiting >= MAX_WAITING;
         let Some(queue) = self.queues.get_mut(partition) else {
             if new.records == 0 && new.prefix <= self.acknowledged {
                 self.committable.insert(Arc::clone(partition), new.offset);
@@ -134,8 +134,8 @@ impl SubmittedRecords {
         };
         let alone = queue.checkpoints.len() < 2;
         match queue.checkpoints.back_mut() {
-            // It waits for nothing more than the one before it, or there are too many: the older one is left out. One of
-            // a full queue's own always stays, so that a partition that never rests is committed all the same.
+            // Merge with the previous checkpoint if the new one waits for nothing more, or if there are too many. A
+            // full queue always keeps one earlier checkpoint, so that a continuously busy partition is still committed.
             Some(last) if (new.records == 0 && new.prefix <= last.prefix) || (full && !alone) => {
                 last.offset = new.offset;
                 last.records += new.records;
@@ -149,8 +149,8 @@ impl SubmittedRecords {
         Some(queue.first + queue.checkpoints.len() as u64 - 1)
     }
 
-    /// Takes note that the first `prefix` records of all and everything in the batches `done` are acknowledged (or
-    /// accepted as lost). True when the prefix has grown.
+    /// Notes that the first `prefix` records and all records in the batches `done` are acknowledged, or that their loss
+    /// is tolerated. Returns true if the prefix has grown.
     pub(crate) fn acknowledged(&mut self, prefix: u64, done: &[u64]) -> bool {
         let grown = prefix > self.acknowledged;
         self.acknowledged = self.acknowledged.max(prefix);
@@ -170,7 +170,7 @@ impl SubmittedRecords {
         grown
     }
 
-    /// Moves what nothing is missing of any more to the committable offsets.
+    /// Moves fully acknowledged checkpoints to the committable offsets.
     fn advance(&mut self) {
         let Self { queues, waiting, committable, acknowledged, .. } = self;
         queues.retain(|partition, queue| {
@@ -199,15 +199,15 @@ impl SubmittedRecords {
         std::mem::take(&mut self.committable).into_iter().collect()
     }
 
-    /// Gives back what could not be committed; newer offsets that became committable meanwhile win.
-    pub(crate) fn give_back(&mut self, offsets: Vec<Committable>) {
+    /// Restores offsets whose commit failed. Newer offsets that became committable meanwhile take precedence.
+    pub(crate) fn restore(&mut self, offsets: Vec<Committable>) {
         for (partition, offset) in offsets {
             self.committable.entry(partition).or_insert(offset);
         }
     }
 }
 
-/// Puts the entries of one batch together.
+/// Merges the entries of each batch.
 fn compact(run: &mut Vec<(u64, u64)>) {
     run.sort_unstable();
     run.dedup_by(|next, kept| {

@@ -4,7 +4,7 @@ use super::{NodeError, log::Log};
 use crate::config::{Settings, Source, Table, external_servers, keys};
 use levada_bus::{
     Bus,
-    external::{ClientKeys, Security},
+    external::{ClientKeys, Security, SettingsError},
     native::Transports,
 };
 use levada_client::{Cluster, call};
@@ -111,7 +111,7 @@ fn bus(
     keys: ClientKeys,
     security: Security,
     _: &Transports,
-) -> Result<Arc<dyn Bus>, String> {
+) -> Result<Arc<dyn Bus>, SettingsError> {
     use levada_bus::rdkafka::{LEVADA_CLIENT_ONLY, RdkafkaBus};
     for key in LEVADA_CLIENT_ONLY.iter().filter(|key| security.client.tls.is_some() && keys.given(key).is_some()) {
         tracing::warn!("worker.{key} has no effect on the connections of librdkafka, which use OpenSSL's defaults");
@@ -122,7 +122,13 @@ fn bus(
 /// The bus over `levada-client`, on which all tasks have the worker's login.
 #[cfg(not(feature = "rdkafka"))]
 #[expect(clippy::unnecessary_wraps, reason = "the same signature as with the feature")]
-fn bus(env: &Env, _: &[String], _: ClientKeys, _: Security, transports: &Transports) -> Result<Arc<dyn Bus>, String> {
+fn bus(
+    env: &Env,
+    _: &[String],
+    _: ClientKeys,
+    _: Security,
+    transports: &Transports,
+) -> Result<Arc<dyn Bus>, SettingsError> {
     use levada_bus::native::NativeBus;
     Ok(Arc::new(NativeBus::new(transports.clone(), tokio::runtime::Handle::current(), env.clock.clone())))
 }

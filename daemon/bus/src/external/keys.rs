@@ -4,7 +4,8 @@
 use super::oauth;
 use std::{collections::BTreeMap, fmt};
 
-/// Keys that say one thing in different transports. A layer that has one of a group replaces the whole group.
+/// Groups of keys that express one setting in alternative ways. A layer that sets one key of a group replaces the whole
+/// group.
 const GROUPS: [&[&str]; 3] = [
     CREDENTIALS,
     &["ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain"],
@@ -16,11 +17,11 @@ const CREDENTIALS: &[&str] =
 /// What a client does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It writes source records and dead letters.
+    /// It writes source records and dead letter records.
     Producer,
     /// It reads for a sink.
     Consumer,
-    /// It makes topics, and reads and changes the offsets of groups.
+    /// It creates topics, and reads and changes the offsets of groups.
     Admin,
 }
 
@@ -28,7 +29,7 @@ impl Role {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::Producer, Self::Consumer, Self::Admin];
 
-    /// The first word of its keys.
+    /// The prefix of its keys.
     pub fn name(self) -> &'static str {
         match self {
             Self::Producer => "producer",
@@ -46,7 +47,7 @@ impl Role {
     }
 }
 
-/// Whether a key says how a client logs in or encrypts.
+/// Whether a key configures authentication or encryption.
 pub(crate) fn is_security_key(key: &str) -> bool {
     levada_client::is_security_key(key) || oauth::KEYS.contains(&key)
 }
@@ -80,19 +81,21 @@ impl ClientKeys {
         self.get(key).map(str::trim).filter(|value| !value.is_empty())
     }
 
-    /// Only the keys that say how the client logs in and encrypts.
+    /// Only the authentication and encryption keys.
     pub fn security(&self) -> Self {
         Self::below("", self.0.iter().filter(|(key, _)| is_security_key(key)))
     }
 
-    /// Of a worker's keys: its own security keys under those that it has for the connectors' clients of `role`.
+    /// The keys for connectors' clients of `role`: the worker's security keys, overridden by its keys with that role's
+    /// prefix.
     #[cfg(any(test, feature = "rdkafka"))]
     pub(crate) fn of_role(&self, role: Role) -> Self {
         self.security().under(Self::below(&format!("{}.", role.name()), &self.0))
     }
 
-    /// These keys under a connector's `overrides`. Whoever may write a connector must not get the worker's secrets by that
-    /// (invariant 12): a token endpoint of the connector's own gets only the connector's credentials, and can't be a file.
+    /// Applies a connector's `overrides`. A user who may create connectors must not obtain the worker's secrets that
+    /// way (invariant 12), so a connector's own token endpoint gets only the connector's credentials, and cannot be a
+    /// file.
     pub fn overridden(mut self, overrides: Self) -> Result<Self, String> {
         if let Some(url) = overrides.given(oauth::ENDPOINT).filter(|url| self.given(oauth::ENDPOINT) != Some(url)) {
             if !url.starts_with("https://") && !url.starts_with("http://") {
@@ -121,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_stands_over_the_role_and_the_role_over_the_worker() {
+    fn connector_keys_override_role_keys_which_override_worker_keys() {
         let worker = keys(&[
             ("security.protocol", "SASL_SSL"),
             ("sasl.jaas.config", "worker"),
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_workers_secret_goes_to_no_endpoint_of_a_connector() {
+    fn never_sends_the_workers_secret_to_a_connectors_endpoint() {
         let worker = keys(&[(oauth::ENDPOINT, "https://own"), (oauth::CLIENT_SECRET, "hush")]);
         let with = |url| worker.clone().overridden(keys(&[(oauth::ENDPOINT, url)]));
         assert_eq!(with("https://other").unwrap().get(oauth::CLIENT_SECRET), None);

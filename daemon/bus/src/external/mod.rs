@@ -1,12 +1,15 @@
-//! How clients get into an external cluster: settings in the names of Kafka's Java clients, logins, and tokens.
+//! Client settings for an external cluster, under the names of Kafka's Java clients, including credentials and OAuth
+//! tokens.
 //!
-//! Called by the node's wiring and by the bus over librdkafka. `levada-client` and librdkafka get their login from the same
-//! [`Security`], so both are the same user.
+//! The node's wiring and the librdkafka bus use this. `levada-client` and librdkafka take their credentials from the
+//! same [`Security`], so both authenticate as the same principal.
 
+mod error;
 mod keys;
 mod oauth;
 mod security;
 
+pub use error::SettingsError;
 #[cfg(feature = "rdkafka")]
 pub(crate) use keys::is_security_key;
 pub use keys::{ClientKeys, Role};

@@ -1,6 +1,7 @@
-//! Tokens for OAUTHBEARER: from an issuer by the client credentials grant (KIP-768), or from a file that somebody else renews.
+//! OAUTHBEARER tokens, from an issuer through the client credentials grant (KIP-768), or from a file that another
+//! process renews.
 
-use super::ClientKeys;
+use super::{ClientKeys, SettingsError};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use levada_client::{
     BoxFuture, Token, TokenError, TokenSource,
@@ -25,24 +26,24 @@ const URL_ENCODE: &str = "sasl.oauthbearer.header.urlencode";
 /// The keys that are read beside `sasl.jaas.config`.
 pub(super) const KEYS: [&str; 5] = [ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, URL_ENCODE];
 
-/// Shorter than the time that a connection gives its login.
+/// Shorter than a connection's authentication timeout.
 const TIMEOUT: Duration = Duration::from_secs(8);
-/// The issuer is asked no more often than this.
+/// The minimum time between requests to the issuer.
 const RETRY: Duration = Duration::from_secs(1);
-/// The life of a token that does not say when it ends.
+/// The assumed lifetime of a token without an expiry.
 const USUAL_LIFE: Duration = Duration::from_secs(300);
 const LONGEST_LIFE: Duration = Duration::from_secs(24 * 3600);
 /// Largest file that is read (invariant 9).
 const LARGEST: usize = 1 << 20;
-/// The bytes that a form has as `%XX`.
+/// The bytes that form encoding writes as `%XX`.
 const FORM: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
 
-/// The tokens of one login. All its connections share one token.
+/// The token source for one set of credentials. All its connections share one token.
 pub struct Tokens {
     origin: Origin,
     extensions: Vec<(String, String)>,
     env: Env,
-    /// The last answer, and when to ask again.
+    /// The last result, and when to fetch again.
     last: tokio::sync::Mutex<Option<(Result<Issued, TokenError>, Instant)>>,
 }
 
@@ -56,7 +57,7 @@ enum Origin {
 pub struct Issued {
     /// The token.
     pub token: Token,
-    /// When it ends.
+    /// When it expires.
     pub ends: Instant,
     /// When [`Tokens::current`] asks for the next one.
     pub renewal: Instant,
@@ -71,13 +72,14 @@ impl fmt::Debug for Tokens {
 
 impl Tokens {
     /// The error begins with a key and has no secret.
-    pub(super) fn from_keys(keys: &ClientKeys, env: &Env) -> Result<Self, String> {
+    pub(super) fn from_keys(keys: &ClientKeys, env: &Env) -> Result<Self, SettingsError> {
         let jaas = keys.given("sasl.jaas.config").map(parse_jaas).transpose();
         let jaas = jaas.map_err(|cause| format!("sasl.jaas.config: {cause}"))?;
         if let Some(JaasEntry { class, .. }) = jaas.as_ref().filter(|jaas| jaas.class != "OAuthBearerLoginModule") {
             return Err(format!(
                 "sasl.jaas.config has {class}: sasl.mechanism=OAUTHBEARER needs OAuthBearerLoginModule"
-            ));
+            )
+            .into());
         }
         let options = ClientKeys::below("", jaas.iter().flat_map(|jaas| &jaas.options));
         let extension =
@@ -90,31 +92,32 @@ impl Tokens {
         let origin = match url.scheme() {
             "file" => Origin::File(url.to_file_path().map_err(|()| wrong())?),
             "https" | "http" => issuer(url, keys, &options, env)?,
-            _ => return Err(wrong()),
+            _ => return Err(wrong().into()),
         };
         Ok(Self { origin, extensions, env: env.clone(), last: tokio::sync::Mutex::default() })
     }
 
-    /// The token to use now. A token is renewed after four fifths of its life, and serves on while the issuer fails.
+    /// The current token. A token is renewed after four fifths of its lifetime, and stays in use while the issuer
+    /// fails.
     pub async fn current(&self) -> Result<Issued, TokenError> {
         let mut last = self.last.lock().await;
-        if let Some((answer, _)) = last.as_ref().filter(|(_, next)| Instant::now() < *next) {
-            return answer.clone();
+        if let Some((response, _)) = last.as_ref().filter(|(_, next)| Instant::now() < *next) {
+            return response.clone();
         }
         let (fetched, retry) = (self.fetch().await, Instant::now() + RETRY);
-        let answer = match (fetched, last.take()) {
+        let response = match (fetched, last.take()) {
             (Err(error), Some((Ok(old), _))) if retry < old.ends => {
                 tracing::warn!(%error, "the OAUTHBEARER token can't be renewed yet");
                 Ok(Issued { renewal: retry, ..old })
             }
             (fetched, _) => fetched,
         };
-        *last = Some((answer.clone(), answer.as_ref().map_or(retry, |issued| issued.renewal)));
-        answer
+        *last = Some((response.clone(), response.as_ref().map_or(retry, |issued| issued.renewal)));
+        response
     }
 
     async fn fetch(&self) -> Result<Issued, TokenError> {
-        let (value, said) = match &self.origin {
+        let (value, expires_in) = match &self.origin {
             Origin::Issuer { http, grant } => {
                 let token = http.request_token(grant).await.map_err(token_error)?;
                 (token.value.reveal().to_owned(), token.expires_in)
@@ -124,7 +127,8 @@ impl Tokens {
         if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte)) {
             return Err(TokenError::Unavailable(format!("{ENDPOINT} returned something that is not a token")));
         }
-        let life = said.or_else(|| life_of(&value, self.env.clock.wall_ms())).unwrap_or(USUAL_LIFE).min(LONGEST_LIFE);
+        let life =
+            expires_in.or_else(|| life_of(&value, self.env.clock.wall_ms())).unwrap_or(USUAL_LIFE).min(LONGEST_LIFE);
         let (now, token) = (Instant::now(), Token { value, extensions: self.extensions.clone() });
         Ok(Issued { token, ends: now + life, renewal: now + (life / 5 * 4).max(RETRY) })
     }
@@ -144,8 +148,8 @@ impl TokenSource for Tokens {
     }
 }
 
-/// As in Java, a key stands over the option of `sasl.jaas.config`, and the `ssl.*` options there are for the issuer.
-fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Result<Origin, String> {
+/// As in Java, a key overrides the option in `sasl.jaas.config`, whose `ssl.*` options apply to the issuer.
+fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Result<Origin, SettingsError> {
     let given = |key, option| keys.given(key).or_else(|| options.given(option));
     let encoded = |text: &str| utf8_percent_encode(text, FORM).to_string();
     let encodes = keys.given(URL_ENCODE).is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -158,7 +162,7 @@ fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Resul
     let wrong = |cause: String| format!("sasl.jaas.config: {cause}");
     let ssl = SslConfig::from_keys(&|key| options.get(key).map(str::to_owned)).map_err(|all| wrong(all.join("; ")))?;
     let tls = ssl.client(&|path| env.disk.read_file(Path::new(path), LARGEST as u64)).map_err(wrong)?;
-    let http = IdentityProviderClient::new(tls, TIMEOUT).map_err(|cause| wrong(cause.to_string()))?;
+    let http = IdentityProviderClient::new(tls, TIMEOUT).map_err(|cause| SettingsError::TokenClient(cause.into()))?;
     Ok(Origin::Issuer { http, grant: Box::new(OauthSettings::client_credentials(url, id, secret.into(), scope)) })
 }
 
@@ -172,7 +176,7 @@ fn token_error(error: GrantError) -> TokenError {
     }
 }
 
-/// The time until a JSON Web Token ends.
+/// The time until a JSON Web Token expires.
 fn life_of(token: &str, now_ms: i64) -> Option<Duration> {
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let ends_ms = serde_json::from_slice::<Json>(&claims).ok()?["exp"].as_i64()?.saturating_mul(1000);
@@ -184,7 +188,7 @@ mod tests {
     use super::*;
     use levada_http::{HttpResponse, header::HeaderMap};
 
-    fn tokens(entries: &[(&str, &str)]) -> Result<Tokens, String> {
+    fn tokens(entries: &[(&str, &str)]) -> Result<Tokens, SettingsError> {
         Tokens::from_keys(&ClientKeys::below("", entries.iter().copied()), &Env::real())
     }
 
@@ -199,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_key_and_no_secret() {
+    fn errors_name_the_key_and_hide_secrets() {
         for (entries, key) in [
             (vec![(CLIENT_SECRET, "hush")], ENDPOINT),
             (vec![(ENDPOINT, "ftp://hush")], ENDPOINT),
             (vec![(ENDPOINT, "http://127.0.0.1/t"), (CLIENT_SECRET, "hush")], CLIENT_ID),
             (vec![("sasl.jaas.config", "PlainLoginModule required password=hush;")], "sasl.jaas.config"),
         ] {
-            let error = tokens(&entries).unwrap_err();
+            let error = tokens(&entries).unwrap_err().to_string();
             assert!(error.starts_with(key) && !error.contains("hush"), "{error}");
         }
     }
@@ -233,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_is_renewed_before_its_end_and_serves_on_while_that_fails() {
+    async fn renews_a_token_before_expiry_and_keeps_it_while_renewal_fails() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let tokens = tokens(&[(ENDPOINT, &format!("file://{}", path.display()))]).unwrap();

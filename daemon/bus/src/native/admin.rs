@@ -1,4 +1,4 @@
-//! Administration over the client.
+//! Administration through `levada-client`.
 
 use super::{NativeBus, consumer::consumed, error_map::bus_error};
 use crate::{
@@ -90,7 +90,8 @@ impl BusAdmin for NativeBus {
             let committed: HashMap<_, _> =
                 committed.into_iter().map(|found| ((found.topic, found.partition), found.offset)).collect();
             let starts = self.admin.list_offsets(&plain, EARLIEST, false).await.map_err(failed)?;
-            // The high watermark first: a transaction that holds the end below it has then been open since before this call.
+            // Read the high watermark first: a transaction that keeps the end below it was then already open before
+            // this call.
             let watermarks = self.admin.list_offsets(&plain, LATEST, false).await.map_err(failed)?;
             let mut ends = watermarks.clone();
             if consumer.read_committed {
@@ -185,7 +186,7 @@ impl BusAdmin for NativeBus {
 }
 
 impl NativeBus {
-    /// The topics that a consumer reads, as far as they exist.
+    /// The existing topics that a consumer subscribes to.
     async fn topics_of(&self, consumer: &ConsumerOptions) -> Result<Vec<Topic>, ClientError> {
         if consumer.topics_regex.is_none() {
             let names: Vec<&str> = consumer.topics.iter().map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! A sink task's consumer over the client's.
+//! A sink task's consumer, built on that of `levada-client`.
 
 use super::{CALL_DEADLINE, error_map::bus_error};
 use crate::{
@@ -14,12 +14,12 @@ use levada_wire::records::{Record, TimestampType as WireTimestampType};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
-/// See the module's documentation.
+/// A member of a sink's consumer group.
 pub(super) struct NativeConsumer {
     consumer: Consumer,
     group: String,
     max_poll_records: usize,
-    /// Records of the last poll: the next one's first guess.
+    /// The record count of the last poll, as a capacity hint for the next.
     last_count: usize,
 }
 

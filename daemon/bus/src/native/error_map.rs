@@ -1,4 +1,4 @@
-//! Kafka's errors as the bus's: the one place that translates them.
+//! The one place that translates Kafka errors to [`BusError`](crate::BusError).
 
 use crate::BusError;
 use levada_client::{ClientError, TransportError};
@@ -25,17 +25,17 @@ pub(crate) fn bus_error(action: impl Into<String>, error: ClientError) -> BusErr
         } => BusError::NotMember { subject, cause: code.name() },
         ClientError::Refused { code, message, .. } if !code.is_retriable() => {
             let detail = message.unwrap_or_else(|| code.message().to_owned());
-            BusError::Refused { action, code: code.name(), detail: format!(": {detail}") }
+            BusError::Rejected { action, code: code.name(), detail: format!(": {detail}") }
         }
         error @ ClientError::PastEnd { .. } => {
             let detail = format!(
                 ": {error}; the topic was recreated or has lost records. To read what it has now, stop the \
                  connector, delete its offsets by DELETE /connectors/NAME/offsets (or set them by PATCH) and resume it"
             );
-            BusError::Refused { action, code: "OFFSET_OUT_OF_RANGE", detail }
+            BusError::Rejected { action, code: "OFFSET_OUT_OF_RANGE", detail }
         }
         error if error.is_retriable() => BusError::Retriable { action, cause: error.to_string() },
-        error => BusError::Refused { action, code: "ClientError", detail: format!(": {error}") },
+        error => BusError::Rejected { action, code: "ClientError", detail: format!(": {error}") },
     }
 }
 
@@ -44,10 +44,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_membership_is_told_from_a_rebalance() {
-        let refused = |code| ClientError::Refused { subject: "g".to_owned(), code, message: None };
-        assert!(matches!(bus_error("commit", refused(ErrorCode::UnknownMemberId)), BusError::NotMember { .. }));
-        assert!(bus_error("commit", refused(ErrorCode::RebalanceInProgress)).is_retriable());
-        assert!(!bus_error("produce", refused(ErrorCode::MessageTooLarge)).is_retriable());
+    fn distinguishes_a_lost_membership_from_a_rebalance() {
+        let rejected = |code| ClientError::Refused { subject: "g".to_owned(), code, message: None };
+        assert!(matches!(bus_error("commit", rejected(ErrorCode::UnknownMemberId)), BusError::NotMember { .. }));
+        assert!(bus_error("commit", rejected(ErrorCode::RebalanceInProgress)).is_retriable());
+        assert!(!bus_error("produce", rejected(ErrorCode::MessageTooLarge)).is_retriable());
     }
 }

@@ -1,6 +1,6 @@
 //! The bus over `levada-client` and a transport, which is in-process for the built-in broker.
 //!
-//! Made once by the node's wiring. It knows Kafka's protocol and nothing of the broker's insides.
+//! The node's wiring creates it once. It uses the Kafka protocol, and none of the broker's internals.
 
 mod admin;
 mod consumer;
@@ -18,16 +18,16 @@ use levada_env::Clock;
 use std::{sync::Arc, time::Duration};
 use writer::Writer;
 
-/// Makes a transport for a `client.id`.
+/// Creates a transport for a `client.id`.
 pub type Transports = Arc<dyn Fn(&str) -> Arc<dyn Transport> + Send + Sync>;
 
 /// Deadline of a single administrative call or request.
 pub(super) const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
-/// See the module's documentation.
+/// A [`Bus`] to a Kafka-compatible cluster.
 pub struct NativeBus {
     transports: Transports,
-    /// The worker's own.
+    /// The worker's own transport.
     transport: Arc<dyn Transport>,
     runtime: tokio::runtime::Handle,
     clock: Arc<dyn Clock>,

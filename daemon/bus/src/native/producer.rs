@@ -1,4 +1,4 @@
-//! A source task's producer over the client's, with the count of what is acknowledged (invariant 7).
+//! A source task's producer, built on that of `levada-client`. It tracks acknowledgements (invariant 7).
 
 use super::{CALL_DEADLINE, error_map::bus_error};
 use crate::{
@@ -11,12 +11,12 @@ use levada_env::Clock;
 use levada_wire::records::Compression;
 use std::sync::Arc;
 
-/// See the module's documentation.
+/// The producer of one source task.
 pub(super) struct NativeProducer {
     producer: Producer,
     tracker: AckTracker,
     metadata: Option<MetadataTracker>,
-    /// What the next report tells; its prefix is filled in then.
+    /// The next report. Its prefix is filled in when it is taken.
     report: AckReport,
 }
 
@@ -106,11 +106,11 @@ impl BusProducer for NativeProducer {
         Ok(first)
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.producer.has_room()
     }
 
-    fn room(&mut self) -> BoxFuture<'_, Result<()>> {
+    fn wait_for_capacity(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move { self.producer.room().await.map_err(failed) })
     }
 

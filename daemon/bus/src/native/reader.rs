@@ -1,4 +1,4 @@
-//! A whole-topic reader over the client's.
+//! A whole-topic reader, built on that of `levada-client`.
 
 use super::{CALL_DEADLINE, error_map::bus_error};
 use crate::{BoxFuture, BusError, Result, TopicReader, TopicRecord};
@@ -6,7 +6,7 @@ use levada_client::{ClientError, Transport, reader::Reader};
 use levada_env::time;
 use std::{sync::Arc, time::Duration};
 
-/// See the module's documentation.
+/// Reads all partitions of one topic.
 pub(super) struct NativeReader {
     topic: String,
     reader: Reader,

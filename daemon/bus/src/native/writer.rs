@@ -1,10 +1,9 @@
 //! The stores' writer: small appends of many callers, gathered into one batch for each partition, so
 //! that they share a disk sync.
 //!
-//! One background task owns the producer. A round takes everything that is queued, sends it, and
-//! waits for all of it; what comes meanwhile is the next round. It ends when the bus is dropped.
-//! Every batch carries its owner's token down to each submission (invariant 8): what waits for its
-//! turn when the owner is revoked is not written any more.
+//! One background task owns the producer, and ends when the bus is dropped. Each round sends everything that is queued
+//! and waits for all of it; requests that arrive meanwhile form the next round. Every batch checks its owner's token at
+//! each submission (invariant 8), so a queued batch is not written once its owner is revoked.
 
 use super::{CALL_DEADLINE, error_map::bus_error};
 use crate::{BusError, OwnerToken, Result, WriteRecord};
@@ -18,13 +17,13 @@ use levada_wire::records::RecordBatchBuilder;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that may wait.
+/// The capacity of the request queue.
 const QUEUE: usize = 1024;
-/// Bytes that one round takes at most, beside its first request.
+/// The maximum bytes of one round, not counting its first request.
 const ROUND_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes of a batch after which another is begun.
 const BATCH_BYTES: usize = 512 * 1024;
-/// How long a write is tried before it is given up.
+/// How long a write is retried before it fails.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Request {
@@ -59,10 +58,10 @@ impl Writer {
         if records.is_empty() {
             return Ok(());
         }
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let request = Request { topic, records, owner, done };
         self.queue.send(request).await.map_err(|_| BusError::Closed)?;
-        answer.await.unwrap_or(Err(BusError::Closed))
+        response.await.unwrap_or(Err(BusError::Closed))
     }
 }
 
@@ -73,7 +72,7 @@ struct Round {
     topics: HashMap<String, Topic>,
 }
 
-/// A request that is on its way.
+/// A request in flight.
 struct Sent {
     topic: String,
     batches: usize,
@@ -135,7 +134,7 @@ impl Round {
         if self.producer.is_none() {
             let options = levada_client::ProducerOptions {
                 delivery_timeout: Some(DELIVERY_TIMEOUT),
-                // Made by a look-up, an internal topic would not be compacted.
+                // An internal topic that a lookup created automatically would not be compacted.
                 create_topics: false,
                 ..levada_client::ProducerOptions::default()
             };
@@ -219,7 +218,7 @@ impl Round {
         let Some(request) = sent.get_mut(index) else { return };
         request.batches = request.batches.saturating_sub(1);
         if let Err(error) = completion.result {
-            // The topic may have been made anew.
+            // The topic may have been recreated.
             self.topics.remove(&request.topic);
             request.failed = Some(bus_error(format!("write to topic {}", request.topic), error));
         }

@@ -1,7 +1,7 @@
-//! Administration. Topics are made and listed, and groups deleted, by a client of librdkafka that lives for the call.
+//! Administration. A short-lived librdkafka client creates and lists topics, and deletes groups.
 //!
-//! The other calls go through `levada-client`. The crate has none for a group's offsets, and it drops the error of a
-//! description that the broker refuses.
+//! The other calls use `levada-client`. The `rdkafka` crate has no call for a group's offsets, and drops the error when
+//! the broker rejects a describe request.
 
 use super::{
     RdkafkaBus,
@@ -22,7 +22,7 @@ use rdkafka::{
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Clients at a time. Each has four threads, and a thousand tasks may all want a topic at once.
+/// The limit of concurrent clients. Each has four threads, and a thousand tasks may all need a topic at once.
 static TURNS: Semaphore = Semaphore::const_new(8);
 
 impl RdkafkaBus {
@@ -41,8 +41,8 @@ fn options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(CALL_DEADLINE)).operation_timeout(Some(CALL_DEADLINE / 2))
 }
 
-/// The error of a call that got no answer. The client's events say why, and reading them logs them.
-fn unanswered(client: &Client<AdminHandle>, action: String, fault: impl Into<Fault>) -> BusError {
+/// The error of a call that got no response. The client's events contain the reason, and reading them logs it.
+fn no_response(client: &Client<AdminHandle>, action: String, fault: impl Into<Fault>) -> BusError {
     while client.next().is_some() {}
     fault.into().of(action)
 }
@@ -54,12 +54,12 @@ impl BusAdmin for RdkafkaBus {
             let replication = TopicReplication::Fixed(topic.replication_factor.map_or(-1, i32::from));
             let mut new = admin::NewTopic::new(&topic.name, topic.partitions.unwrap_or(-1), replication);
             new.config = topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-            let answer = client.create_topics([&new], &options());
+            let response = client.create_topics([&new], &options());
             let action = format!("creation of topic {}", topic.name);
-            match answer.await.map_err(|error| unanswered(&client, action, error))?.pop() {
+            match response.await.map_err(|error| no_response(&client, action, error))?.pop() {
                 Some(Ok(_)) => Ok(true),
                 Some(Err((_, Code::TopicAlreadyExists))) => Ok(false),
-                // The crate drops the broker's reason, which names the setting to mend. A second request gets it.
+                // The crate drops the broker's message, which names the setting to fix. A second request retrieves it.
                 _ => self.admin().await?.direct.create_topic(topic.clone()).await,
             }
         })
@@ -70,7 +70,7 @@ impl BusAdmin for RdkafkaBus {
             let (client, _turn) = self.admin_client().await?;
             let list = move || match client.inner().fetch_metadata(None, CALL_DEADLINE) {
                 Ok(all) => Ok(all.topics().iter().map(|topic| topic.name().to_owned()).collect()),
-                Err(error) => Err(unanswered(&client, "list of topics".to_owned(), error)),
+                Err(error) => Err(no_response(&client, "list of topics".to_owned(), error)),
             };
             self.own().runtime.spawn_blocking(list).await.unwrap_or(Err(BusError::Closed))
         })
@@ -80,9 +80,9 @@ impl BusAdmin for RdkafkaBus {
         let group = group.to_owned();
         Box::pin(async move {
             let (client, _turn) = self.admin_client().await?;
-            let answer = client.delete_groups(&[&group], &options());
+            let response = client.delete_groups(&[&group], &options());
             let action = format!("deletion of group {group}");
-            match answer.await.map_err(|error| unanswered(&client, action, error))?.pop() {
+            match response.await.map_err(|error| no_response(&client, action, error))?.pop() {
                 Some(Ok(_) | Err((_, Code::GroupIdNotFound))) => Ok(()),
                 // `levada-client` waits for a coordinator that is loading.
                 _ => self.admin().await?.direct.delete_group(&group).await,
@@ -109,7 +109,7 @@ impl BusAdmin for RdkafkaBus {
     }
 
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>> {
-        // The consumer's own login may read its topics and its group.
+        // The consumer's own credentials permit reading its topics and its group.
         Box::pin(async move { self.access(Role::Consumer).await?.0.direct.group_positions(consumer).await })
     }
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     BusError, Result,
-    external::{ClientKeys, Role, Security, Tokens},
+    external::{ClientKeys, Role, Security, SettingsError, Tokens},
     native::{CALL_DEADLINE, NativeBus, error_map::bus_error},
 };
 use levada_client::{Admin, Cluster, call};
@@ -24,14 +24,14 @@ use std::{
 };
 use tokio::{runtime::Handle as Runtime, sync::OnceCell};
 
-/// How long new clients share a connector's login. After that its key stores are read again.
+/// How long new clients share a connector's credentials. After that its key stores are read again.
 const SHARED_FOR: Duration = Duration::from_secs(300);
 /// Wait before a client asks again for a token that it did not get.
 const TOKEN_RETRY: Duration = Duration::from_secs(2);
-/// Larger files hold no certificates.
+/// The size limit for key store files.
 const LARGEST_FILE: u64 = 16 << 20;
 
-/// See the module's documentation.
+/// An authenticated identity and its shared connections.
 pub(super) struct Auth {
     pub(super) env: Env,
     pub(super) runtime: Runtime,
@@ -69,7 +69,7 @@ impl Auth {
         Ok(Self { env, runtime, cluster, admin, direct, properties, tokens: security.tokens })
     }
 
-    /// A client of librdkafka with this login and further properties.
+    /// A librdkafka client with these credentials and additional properties.
     pub(super) fn client<H: Handle>(&self, own: Properties) -> Result<Arc<Client<H>>> {
         let mut properties = self.properties.clone();
         properties.extend(own);
@@ -100,10 +100,10 @@ async fn renew<H: Handle>(client: Weak<Client<H>>, tokens: Arc<Tokens>, env: Env
     }
 }
 
-/// A login that is being opened or is open, and when that began.
+/// An identity that is open or being opened, and when the opening began.
 type Entry = (Arc<OnceCell<Arc<Auth>>>, Instant);
 
-/// The logins of the worker and its connectors, by their security keys.
+/// The identities of the worker and its connectors, by their security keys.
 pub(super) struct AuthCache {
     servers: Vec<String>,
     own_keys: ClientKeys,
@@ -121,7 +121,7 @@ impl AuthCache {
         &self.own
     }
 
-    /// The login that `keys` describe.
+    /// The identity that `keys` describe.
     pub(super) async fn of(&self, role: Role, keys: ClientKeys) -> Result<Arc<Auth>> {
         if keys == self.own_keys {
             return Ok(self.own.clone());
@@ -138,13 +138,13 @@ impl AuthCache {
         let (env, runtime, servers) = (self.own.env.clone(), self.own.runtime.clone(), self.servers.clone());
         let read = self.own.runtime.spawn_blocking(move || {
             let security = Security::from_keys(&keys, &env)?;
-            Auth::new(env, runtime, &servers, &keys, security)
+            Auth::new(env, runtime, &servers, &keys, security).map_err(SettingsError::Invalid)
         });
         let access = read.await.map_err(|_| BusError::Closed)?.map_err(|cause| error_map::settings(role, cause))?;
-        // librdkafka would try a refused login for ever, and the task would seem to run.
+        // librdkafka would retry rejected credentials indefinitely while the task appeared to run.
         let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-        let answer = call(&access.cluster, request, CALL_DEADLINE).await;
-        answer
+        let response = call(&access.cluster, request, CALL_DEADLINE).await;
+        response
             .map_err(|error| bus_error(format!("authentication of the connector's {} client", role.name()), error))?;
         Ok(Arc::new(access))
     }

@@ -1,7 +1,7 @@
 //! A producer's records from their append to their acknowledgement. Pure.
 //!
-//! librdkafka takes and acknowledges single records. They gather in batches here first: so the owner decides when they go
-//! (invariant 8), and the bookkeeping of invariant 7 is by batch.
+//! librdkafka accepts and acknowledges single records. They are first collected in batches here, so that the owner
+//! decides when they are sent (invariant 8) and acknowledgements are tracked per batch (invariant 7).
 
 use crate::{
     AckReport, AckTracker, BusError, MetadataTracker, ProduceFailure, ProducerOptions, ProducerRecord, Result,
@@ -15,20 +15,20 @@ use std::{
     time::Duration,
 };
 
-/// Bytes that a record batch, a record and a header take on the wire beside their data, at most.
+/// The maximum wire overhead in bytes of a record batch, a record and a header.
 const BATCH_OVERHEAD: usize = 61;
 const RECORD_OVERHEAD: usize = 26;
 const HEADER_OVERHEAD: usize = 10;
-/// Bytes of memory that librdkafka needs for a record beside those.
+/// The additional bytes of memory that librdkafka needs for a record.
 const RECORD_MEMORY: usize = 150;
 
 /// Records of one partition.
 pub(super) struct Batch {
-    /// Number of its first record; names the batch.
+    /// The number of its first record, which is the batch's id.
     pub(super) first: u64,
-    /// When it has lingered; `None` at once.
+    /// When its linger time ends. `None` means immediately.
     due: Option<Instant>,
-    /// Keys and values, one behind the other.
+    /// The concatenated keys and values.
     data: Vec<u8>,
     headers: Vec<RawHeader>,
     entries: Vec<Entry>,
@@ -63,13 +63,13 @@ impl Batch {
     }
 }
 
-/// A partition.
+/// The batches of one partition.
 #[derive(Default)]
-struct Place {
+struct PartitionBatches {
     open: Option<Batch>,
-    /// Batches that take no more records, and that librdkafka does not have yet.
+    /// Closed batches that have not been passed to librdkafka yet.
     closed: VecDeque<Batch>,
-    /// Bytes that librdkafka has.
+    /// The bytes that were passed to librdkafka and are in flight.
     sent: usize,
 }
 
@@ -77,18 +77,18 @@ struct Topic {
     name: Arc<str>,
     /// `max.message.bytes`.
     limit: usize,
-    places: Vec<Place>,
+    places: Vec<PartitionBatches>,
     /// Where records without a key go until their batch is closed (KIP-480).
     sticky: usize,
 }
 
-/// A batch that librdkafka has.
+/// A batch in flight.
 struct Flight {
     topic: usize,
     partition: usize,
     size: usize,
     records: usize,
-    /// Records without an answer.
+    /// The number of records without a delivery report.
     left: usize,
     /// How many records failed, and why the first one did.
     failed: Option<(usize, BusError)>,
@@ -104,7 +104,7 @@ pub(super) enum Close {
     All,
 }
 
-/// See the module's documentation.
+/// The open, closed and in-flight batches of one producer.
 #[derive(Default)]
 pub(super) struct Batches {
     batch_bytes: usize,
@@ -112,13 +112,13 @@ pub(super) struct Batches {
     topics: Vec<Topic>,
     by_name: HashMap<Arc<str>, usize>,
     last_topic: usize,
-    /// Topic and partition of each open batch, and of each place with closed ones.
+    /// The topic and partition of each open batch, and of each partition with closed batches.
     open: Vec<(usize, usize)>,
     closed: Vec<(usize, usize)>,
     flights: HashMap<u64, Flight>,
     tracker: AckTracker,
     metadata: Option<MetadataTracker>,
-    /// What the next report tells; its prefix is filled in then.
+    /// The next report. Its prefix is filled in when it is taken.
     report: AckReport,
     memory: usize,
 }
@@ -134,7 +134,7 @@ impl Batches {
     }
 
     pub(super) fn add_topic(&mut self, name: Arc<str>, partitions: i32, limit: usize) {
-        let places: Vec<_> = (0..partitions.max(1)).map(|_| Place::default()).collect();
+        let places: Vec<_> = (0..partitions.max(1)).map(|_| PartitionBatches::default()).collect();
         self.by_name.insert(name.clone(), self.topics.len());
         self.topics.push(Topic { name, limit, sticky: self.topics.len() % places.len(), places });
     }
@@ -143,11 +143,11 @@ impl Batches {
     pub(super) fn grow_topic(&mut self, name: &str, partitions: i32) {
         if let Some(index) = self.by_name.get(name) {
             let places = &mut self.topics[*index].places;
-            places.resize_with(places.len().max(partitions as usize), Place::default);
+            places.resize_with(places.len().max(partitions as usize), PartitionBatches::default);
         }
     }
 
-    /// Copies a record into the open batch of its partition, and gives that batch's name.
+    /// Copies a record into the open batch of its partition, and returns that batch's id.
     pub(super) fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64> {
         let name = || record.topic.to_string();
         if self.topics.get(self.last_topic).is_none_or(|last| last.name != *record.topic) {
@@ -201,7 +201,7 @@ impl Batches {
         self.metadata = Some(MetadataTracker::default());
     }
 
-    /// Notes the offsets of the next `records` of a batch, before [`Self::answered`] counts them.
+    /// Notes the offsets of the next `records` of a batch, before [`Self::delivered`] counts them.
     pub(super) fn located(&mut self, first: u64, offset: i64, records: usize) {
         if let Some(metadata) = &mut self.metadata {
             metadata.located(first, offset, records);
@@ -237,8 +237,9 @@ impl Batches {
         !self.closed.is_empty()
     }
 
-    /// Takes the closed batches that may go now; they are in flight from here on. librdkafka joins what it has of a partition
-    /// up to one size for all topics. So it gets no more at a time than a topic with a lower limit takes in one batch.
+    /// Takes the closed batches that may be sent now, and marks them in flight. librdkafka merges a partition's records
+    /// up to one size limit for all topics, so for a topic with a lower limit it gets at most one batch's worth at a
+    /// time.
     pub(super) fn take_closed(&mut self) -> Vec<(TopicPartition, Batch)> {
         let mut taken = Vec::new();
         self.closed.retain(|&(index, partition)| {
@@ -265,8 +266,8 @@ impl Batches {
         Some(TopicPartition { topic: self.topics[flight.topic].name.clone(), partition: flight.partition as i32 })
     }
 
-    /// Counts the answer for `records` records of a batch. True when that was its last answer.
-    pub(super) fn answered(&mut self, first: u64, records: usize, error: Option<BusError>) -> bool {
+    /// Counts the delivery report for `records` records of a batch. Returns true if that completes the batch.
+    pub(super) fn delivered(&mut self, first: u64, records: usize, error: Option<BusError>) -> bool {
         let Some(flight) = self.flights.get_mut(&first) else { return false };
         flight.left = flight.left.saturating_sub(records);
         if let Some(error) = error {
@@ -305,7 +306,7 @@ impl Batches {
         self.report.done.push(first);
     }
 
-    /// Drops what librdkafka does not have. The acknowledged prefix never passes it.
+    /// Drops the batches that were not passed to librdkafka. The acknowledged prefix never advances past them.
     pub(super) fn discard(&mut self) {
         self.close(Close::All);
         for (topic, partition) in self.closed.drain(..) {
@@ -348,14 +349,14 @@ mod tests {
     }
 
     #[test]
-    fn answers_for_single_records_in_any_order_move_the_prefix_by_batch() {
+    fn unordered_delivery_reports_advance_the_prefix_by_batch() {
         let mut batches = batches(2, 1 << 20);
         assert_eq!([0, 1, 0, 1].map(|partition| append(&mut batches, partition, b"x")), [0, 1, 0, 1]);
         batches.close(Close::All);
         assert_eq!(batches.take_closed().len(), 2);
-        assert!(batches.answered(1, 2, None) && !batches.answered(0, 1, None));
+        assert!(batches.delivered(1, 2, None) && !batches.delivered(0, 1, None));
         assert_eq!(batches.report().acknowledged, 0);
-        assert!(batches.answered(0, 1, Some(BusError::Closed)));
+        assert!(batches.delivered(0, 1, Some(BusError::Closed)));
         let report = batches.report();
         assert_eq!((report.acknowledged, report.written, report.failures[0].records), (0, 1, 1));
         batches.accept_failure(0);
@@ -370,7 +371,7 @@ mod tests {
         for first in 0..3 {
             let [(partition, batch)] = &batches.take_closed()[..] else { panic!("not one batch") };
             assert_eq!(batch.records(partition).next().unwrap().value, Some(&[first as u8 + 1; 600][..]));
-            assert!(batches.take_closed().is_empty() && batches.answered(first, 1, None));
+            assert!(batches.take_closed().is_empty() && batches.delivered(first, 1, None));
         }
         assert!(!batches.has_closed());
     }

@@ -1,7 +1,8 @@
-//! A client of librdkafka with its queue of events: all of this bus's unsafe code.
+//! A librdkafka client with its event queue. This file has all of this bus's unsafe code.
 //!
-//! The crate's own polling does not fit a task. It can't wake a future for a producer, does not tell an empty queue from a served
-//! event, drops the partition of an error, and panics on a header name that is not UTF-8. So the queue is read here.
+//! The `rdkafka` crate's own polling does not suit a task. It cannot wake a future for a producer, does not distinguish
+//! an empty queue from a served event, drops the partition of an error, and panics on a header name that is not UTF-8.
+//! The queue is therefore read here.
 
 use super::{error_map::Fault, properties::Properties};
 use crate::ConsumedRecord;
@@ -37,7 +38,7 @@ pub(super) type ProducerClient = Client<BaseProducer<Context>>;
 pub(super) type ConsumerClient = Client<BaseConsumer<Context>>;
 pub(super) type AdminHandle = AdminClient<Context>;
 
-/// Logs what a client says.
+/// Forwards a client's logs and errors.
 pub(super) struct Context {
     client_id: String,
     /// The error that was logged last, and when.
@@ -46,7 +47,7 @@ pub(super) struct Context {
 
 impl ClientContext for Context {
     fn log(&self, _level: RDKafkaLogLevel, facility: &str, text: &str) {
-        // A failed connection comes as an error too.
+        // A failed connection is also reported as an error.
         if facility != "FAIL" {
             tracing::warn!(client = self.client_id, "librdkafka: {text}");
         }
@@ -71,7 +72,7 @@ impl ProducerContext for Context {
     fn delivery(&self, _result: &DeliveryResult<'_>, _batch: usize) {}
 }
 
-/// A client as the crate has it.
+/// A client type of the `rdkafka` crate.
 pub(super) trait Handle: FromClientConfigAndContext<Context> + Send + Sync + 'static {
     fn base(&self) -> &rdkafka::client::Client<Context>;
 }
@@ -110,7 +111,7 @@ impl Queue {
     /// `raw` is a reference that nobody else destroys, and the queue is dropped before its client.
     unsafe fn new(raw: NonNull<rd::rd_kafka_queue_t>) -> Self {
         unsafe extern "C" fn wake(_client: *mut rd::rd_kafka_t, filled: *mut c_void) {
-            // SAFETY: `drop` removes this callback, under the queue's lock, before the `Notify` goes.
+            // SAFETY: `drop` removes this callback, under the queue's lock, before the `Notify` is freed.
             unsafe { &*filled.cast::<Notify>() }.notify_one();
         }
         let filled = Arc::new(Notify::new());
@@ -163,7 +164,7 @@ impl RawEvent<'_> {
 
     /// The partition and offset of an error.
     fn place(&self) -> Option<(TopicPartition, i64)> {
-        // SAFETY: the call gives null or a copy, which is ours to destroy.
+        // SAFETY: the call returns null or a copy, which is ours to destroy.
         unsafe {
             let copy = rd::rd_kafka_event_topic_partition(self.0.as_ptr());
             let place = copy.as_ref().map(|element| (partition_of(element), element.offset))?;
@@ -174,7 +175,7 @@ impl RawEvent<'_> {
 
     fn log(&self, context: &Context) {
         let (mut facility, mut line, mut level) = (ptr::null(), ptr::null(), 0);
-        // SAFETY: on success both texts are set, and belong to the event.
+        // SAFETY: on success both strings are set, and belong to the event.
         unsafe {
             if rd::rd_kafka_event_log(self.0.as_ptr(), &raw mut facility, &raw mut line, &raw mut level) == 0 {
                 context.log(RDKafkaLogLevel::Warning, &text(facility), &text(line));
@@ -183,17 +184,17 @@ impl RawEvent<'_> {
     }
 }
 
-/// What a client has to tell.
+/// An event of a client.
 pub(super) enum Event<'a> {
     /// A fetched record.
     Record(Fetched<'a>),
     /// Records that were acknowledged or failed.
     Delivered(Vec<Delivered>),
-    /// The group gives these partitions. The member waits for [`Consumer::assign`].
+    /// The group assigns these partitions. The member waits for [`Consumer::assign`].
     Assign(Vec<TopicPartition>),
-    /// The group takes all partitions. The member waits for [`Consumer::unassign`].
+    /// The group revokes all partitions. The member waits for [`Consumer::unassign`].
     Revoke,
-    /// All records of a partition before this offset have come.
+    /// All records of a partition before this offset were delivered.
     End(TopicPartition, i64),
     /// An error, which is logged already, and its partition.
     Fault(Fault, Option<TopicPartition>),
@@ -227,7 +228,7 @@ impl Fetched<'_> {
         (unsafe { CStr::from_ptr(rd::rd_kafka_topic_name(self.message().rkt)) }.to_bytes(), self.message().partition)
     }
 
-    /// The record, with bytes that `copy` makes.
+    /// The record, with its bytes copied by `copy`.
     pub(super) fn record(&self, mut copy: impl FnMut(&[u8]) -> Bytes) -> ConsumedRecord {
         let (message, raw) = (self.message(), self.message.as_ptr());
         let mut kind = rd::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
@@ -260,7 +261,7 @@ impl Fetched<'_> {
     }
 }
 
-/// See the module's documentation.
+/// A librdkafka client and its event queue.
 pub(super) struct Client<H: Handle> {
     /// The queue is dropped first.
     parts: ManuallyDrop<(Queue, H)>,
@@ -281,7 +282,7 @@ impl<H: Handle> Drop for Client<H> {
         self.companion.get().inspect(|companion| companion.abort());
         // SAFETY: the field is not used again.
         let parts = unsafe { ManuallyDrop::take(&mut self.parts) };
-        // The end of a client waits for its threads.
+        // Dropping a client blocks until its threads have ended.
         self.runtime.spawn_blocking(move || drop(parts));
     }
 }
@@ -293,8 +294,8 @@ impl<H: Handle> Client<H> {
         let mut config: ClientConfig = properties.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let handle: H = config.set_log_level(RDKafkaLogLevel::Warning).create_with_context(context)?;
         let raw = handle.base().native_ptr();
-        // SAFETY: both calls give a new reference or null, and `parts` drops the queue first. A consumer's main queue is
-        // forwarded to its consumer queue.
+        // SAFETY: both calls return a new reference or null, and `parts` drops the queue first. A consumer's main queue
+        // is forwarded to its consumer queue.
         let queue = unsafe {
             let consumers = NonNull::new(rd::rd_kafka_queue_get_consumer(raw));
             consumers.or_else(|| NonNull::new(rd::rd_kafka_queue_get_main(raw))).map(|queue| Queue::new(queue))
@@ -307,7 +308,7 @@ impl<H: Handle> Client<H> {
         self.base().native_ptr()
     }
 
-    /// Ends a task when this client is dropped.
+    /// Aborts a Tokio task when this client is dropped.
     pub(super) fn end_with_it(&self, companion: AbortHandle) {
         let _ = self.companion.set(companion);
     }
@@ -350,7 +351,7 @@ impl<H: Handle> Client<H> {
         match (event.code(), event.place()) {
             (Code::PartitionEOF, Some((partition, offset))) => Event::End(partition, offset),
             (code, place) => {
-                // SAFETY: the text belongs to the event, or is static.
+                // SAFETY: the string belongs to the event, or is static.
                 let text = unsafe { text(rd::rd_kafka_event_error_string(event.0.as_ptr())) };
                 self.base().context().error(KafkaError::Global(code), &text);
                 Event::Fault(self.fatal().unwrap_or(Fault { code, text }), place.map(|(partition, _)| partition))
@@ -363,7 +364,7 @@ impl<H: Handle> Client<H> {
         self.base().fatal_error().map(|(code, text)| Fault { code, text })
     }
 
-    /// Sets the token for the next logins; it ends at `ends_ms` since the epoch.
+    /// Sets the token for future authentications. It expires at `ends_ms` since the epoch.
     pub(super) fn set_token(&self, token: &Token, ends_ms: i64) -> Result<(), String> {
         let own = |text: &String| CString::new(text.as_str()).map_err(|_| "a token or an extension holds a zero byte");
         let value = own(&token.value)?;
@@ -371,19 +372,27 @@ impl<H: Handle> Client<H> {
         let extensions = extensions.collect::<Result<Vec<_>, _>>()?;
         let mut pointers: Vec<_> = extensions.iter().map(|text| text.as_ptr()).collect();
         let mut cause: [c_char; 256] = [0; 256];
-        // SAFETY: librdkafka copies the texts, and writes a terminated one into `cause`.
+        // SAFETY: librdkafka copies the strings, and writes a NUL-terminated one into `cause`.
         unsafe {
-            let (name, count, room) = (c"levada".as_ptr(), pointers.len(), cause.len());
+            let (name, count, capacity) = (c"levada".as_ptr(), pointers.len(), cause.len());
             let (list, into) = (pointers.as_mut_ptr(), cause.as_mut_ptr());
-            let code =
-                rd::rd_kafka_oauthbearer_set_token(self.raw(), value.as_ptr(), ends_ms, name, list, count, into, room);
+            let code = rd::rd_kafka_oauthbearer_set_token(
+                self.raw(),
+                value.as_ptr(),
+                ends_ms,
+                name,
+                list,
+                count,
+                into,
+                capacity,
+            );
             if is_ok(code) { Ok(()) } else { Err(text(cause.as_ptr())) }
         }
     }
 }
 
 impl ConsumerClient {
-    /// Submits a commit without waiting; the future gives its answer.
+    /// Submits a commit without waiting. The future yields its result.
     pub(super) fn submit_commit<'a>(
         &'a self,
         offsets: &TopicPartitionList,
@@ -397,10 +406,10 @@ impl ConsumerClient {
         if !is_ok(code) {
             return Err(Code::from(code).into());
         }
-        // The answer as a whole has an error only if every partition has one.
-        let first_error = |answer: RawEvent<'_>| {
-            let codes = answer.partitions().into_iter().map(|(_, code)| code);
-            [answer.code()].into_iter().chain(codes).find(|code| *code != Code::NoError)
+        // The response has a top-level error only if every partition has one.
+        let first_error = |response: RawEvent<'_>| {
+            let codes = response.partitions().into_iter().map(|(_, code)| code);
+            [response.code()].into_iter().chain(codes).find(|code| *code != Code::NoError)
         };
         Ok(async move {
             loop {
@@ -414,7 +423,7 @@ impl ConsumerClient {
 
     /// The member's id in its group; empty before it has joined.
     pub(super) fn member_id(&self) -> String {
-        // SAFETY: the call gives null or a text, which is ours to free.
+        // SAFETY: the call returns null or a string, which is ours to free.
         unsafe {
             let id = rd::rd_kafka_memberid(self.raw());
             let own = text(id);
@@ -439,14 +448,14 @@ impl ConsumerClient {
         (high >= 0).then_some(high)
     }
 
-    /// Sets each offset of `partitions` to the one behind the last record or transaction marker that has left the queue.
+    /// Sets each offset of `partitions` to the one after the last record or transaction marker that has left the queue.
     pub(super) fn read_positions(&self, partitions: &mut TopicPartitionList) {
         // SAFETY: nobody else uses the list.
         unsafe { rd::rd_kafka_position(self.raw(), partitions.ptr()) };
     }
 }
 
-/// The records of a delivery report, with neighbours of one number and outcome counted together.
+/// The records of a delivery report. Adjacent records with the same batch and outcome are merged.
 fn deliveries(event: &RawEvent<'_>) -> Vec<Delivered> {
     let mut runs: Vec<Delivered> = Vec::new();
     // SAFETY: the event owns its messages.
@@ -475,14 +484,14 @@ unsafe fn slice<'a, T>(start: *const T, count: usize) -> Option<&'a [T]> {
 }
 
 /// # Safety
-/// `start` is null, or points to a text that ends with a zero byte.
+/// `start` is null, or points to a NUL-terminated string.
 unsafe fn text(start: *const c_char) -> String {
     // SAFETY: by this function's contract.
     if start.is_null() { String::new() } else { unsafe { CStr::from_ptr(start) }.to_string_lossy().into_owned() }
 }
 
 /// # Safety
-/// librdkafka has made `element`.
+/// librdkafka must have created `element`.
 unsafe fn partition_of(element: &rd::rd_kafka_topic_partition_t) -> TopicPartition {
     // SAFETY: librdkafka's topic names end with a zero byte.
     TopicPartition { topic: unsafe { text(element.topic) }.into(), partition: element.partition }

@@ -1,8 +1,8 @@
 //! A sink task's consumer over librdkafka.
 //!
-//! librdkafka waits in a rebalance until `assign` or `unassign` is called. That call comes with the poll after the event, so the
-//! task can commit or seek in between. The positions are kept here: after a seek, a pause or a reset, fetching starts anew from
-//! them.
+//! During a rebalance librdkafka waits until `assign` or `unassign` is called. That call is made in the poll after the
+//! event, so the task can commit or seek in between. The positions are tracked here, and fetching restarts from them
+//! after a seek, a pause or a reset.
 
 use super::{
     auth::Auth,
@@ -27,26 +27,26 @@ use rdkafka::{Offset, TopicPartitionList, consumer::Consumer, error::RDKafkaErro
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
-/// Wait after an error that may pass.
+/// The delay after a transient error.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Where the member is between two rebalances.
+/// The member's phase in the rebalance cycle.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     /// It waits for partitions.
     Joining,
-    /// It got these partitions, and the task does not know yet.
+    /// These partitions were assigned, and the task has not been notified yet.
     Offered(Vec<TopicPartition>),
     Owning,
-    /// The group takes the partitions, and the task does not know yet.
+    /// The group revokes the partitions, and the task has not been notified yet.
     Losing {
         lost: bool,
     },
-    /// The task knows, and librdkafka waits.
+    /// The task was notified, and librdkafka waits for `unassign`.
     Released,
 }
 
-/// See the module's documentation.
+/// A member of a sink's consumer group.
 pub(super) struct RdkafkaConsumer {
     access: Arc<Auth>,
     properties: Properties,
@@ -61,11 +61,11 @@ pub(super) struct RdkafkaConsumer {
     /// Sorted by partition.
     positions: Vec<Position>,
     paused: bool,
-    /// Whether librdkafka fetches something other than what `positions` and `paused` say.
+    /// Whether librdkafka's fetches no longer match `positions` and `paused`.
     is_stale: bool,
     lost: Vec<LostRecords>,
-    trouble: Option<String>,
-    /// Why reading has ended. librdkafka would go on behind a batch that it can't decode.
+    transient_error: Option<String>,
+    /// The error that ended reading. librdkafka would skip a batch that it cannot decode.
     failure: Option<BusError>,
 }
 
@@ -92,7 +92,7 @@ impl RdkafkaConsumer {
             paused: false,
             is_stale: false,
             lost: Vec::new(),
-            trouble: None,
+            transient_error: None,
             failure: None,
         })
     }
@@ -101,7 +101,7 @@ impl RdkafkaConsumer {
         format!("poll of group {}", self.options.group)
     }
 
-    /// May be dropped at every wait.
+    /// Safe to cancel at every await.
     async fn next_event(&mut self, deadline: Instant) -> Result<ConsumerEvent> {
         loop {
             // Joining again would fence the newer owner (invariant 8).
@@ -130,12 +130,12 @@ impl RdkafkaConsumer {
         }
     }
 
-    /// Subscribes to the topics that exist. A failure that may pass holds up neither records nor rebalances.
+    /// Subscribes to the topics that exist. A transient failure delays neither records nor rebalances.
     async fn look_up(&mut self) -> Result<()> {
-        match self.subscription.look(&self.access.cluster, &self.options).await {
+        match self.subscription.refresh(&self.access.cluster, &self.options).await {
             Ok(has_changed) => {
-                self.trouble = None;
-                // After a revocation the client is closing, and would not answer.
+                self.transient_error = None;
+                // After a revocation the client is closing, and would not respond.
                 let _held = self.owner.hold()?;
                 match &self.subscription.names()[..] {
                     _ if !has_changed => {}
@@ -143,22 +143,22 @@ impl RdkafkaConsumer {
                     names => self.client.subscribe(names).map_err(|error| Fault::from(error).of(self.action()))?,
                 }
             }
-            Err(error) if error.is_retriable() => self.trouble = Some(error.to_string()),
+            Err(error) if error.is_retriable() => self.transient_error = Some(error.to_string()),
             Err(error) => return Err(bus_error(self.action(), error)),
         }
         Ok(())
     }
 
-    /// Whether a position is one in a topic that was deleted and made again.
+    /// Whether a position belongs to a topic that was deleted and recreated.
     fn is_replaced(&self, position: &Position) -> bool {
         position.topic_id.zip(self.subscription.id(&position.partition.topic)).is_some_and(|(then, now)| then != now)
     }
 
-    /// Takes the next step of a rebalance, and gives what the task must know of it.
+    /// Takes the next step of a rebalance, and returns the event for the task.
     async fn rebalance(&mut self) -> Result<Option<ConsumerEvent>> {
         let lost = match &self.step {
             Step::Released if self.subscription.has_replaced => {
-                self.start_anew().await?;
+                self.rejoin().await?;
                 return Ok(None);
             }
             Step::Joining | Step::Offered(_) | Step::Owning if self.subscription.has_replaced => {
@@ -176,7 +176,7 @@ impl RdkafkaConsumer {
                 lost
             }
             Step::Released => {
-                // After a revocation the client is closing, and would not answer.
+                // After a revocation the client is closing, and would not respond.
                 let _held = self.owner.hold()?;
                 self.client.unassign().map_err(|error| Fault::from(error).of(self.action()))?;
                 self.positions.clear();
@@ -190,7 +190,7 @@ impl RdkafkaConsumer {
 
     /// Joins with a new client. The former one remembers the leader epochs of a deleted topic, and may never fetch from the new
     /// topic of that name.
-    async fn start_anew(&mut self) -> Result<()> {
+    async fn rejoin(&mut self) -> Result<()> {
         if let Some(member) = self.member.take() {
             member.leave().await;
         }
@@ -251,7 +251,7 @@ impl RdkafkaConsumer {
             && self.failure.is_none()
         {
             match client.next() {
-                // What was fetched for former positions comes again.
+                // Records that were fetched for stale positions are fetched again.
                 Some(Event::Record(_) | Event::End(..)) if self.is_stale => {}
                 Some(Event::Record(fetched)) => {
                     let (topic, partition) = fetched.place();
@@ -272,7 +272,7 @@ impl RdkafkaConsumer {
                 Some(Event::Revoke) => self.step = Step::Losing { lost: client.assignment_lost() },
                 Some(Event::Fault(fault, partition)) => self.fault(fault, partition),
                 Some(Event::Delivered(_)) => {}
-                None if self.is_stale && self.step == Step::Owning => self.fetch_anew()?,
+                None if self.is_stale && self.step == Step::Owning => self.restart_fetching()?,
                 None => break,
             }
         }
@@ -288,7 +288,7 @@ impl RdkafkaConsumer {
         if matches!(fault.code, Code::AutoOffsetReset | Code::LogTruncation) {
             if let Some(position) = position.filter(|position| position.next.is_some() && !self.is_stale) {
                 position.left = position.next.take();
-                // The topic may be another one now.
+                // The topic may have been recreated.
                 self.subscription.due = Instant::now();
             }
             return;
@@ -296,13 +296,13 @@ impl RdkafkaConsumer {
         let is_fatal = self.client.fatal().is_some();
         match fault.of(self.action()) {
             error @ (BusError::Retriable { .. } | BusError::NotMember { .. }) if !is_fatal => {
-                self.trouble = Some(error.to_string());
+                self.transient_error = Some(error.to_string());
             }
             error => self.failure = Some(error),
         }
     }
 
-    fn fetch_anew(&mut self) -> Result<()> {
+    fn restart_fetching(&mut self) -> Result<()> {
         let start = |at: &Position| {
             Some((at.partition.topic.to_string(), at.partition.partition, Offset::Offset(at.next?.max(0))))
         };
@@ -313,7 +313,7 @@ impl RdkafkaConsumer {
         Ok(())
     }
 
-    /// Finds the missing positions by `auto.offset.reset`. True when there were some.
+    /// Resolves missing positions by `auto.offset.reset`. Returns true if there were any.
     async fn reset(&mut self) -> Result<bool> {
         let key = |position: &Position| (position.partition.topic.clone(), position.partition.partition);
         let missing: Vec<&Position> = self.positions.iter().filter(|position| position.next.is_none()).collect();
@@ -357,7 +357,7 @@ impl BusConsumer for RdkafkaConsumer {
             let event = async {
                 match self.next_event(Instant::now() + max_wait).await {
                     Err(error) if error.is_retriable() && self.failure.is_none() => {
-                        self.trouble = Some(error.to_string());
+                        self.transient_error = Some(error.to_string());
                         self.subscription.look_soon();
                         time::sleep(max_wait.min(RETRY)).await;
                         Ok(ConsumerEvent::Idle)
@@ -393,12 +393,12 @@ impl BusConsumer for RdkafkaConsumer {
                     element.set_metadata(metadata);
                 }
             }
-            let answer = match self.owner.hold()? {
+            let response = match self.owner.hold()? {
                 _ if list.count() == 0 => return Ok(()),
                 _held => self.client.submit_commit(&list).map_err(|fault| fault.of(&action))?,
             };
-            match time::timeout(CALL_DEADLINE, answer).await {
-                Ok(answer) => answer.map_err(|fault| fault.of(action)),
+            match time::timeout(CALL_DEADLINE, response).await {
+                Ok(response) => response.map_err(|fault| fault.of(action)),
                 Err(_) => Err(BusError::Timeout { action, after: CALL_DEADLINE }),
             }
         })
@@ -434,7 +434,7 @@ impl BusConsumer for RdkafkaConsumer {
     }
 
     fn transient_error(&self) -> Option<String> {
-        self.trouble.clone()
+        self.transient_error.clone()
     }
 
     fn take_lost(&mut self) -> Vec<LostRecords> {

@@ -1,4 +1,4 @@
-//! librdkafka's errors as the bus's: the one place that translates them.
+//! The one place that translates librdkafka's errors to [`BusError`].
 
 use crate::{BusError, external::Role, native::error_map::bus_error};
 use levada_client::ClientError;
@@ -9,7 +9,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) code: Code,
-    /// librdkafka's words.
+    /// librdkafka's message.
     pub(super) text: String,
 }
 
@@ -33,7 +33,7 @@ impl Fault {
     /// What a failed `action` means for the Connect runtime.
     pub(super) fn of(self, action: impl Into<String>) -> BusError {
         let (Self { code, text }, action) = (self, action.into());
-        // Brokers' codes are positive, and mean what they mean on every bus.
+        // Broker error codes are positive, and have the same meaning on every bus.
         if let Some(code) = i16::try_from(code as i32).ok().filter(|code| *code > 0).and_then(ErrorCode::from_code) {
             return bus_error(action.clone(), ClientError::Refused { subject: action, code, message: Some(text) });
         }
@@ -42,7 +42,7 @@ impl Fault {
             Code::AssignmentLost | Code::PollExceeded => {
                 BusError::NotMember { subject: action, cause: "AssignmentLost" }
             }
-            // A login that worked before fails while a token or a certificate is being renewed.
+            // Credentials that worked before can fail while a token or certificate is being renewed.
             Code::Authentication
             | Code::SSL
             | Code::AllBrokersDown
@@ -61,11 +61,12 @@ impl Fault {
             | Code::UnknownTopic
             | Code::WaitCache
             | Code::WaitingForCoordinator => BusError::Retriable { action, cause: text },
-            _ => BusError::Refused { action, code: "ClientError", detail: format!(": {text}") },
+            _ => BusError::Rejected { action, code: "ClientError", detail: format!(": {text}") },
         }
     }
 
-    /// As [`Fault::of`] for a record of a transaction. librdkafka purges and refuses records once the transaction is lost.
+    /// As [`Fault::of`], for a record in a transaction. librdkafka purges and rejects records once the transaction is
+    /// lost.
     pub(super) fn in_transaction(self, action: impl Into<String>) -> BusError {
         match self.code {
             Code::MessageTimedOut | Code::PurgeQueue | Code::PurgeInflight | Code::State => {
@@ -75,14 +76,15 @@ impl Fault {
         }
     }
 
-    /// Whether records failed for a cause that is not theirs. `errors.tolerance=all` must not skip those (invariant 7).
+    /// Whether the producer, and not the records, caused the failure. `errors.tolerance=all` must not skip those
+    /// records (invariant 7).
     pub(super) fn ends_the_producer(&self) -> bool {
         let is_local = (self.code as i32) < 0 && self.code != Code::MessageTimedOut;
         is_local || self.code == Code::UnknownTopicOrPartition
     }
 }
 
-/// A client that librdkafka did not make. The error's own text would show a property's value (invariant 12).
+/// librdkafka could not create a client. The original message would show a property's value (invariant 12).
 pub(super) fn creation(error: KafkaError) -> BusError {
     let cause = match error {
         KafkaError::ClientConfig(_, _, property, _) => {
@@ -90,17 +92,17 @@ pub(super) fn creation(error: KafkaError) -> BusError {
         }
         error => error.to_string(),
     };
-    BusError::Refused {
+    BusError::Rejected {
         action: "the start of a Kafka client".to_owned(),
         code: "INVALID_CONFIG",
         detail: format!(": {cause}"),
     }
 }
 
-/// A connector's client settings that can't work; `cause` begins with the key.
-pub(super) fn settings(role: Role, cause: String) -> BusError {
+/// A connector's client settings are invalid. `cause` starts with the key.
+pub(super) fn settings(role: Role, cause: impl std::fmt::Display) -> BusError {
     let action = format!("the use of {0}.override.* over the worker's {0}.*", role.name());
-    BusError::Refused { action, code: "INVALID_CONFIG", detail: format!(": {cause}") }
+    BusError::Rejected { action, code: "INVALID_CONFIG", detail: format!(": {cause}") }
 }
 
 #[cfg(test)]
@@ -108,14 +110,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_mean_what_they_mean_on_the_embedded_bus() {
+    fn maps_errors_like_the_native_bus() {
         let of = |code: Code| Fault::from(code).of("x");
         assert!(of(Code::RebalanceInProgress).is_retriable() && of(Code::BrokerTransportFailure).is_retriable());
         assert!(matches!(of(Code::UnknownMemberId), BusError::NotMember { .. }));
         assert!(matches!(of(Code::ProducerFenced), BusError::Fenced { .. }));
-        // librdkafka would read on behind a batch that it can't decode.
+        // librdkafka would skip a batch that it cannot decode.
         for code in [Code::TopicAuthorizationFailed, Code::BadMessage, Code::BadCompression] {
-            assert!(matches!(of(code), BusError::Refused { .. }), "{code}");
+            assert!(matches!(of(code), BusError::Rejected { .. }), "{code}");
         }
     }
 

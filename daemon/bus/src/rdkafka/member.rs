@@ -12,13 +12,13 @@ use rdkafka::consumer::Consumer;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
-/// How long each step of leaving may take, and the time between two looks at the client.
-const PATIENCE: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(5);
+/// The timeout of each step of leaving, and the interval at which the client is polled.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A task that leaves the group. If that fails, the group goes on when the session ends.
+/// A Tokio task that leaves the group. If that fails, the group rebalances when the session expires.
 pub(super) struct Member {
-    /// Dropping it begins the leaving.
+    /// Dropping it makes the member leave.
     stay: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
@@ -39,11 +39,12 @@ impl Member {
             }
             let member_id = client.member_id();
             close(&client).await;
-            // librdkafka may keep a static member in its group, whose partitions nobody would then read for a session.
+            // librdkafka may keep a static member in its group. Its partitions would then be unread until the session
+            // expires.
             if instance_id.is_some() && !member_id.is_empty() {
                 let members = vec![MemberIdentity { member_id, group_instance_id: instance_id, reason: None }];
                 let request = LeaveGroupRequest { group_id: group.clone(), members, ..LeaveGroupRequest::default() };
-                if let Err(error) = call(&own.cluster, request, PATIENCE).await {
+                if let Err(error) = call(&own.cluster, request, STEP_TIMEOUT).await {
                     tracing::warn!(group, %error, "could not leave the group; the group rebalances when the session expires");
                 }
             }
@@ -59,15 +60,16 @@ impl Member {
 
 /// Gives up the partitions first, and closes the client afterwards.
 ///
-/// A client that is closing does not wait for the answer to an earlier rebalance. It ends and drops the calls in its queue, so a
-/// late `unassign` would block its thread for ever.
+/// A closing client does not wait for the response to an earlier rebalance. It exits and drops the calls in its queue,
+/// so a late `unassign` would block its thread forever.
 async fn close(client: &ConsumerClient) {
     client.unsubscribe();
     let _ = client.unassign();
     while client.next().is_some() {}
-    let (is_closing, deadline) = (client.close_queue().is_ok(), Instant::now() + PATIENCE);
+    let (is_closing, deadline) = (client.close_queue().is_ok(), Instant::now() + STEP_TIMEOUT);
     loop {
-        // librdkafka postpones `unsubscribe` during a rebalance. The close may then revoke partitions, and waits for this answer.
+        // librdkafka postpones `unsubscribe` during a rebalance. The close may then revoke partitions, and waits for
+        // this response.
         while let Some(is_revoke) = client.next().map(|event| matches!(event, Event::Revoke)) {
             if is_revoke {
                 let _ = client.unassign();
@@ -76,6 +78,6 @@ async fn close(client: &ConsumerClient) {
         if !is_closing || client.closed() || Instant::now() >= deadline {
             return;
         }
-        time::sleep(LOOK).await;
+        time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,10 +1,12 @@
 //! The bus over librdkafka, for an external cluster (ADR 8).
 //!
-//! Made once by the node's wiring; [`Bus::for_connector`] gives the same bus with a connector's logins and settings. Each task
-//! has a client of its own, and the task's thread serves that client's events, so no client has a polling thread.
+//! The node's wiring creates it once. [`Bus::for_connector`] returns the same bus with a connector's credentials and
+//! settings. Each task has its own client, and the task's thread serves that client's events, so no client has a
+//! polling thread.
 //!
-//! `levada-client` does what librdkafka or its Rust crate can't: topic ids, the offsets of other groups, the leaving of a
-//! static member, and the worker's writes to its own topics. Those mix the records of many owners, and librdkafka can only purge all.
+//! `levada-client` covers what librdkafka or its Rust crate cannot do: topic ids, the offsets of other groups, removing
+//! a static member, and the worker's writes to its internal topics. Those writes mix the records of many owners, and
+//! librdkafka can only purge all records at once.
 
 mod admin;
 mod auth;
@@ -23,7 +25,7 @@ mod transaction;
 use super::{
     BoxFuture, Bus, BusConsumer, BusProducer, ConsumerOptions, OwnerToken, ProducerOptions, Result, TopicReader,
     WriteRecord,
-    external::{ClientKeys, Role, Security},
+    external::{ClientKeys, Role, Security, SettingsError},
 };
 use auth::{Auth, AuthCache};
 use levada_connector_api::Config;
@@ -32,7 +34,7 @@ pub use properties::LEVADA_CLIENT_ONLY;
 use properties::Properties;
 use std::sync::Arc;
 
-/// See the module's documentation.
+/// A [`Bus`] to a Kafka-compatible cluster.
 pub struct RdkafkaBus {
     shared: Arc<Shared>,
     /// A connector's `*.override.*` in the order of [`Role::ALL`]; `None` for the worker's own bus.
@@ -46,24 +48,24 @@ struct Shared {
 }
 
 impl RdkafkaBus {
-    /// A bus on the current runtime to the brokers at `servers`, which connects with its first call. `worker` has the worker's
-    /// keys, and `security` is what they say. The error begins with the key that is wrong.
-    pub fn new(env: &Env, servers: &[String], worker: ClientKeys, security: Security) -> Result<Self, String> {
+    /// Creates a bus to the brokers at `servers` on the current runtime. It connects on its first call. `worker` has
+    /// the worker's keys, and `security` was read from them. The error starts with the invalid key.
+    pub fn new(env: &Env, servers: &[String], worker: ClientKeys, security: Security) -> Result<Self, SettingsError> {
         for role in Role::ALL {
             let keys = worker.of_role(role);
-            let checked = Security::from_keys(&keys, env).and_then(|_| properties::tuning(role, &keys));
-            checked.map_err(|error| format!("{}.{error}", role.name()))?;
+            let checked = Security::from_keys(&keys, env).and_then(|_| Ok(properties::tuning(role, &keys)?));
+            checked.map_err(|error| SettingsError::OfRole { role, source: Box::new(error) })?;
         }
         let accesses = AuthCache::new(env, servers, worker.security(), security)?;
         Ok(Self { shared: Arc::new(Shared { accesses, worker }), overrides: None })
     }
 
-    /// The worker's own login.
+    /// The worker's own identity.
     fn own(&self) -> &Arc<Auth> {
         self.shared.accesses.own()
     }
 
-    /// The login of a client, and its other settings.
+    /// The identity of a client, and its other settings.
     async fn access(&self, role: Role) -> Result<(Arc<Auth>, Properties)> {
         let Some(overrides) = &self.overrides else { return Ok((self.own().clone(), Properties::new())) };
         let wrong = |cause| error_map::settings(role, cause);

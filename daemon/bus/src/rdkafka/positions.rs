@@ -1,11 +1,11 @@
-//! Where a consumer is in the partitions that it owns, and the records of one poll. Pure.
+//! A consumer's positions in its partitions, and the records of one poll. Pure.
 
 use crate::{ConsumedRecord, LostRecords, PartitionRecords};
 use bytes::{Bytes, BytesMut};
 use levada_connector_api::TopicPartition;
 use uuid::Uuid;
 
-/// Bytes that small keys and values share one allocation up to.
+/// The size of the allocations that small keys and values share.
 const CHUNK: usize = 32 * 1024;
 
 /// One owned partition.
@@ -18,7 +18,7 @@ pub(super) struct Position {
     pub(super) next: Option<i64>,
     /// The offset that was out of range.
     pub(super) left: Option<i64>,
-    /// Whether the task has said where to read.
+    /// Whether the task has set the position with a seek.
     pub(super) is_sought: bool,
     /// Whether the task has paused it.
     pub(super) is_paused: bool,
@@ -35,7 +35,7 @@ impl Position {
         self.next.and_then(|next| u64::try_from(self.end - next).ok()).unwrap_or(0)
     }
 
-    /// Goes on at `offset`, and gives the records that this passes unread.
+    /// Resumes at `offset`, and returns the range of records that this skips.
     pub(super) fn reset(&mut self, offset: i64) -> Option<LostRecords> {
         self.next = Some(offset);
         let from = self.left.take().filter(|from| *from < offset)?;
@@ -70,7 +70,8 @@ impl Polled {
         self.chunk.split().freeze()
     }
 
-    /// Moves a position to `next`, behind `record` if there is one. What lies before the position has come already.
+    /// Advances a position to `next`, and collects `record` if there is one. Records before the position were already
+    /// delivered.
     pub(super) fn advance(&mut self, position: &mut Position, next: i64, record: Option<ConsumedRecord>) {
         if position.next.is_none_or(|known| next <= known) {
             return;
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_names_the_records_that_it_passes() {
+    fn a_reset_reports_the_skipped_records() {
         let lost = |offset| Position { left: Some(5), ..at(None) }.reset(offset).map(|lost| (lost.from, lost.to));
         assert_eq!((lost(8), lost(0), at(None).reset(8)), (Some((5, 8)), None, None));
     }

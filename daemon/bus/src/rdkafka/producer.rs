@@ -39,7 +39,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The client, once it has started.
 type StartedClient = Arc<OnceLock<Weak<ProducerClient>>>;
 
-/// See the module's documentation.
+/// The producer of one source task.
 pub(super) struct RdkafkaProducer {
     access: Arc<Auth>,
     properties: Properties,
@@ -51,7 +51,7 @@ pub(super) struct RdkafkaProducer {
     batches: Batches,
     max_memory: usize,
     transaction: Option<Transaction>,
-    /// Why nothing more can be written. The records that failed by it stay without an answer.
+    /// Why nothing more can be written. The records that it affected are never acknowledged.
     broken: Option<BusError>,
 }
 
@@ -108,7 +108,7 @@ impl RdkafkaProducer {
         Ok(client)
     }
 
-    /// Hands librdkafka the closed batches that may go.
+    /// Passes the closed batches that may be sent to librdkafka.
     fn submit(&mut self) -> Result<()> {
         let owner = self.owner.clone();
         let _held = owner.hold()?;
@@ -121,7 +121,7 @@ impl RdkafkaProducer {
                 let mut records = batch.records(&partition).enumerate();
                 let failed = records.find_map(|(sent, record)| Some((sent, send(&client, record, batch.first).err()?)));
                 if let Some((sent, fault)) = failed {
-                    self.answered(&client, batch.first, batch.len() - sent, Some(fault));
+                    self.delivered(&client, batch.first, batch.len() - sent, Some(fault));
                 }
             }
         }
@@ -134,7 +134,7 @@ impl RdkafkaProducer {
         self.submit()
     }
 
-    /// Takes librdkafka's answers. True when a batch got its last one.
+    /// Processes librdkafka's delivery reports. Returns true if a batch was completed.
     fn collect(&mut self) -> bool {
         let Some((client, _)) = &self.client else { return false };
         let (client, mut has_news) = (client.clone(), false);
@@ -142,15 +142,15 @@ impl RdkafkaProducer {
             let Event::Delivered(runs) = event else { continue };
             for Delivered { batch, offset, records, code } in runs {
                 self.batches.located(batch, offset, records);
-                has_news |= self.answered(&client, batch, records, (code != Code::NoError).then(|| code.into()));
+                has_news |= self.delivered(&client, batch, records, (code != Code::NoError).then(|| code.into()));
             }
         }
         has_news
     }
 
-    fn answered(&mut self, client: &ProducerClient, first: u64, records: usize, fault: Option<Fault>) -> bool {
+    fn delivered(&mut self, client: &ProducerClient, first: u64, records: usize, fault: Option<Fault>) -> bool {
         let Some((fault, partition)) = fault.and_then(|fault| Some((fault, self.batches.partition_of(first)?))) else {
-            return self.batches.answered(first, records, None);
+            return self.batches.delivered(first, records, None);
         };
         let action = format!("produce to {}-{}", partition.topic, partition.partition);
         let fatal = client.fatal();
@@ -165,7 +165,7 @@ impl RdkafkaProducer {
             }
             None => fault.of(action),
         };
-        self.batches.answered(first, records, Some(error))
+        self.batches.delivered(first, records, Some(error))
     }
 
     /// Waits for librdkafka's next events, or for a revocation.
@@ -193,7 +193,7 @@ impl RdkafkaProducer {
         let found = metadata::topics(&self.access.cluster, &[topic], create, CALL_DEADLINE).await?;
         let Some(found) = found.into_iter().next() else { return Ok(None) };
         let configs = match self.access.admin.topic_configs(topic, &["max.message.bytes"]).await {
-            // Whoever may write a topic may not always see its configuration.
+            // A principal that may write to a topic may lack permission to describe its configuration.
             Err(ClientError::Refused { code, .. }) if !code.is_retriable() => Vec::new(),
             configs => configs?,
         };
@@ -237,7 +237,7 @@ fn send(client: &ProducerClient, record: ProducerRecord<'_>, batch: u64) -> Resu
     client.send(record).map_err(|(error, _)| error.into())
 }
 
-/// Drops what is queued, and the retries of what is on its way.
+/// Drops queued records, and the retries of those in flight.
 fn purge(client: &ProducerClient) {
     client.purge(PurgeConfig::default().queue().inflight().non_blocking());
 }
@@ -270,12 +270,12 @@ impl BusProducer for RdkafkaProducer {
         Ok(batch)
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.batches.memory() < self.max_memory
     }
 
-    fn room(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.flush_until(Self::has_room))
+    fn wait_for_capacity(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.flush_until(Self::has_capacity))
     }
 
     fn submit_idle(&mut self) -> Result<()> {
@@ -292,7 +292,7 @@ impl BusProducer for RdkafkaProducer {
 
     fn acks(&mut self) -> AckReport {
         self.collect();
-        // The next submission gives the error again.
+        // The next submission returns the error again.
         let _ = self.submit();
         self.batches.report()
     }
@@ -324,7 +324,7 @@ impl BusProducer for RdkafkaProducer {
         Box::pin(async move {
             self.batches.discard();
             let client = self.client()?;
-            // librdkafka aborts only when the answers for all records are taken.
+            // librdkafka aborts only after the delivery reports of all records were consumed.
             loop {
                 self.collect();
                 tokio::select! {

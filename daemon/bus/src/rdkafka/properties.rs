@@ -19,7 +19,7 @@ pub const LEVADA_CLIENT_ONLY: [&str; 2] = ["ssl.cipher.suites", "ssl.enabled.pro
 /// The values of a property.
 #[derive(Clone, Copy)]
 enum Values {
-    /// A whole number. Java allows more, so a number outside counts as the nearest end.
+    /// An integer. Java allows a wider range, so other values are clamped.
     Between(i64, i64),
     OneOf(&'static [&'static str]),
     Text,
@@ -30,14 +30,14 @@ const ALL: &[Role] = &Role::ALL;
 const PRODUCER: &[Role] = &[Role::Producer];
 const CONSUMER: &[Role] = &[Role::Consumer];
 const HOUR: i64 = 3_600_000;
-const MOST: i64 = i32::MAX as i64;
+const MAX_VALUE: i64 = i32::MAX as i64;
 
 /// Java's key, the roles that have it, librdkafka's property, and its values. Keys that every bus obeys are not here: they come
 /// in [`ProducerOptions`] and [`ConsumerOptions`].
 #[rustfmt::skip]
 const TUNING: &[(&str, &[Role], &str, Values)] = &[
     ("client.dns.lookup", ALL, "client.dns.lookup", OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"])),
-    ("connections.max.idle.ms", ALL, "connections.max.idle.ms", Between(0, MOST)),
+    ("connections.max.idle.ms", ALL, "connections.max.idle.ms", Between(0, MAX_VALUE)),
     ("metadata.max.age.ms", ALL, "topic.metadata.refresh.interval.ms", Between(100, HOUR)),
     ("metadata.recovery.strategy", ALL, "metadata.recovery.strategy", OneOf(&["none", "rebootstrap"])),
     ("receive.buffer.bytes", ALL, "socket.receive.buffer.bytes", Between(0, 100_000_000)),
@@ -46,16 +46,16 @@ const TUNING: &[(&str, &[Role], &str, Values)] = &[
     ("retry.backoff.max.ms", ALL, "retry.backoff.max.ms", Between(1, 300_000)),
     ("retry.backoff.ms", ALL, "retry.backoff.ms", Between(1, 300_000)),
     ("send.buffer.bytes", ALL, "socket.send.buffer.bytes", Between(0, 100_000_000)),
-    ("socket.connection.setup.timeout.ms", ALL, "socket.connection.setup.timeout.ms", Between(1000, MOST)),
+    ("socket.connection.setup.timeout.ms", ALL, "socket.connection.setup.timeout.ms", Between(1000, MAX_VALUE)),
     ("request.timeout.ms", &[Role::Consumer, Role::Admin], "socket.timeout.ms", Between(1500, 300_000)),
     ("request.timeout.ms", PRODUCER, "request.timeout.ms", Between(1, 900_000)),
-    ("delivery.timeout.ms", PRODUCER, "message.timeout.ms", Between(100, MOST)),
+    ("delivery.timeout.ms", PRODUCER, "message.timeout.ms", Between(100, MAX_VALUE)),
     ("max.in.flight.requests.per.connection", PRODUCER, "max.in.flight", Between(1, 5)),
     ("max.request.size", PRODUCER, "message.max.bytes", Between(1000, 1_000_000_000)),
     ("check.crcs", CONSUMER, "check.crcs", OneOf(&["true", "false"])),
     ("client.rack", CONSUMER, "client.rack", Text),
     ("fetch.max.wait.ms", CONSUMER, "fetch.wait.max.ms", Between(0, 300_000)),
-    ("fetch.min.bytes", CONSUMER, "fetch.min.bytes", Between(1, MOST)),
+    ("fetch.min.bytes", CONSUMER, "fetch.min.bytes", Between(1, MAX_VALUE)),
 ];
 
 /// Whether a key of Java's reaches the clients of `role` through this module.
@@ -71,9 +71,7 @@ pub(super) fn tuning(role: Role, keys: &ClientKeys) -> Result<Properties, String
         let Some(value) = keys.given(key) else { continue };
         let wrong = |must: &str| format!("{key} is \"{value}\"; it must be {must}");
         let value = match *values {
-            Between(least, most) => {
-                value.parse::<i64>().map_err(|_| wrong("a whole number"))?.clamp(least, most).to_string()
-            }
+            Between(min, max) => value.parse::<i64>().map_err(|_| wrong("a whole number"))?.clamp(min, max).to_string(),
             OneOf(words) => {
                 let word = words.iter().find(|word| word.eq_ignore_ascii_case(value));
                 (*word.ok_or_else(|| wrong(&words.join(" or ")))?).to_owned()
@@ -82,7 +80,7 @@ pub(super) fn tuning(role: Role, keys: &ClientKeys) -> Result<Properties, String
         };
         properties.insert(property, value);
     }
-    // Java allows a first wait above the longest one.
+    // Java allows an initial back-off above the maximum.
     if let Some(first) = number(&properties, "reconnect.backoff.ms") {
         let longest = number(&properties, "reconnect.backoff.max.ms").unwrap_or(1000);
         properties.insert("reconnect.backoff.max.ms", longest.max(first).to_string());
@@ -92,9 +90,14 @@ pub(super) fn tuning(role: Role, keys: &ClientKeys) -> Result<Properties, String
     Ok(properties)
 }
 
-/// What all clients of one login have. Key stores of every format arrive here decoded, and go on as PEM text.
-pub(super) fn common(servers: &[String], stores: Option<&ClientStores>, login: Option<&SaslCredentials>) -> Properties {
-    let protocol = match (stores, login) {
+/// The properties that all clients of one identity share. Key stores of any format arrive decoded, and are passed on as
+/// PEM.
+pub(super) fn common(
+    servers: &[String],
+    stores: Option<&ClientStores>,
+    credentials: Option<&SaslCredentials>,
+) -> Properties {
+    let protocol = match (stores, credentials) {
         (None, None) => "plaintext",
         (Some(_), None) => "ssl",
         (None, Some(_)) => "sasl_plaintext",
@@ -129,7 +132,7 @@ pub(super) fn common(servers: &[String], stores: Option<&ClientStores>, login: O
         let check = if *checks_name { "https" } else { "none" };
         properties.insert("ssl.endpoint.identification.algorithm", check.to_owned());
     }
-    if let Some(SaslCredentials { mechanism, user, password }) = login {
+    if let Some(SaslCredentials { mechanism, user, password }) = credentials {
         properties.insert("sasl.mechanisms", mechanism.name().to_owned());
         if !matches!(mechanism, SaslMechanism::OAuthBearer(_)) {
             properties.extend(of(&[("sasl.username", user), ("sasl.password", password)]));
@@ -138,7 +141,7 @@ pub(super) fn common(servers: &[String], stores: Option<&ClientStores>, login: O
     properties
 }
 
-/// A producer that keeps the order and tries for ever (invariant 7). Its owner limits what is queued.
+/// A producer that preserves order and retries without limit (invariant 7). Its owner limits what is queued.
 pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Properties {
     let mut properties = of(&[
         ("client.id", &options.client_id),
@@ -152,14 +155,14 @@ pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Propert
         ("message.max.bytes", &1_000_000_000),
         ("message.timeout.ms", &0),
         ("queue.buffering.max.messages", &0),
-        ("queue.buffering.max.kbytes", &MOST),
+        ("queue.buffering.max.kbytes", &MAX_VALUE),
         // librdkafka counts this in microseconds of 32 bits: a longer time would overflow, and mean no wait at all.
         ("topic.metadata.propagation.max.ms", &(HOUR / 2)),
     ]);
     properties.extend(tuning);
     if let Some(id) = &options.transactional_id {
-        let timeout = millis(options.transaction_timeout).clamp(1000, MOST);
-        let delivery = number(&properties, "message.timeout.ms").filter(|ms| *ms > 0).unwrap_or(MOST).min(timeout);
+        let timeout = millis(options.transaction_timeout).clamp(1000, MAX_VALUE);
+        let delivery = number(&properties, "message.timeout.ms").filter(|ms| *ms > 0).unwrap_or(MAX_VALUE).min(timeout);
         properties.extend(of(&[
             ("transactional.id", id),
             ("transaction.timeout.ms", &timeout),
@@ -259,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn javas_names_and_values_become_librdkafkas() {
+    fn translates_java_settings_to_librdkafka_properties() {
         let given = [("fetch.max.wait.ms", " 100"), ("send.buffer.bytes", "-1"), ("request.timeout.ms", "9999999999")];
         let expected =
             of(&[("fetch.wait.max.ms", &100), ("socket.send.buffer.bytes", &0), ("socket.timeout.ms", &300_000)]);
@@ -274,7 +277,7 @@ mod tests {
     fn librdkafka_takes_both_ends_of_every_range() {
         for (key, _, property, values) in TUNING {
             let values = match *values {
-                Between(least, most) => vec![least.to_string(), most.to_string()],
+                Between(min, max) => vec![min.to_string(), max.to_string()],
                 OneOf(words) => words.iter().map(|word| (*word).to_owned()).collect(),
                 Text => vec!["any".to_owned()],
             };
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_and_logins_go_on_in_librdkafkas_form() {
+    fn translates_key_stores_and_credentials_for_librdkafka() {
         let certificate = CertificateDer::from(vec![7; 100]);
         let identity = Some((vec![certificate.clone()], PrivatePkcs8KeyDer::from(vec![8; 10]).into()));
         let stores = ClientStores { authorities: vec![certificate.clone()], identity, checks_name: false };

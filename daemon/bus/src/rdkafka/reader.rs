@@ -13,10 +13,10 @@ use levada_env::{Instant, time};
 use rdkafka::{Offset, TopicPartitionList, consumer::Consumer, error::RDKafkaErrorCode as Code};
 use std::{sync::Arc, time::Duration};
 
-/// Records handed out at once: they are copied between the other tasks of the runtime.
-const MOST_RECORDS: usize = 2000;
+/// The maximum records of one call, so that copying them does not starve other tasks of the runtime.
+const MAX_RECORDS: usize = 2000;
 
-/// See the module's documentation.
+/// Reads all partitions of one topic.
 pub(super) struct RdkafkaReader {
     access: Arc<Auth>,
     client: Arc<ConsumerClient>,
@@ -24,7 +24,7 @@ pub(super) struct RdkafkaReader {
     partitions: TopicPartitionList,
     /// The next offset of each partition.
     positions: Vec<i64>,
-    /// Why reading has ended. librdkafka would go on behind a batch that it can't decode.
+    /// The error that ended reading. librdkafka would skip a batch that it cannot decode.
     failure: Option<BusError>,
 }
 
@@ -40,7 +40,7 @@ impl RdkafkaReader {
         Ok(Self { access, client, topic, partitions, positions, failure: None })
     }
 
-    /// Hands out the records that librdkafka has, and gives their count.
+    /// Delivers the records that librdkafka has buffered, and returns their count.
     fn take(&mut self, each: &mut dyn FnMut(TopicRecord)) -> Result<usize> {
         let mut count = 0;
         let mut reach = |partition: i32, offset: i64| {
@@ -48,7 +48,7 @@ impl RdkafkaReader {
                 *position = offset;
             }
         };
-        while count < MOST_RECORDS
+        while count < MAX_RECORDS
             && self.failure.is_none()
             && let Some(event) = self.client.next()
         {
@@ -71,7 +71,8 @@ impl RdkafkaReader {
         if let Some(failure) = &self.failure {
             return if count == 0 { Err(failure.clone()) } else { Ok(count) };
         }
-        // Passes the markers of transactions at once. The end of a partition is told only after a fetch has waited in vain.
+        // Advance past transaction markers at once. The end of a partition is reported only after a fetch has timed
+        // out.
         self.client.read_positions(&mut self.partitions);
         for (position, found) in self.positions.iter_mut().zip(self.partitions.elements()) {
             if let Offset::Offset(offset) = found.offset() {

@@ -1,7 +1,7 @@
-//! Which topics a consumer reads, looked up now and then.
+//! The topics that a consumer subscribes to, refreshed periodically.
 //!
-//! librdkafka gets names only. Its own patterns are not Java's, and it does not show the ids that tell a topic from an earlier
-//! one of the same name.
+//! librdkafka gets only topic names. Its patterns differ from Java's, and it does not expose the ids that distinguish a
+//! topic from an earlier one of the same name.
 
 use crate::ConsumerOptions;
 use levada_client::{ClientError, Cluster, metadata};
@@ -9,20 +9,20 @@ use levada_env::Instant;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use uuid::Uuid;
 
-/// Time between two looks; while a topic is missing or after an error; and the longest wait for one.
+/// The refresh interval, the interval while a topic is missing or after an error, and the timeout of a refresh.
 const PERIOD: Duration = Duration::from_secs(30);
 const SOON: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
+/// The subscribed topics and their ids.
 pub(super) struct Subscription {
     /// The ids of the topics that exist.
     known: BTreeMap<Arc<str>, Uuid>,
     /// The first id that each name had.
     first: BTreeMap<Arc<str>, Uuid>,
-    /// Whether a topic was deleted and made again.
+    /// Whether a topic was deleted and recreated.
     pub(super) has_replaced: bool,
-    /// When to look again.
+    /// When the next refresh is due.
     pub(super) due: Instant,
 }
 
@@ -44,12 +44,16 @@ impl Subscription {
         self.due = self.due.min(Instant::now() + SOON);
     }
 
-    /// Looks the topics up, and makes none. True when there are other names than before.
-    pub(super) async fn look(&mut self, cluster: &Cluster, options: &ConsumerOptions) -> Result<bool, ClientError> {
+    /// Looks up the topics without creating any. Returns true if the set of names has changed.
+    pub(super) async fn refresh(&mut self, cluster: &Cluster, options: &ConsumerOptions) -> Result<bool, ClientError> {
         let wanted: Vec<&str> = options.topics.iter().map(String::as_str).collect();
-        let found =
-            metadata::topics(cluster, if options.topics_regex.is_some() { &[] } else { &wanted }, false, PATIENCE)
-                .await;
+        let found = metadata::topics(
+            cluster,
+            if options.topics_regex.is_some() { &[] } else { &wanted },
+            false,
+            REFRESH_TIMEOUT,
+        )
+        .await;
         self.due = Instant::now() + SOON;
         let is_read = |topic: &metadata::Topic| {
             options.topics_regex.is_none() || (!topic.internal && options.pattern_selects(&topic.name))

@@ -7,7 +7,7 @@ use rdkafka::{error::KafkaError, producer::Producer};
 use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 
-/// How long one call blocks. The next call goes on where it ended, so a producer that is dropped stops within this time.
+/// How long one call blocks. The next call resumes the operation, so a dropped producer stops within this time.
 const STEP: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ enum Call {
     Abort,
 }
 
-/// See the module's documentation.
+/// The transaction state of one producer.
 pub(super) struct Transaction {
     client: Arc<ProducerClient>,
     runtime: tokio::runtime::Handle,
@@ -25,7 +25,7 @@ pub(super) struct Transaction {
     is_open: bool,
     /// Why the open transaction can only be aborted.
     failure: Option<BusError>,
-    /// The call that is under way. It is kept, because its caller may be dropped and come again.
+    /// The call in progress. It is kept because its caller may be cancelled and call again.
     running: Option<(Call, JoinHandle<Result<()>>)>,
 }
 
@@ -54,12 +54,12 @@ impl Transaction {
         Ok(())
     }
 
-    /// Rules out a commit (invariant 6), and gives the first cause.
+    /// Rules out a commit (invariant 6), and returns the first cause.
     pub(super) fn fail(&mut self, error: BusError) -> BusError {
         self.failure.get_or_insert(error).clone()
     }
 
-    /// All records must have their answers.
+    /// All records must have their delivery reports.
     pub(super) async fn commit(&mut self) -> Result<()> {
         match &self.failure {
             _ if !self.is_open => Ok(()),
@@ -93,7 +93,7 @@ impl Transaction {
             let (client, owner) = (self.client.clone(), self.owner.clone());
             let run = move || match call {
                 Call::Abort => client.abort_transaction(STEP).map_err(|error| failed(&client, "the abort", error)),
-                // Invariant 8.
+                // A revoked owner must not commit (invariant 8).
                 _ if owner.is_revoked() => Err(BusError::Revoked),
                 Call::Commit => client.commit_transaction(STEP).map_err(|error| failed(&client, "the commit", error)),
                 Call::Init => {

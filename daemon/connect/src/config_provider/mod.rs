@@ -1,16 +1,16 @@
-//! Config providers (KIP-297): `${provider:path:key}` in a connector's configuration stands for a value that is kept
-//! elsewhere, mostly a secret.
+//! Config providers (KIP-297): `${provider:path:key}` in a connector's configuration refers to an external value,
+//! usually a secret.
 //!
-//! Configurations are stored, shown and compared with their placeholders. They are resolved only where they are handed to
-//! a connector, a converter, a transform or a client, by the worker and by validation; what was resolved is masked in every
-//! text that leaves (invariant 12, see [`secrets`](levada_telemetry::secrets)).
+//! Configurations are stored, displayed and compared with their placeholders intact. The worker and validation resolve
+//! them only to pass them to a connector, converter, transform or client. Resolved values are masked in all output
+//! (invariant 12, see [`secrets`](levada_telemetry::secrets)).
 
 mod placeholder;
 mod properties;
 mod providers;
 
 pub(crate) use providers::ProviderError;
-pub use providers::{Providers, Reader, SystemReader};
+pub use providers::{LookupError, Providers, Reader, SystemReader};
 
 use levada_connector_api::Config;
 use levada_telemetry::secrets;
@@ -19,7 +19,7 @@ use placeholder::{Piece, pieces};
 /// A configuration with its placeholders resolved.
 #[derive(Clone, Debug, Default)]
 pub struct Resolved {
-    /// Key to value, in the order of the original.
+    /// The resolved entries, in their original order.
     pub config: Config,
     /// The resolved values with the placeholders they came from.
     values: Vec<Revealed>,
@@ -39,7 +39,7 @@ impl std::fmt::Debug for Revealed {
 }
 
 impl Providers {
-    /// Resolves a configuration. Reads files: call it where that may block. The error names the placeholder.
+    /// Resolves a configuration. Reads files, so it may block. The error names the placeholder.
     pub fn resolve(&self, config: &Config) -> Result<Resolved, ProviderError> {
         let mut resolved = Resolved::default();
         for (key, text) in config {
@@ -48,14 +48,14 @@ impl Providers {
         Ok(resolved)
     }
 
-    /// Resolves one key's text and adds it.
+    /// Resolves one key's value and adds it to `resolved`.
     pub(crate) fn resolve_into(&self, key: &str, text: &str, resolved: &mut Resolved) -> Result<(), ProviderError> {
         let value = self.resolve_text(key, text, &mut resolved.values)?;
         resolved.config.insert(key.to_owned(), value);
         Ok(())
     }
 
-    /// Whether a text has a placeholder of a provider that there is.
+    /// Whether `text` contains a placeholder of a configured provider.
     pub(crate) fn has_placeholder(&self, text: &str) -> bool {
         let known = |piece| matches!(piece, Piece::Placeholder { provider, .. } if self.knows(provider));
         text.contains("${") && pieces(text).into_iter().any(known)
@@ -70,7 +70,7 @@ impl Providers {
             match piece {
                 Piece::Text(text) => out.push_str(text),
                 Piece::Placeholder { whole, provider, path, key: name } => match self.get(key, provider, path, name)? {
-                    // As in Connect, what names no provider is no placeholder.
+                    // As in Kafka Connect, a placeholder that names an unknown provider is left as it is.
                     None => out.push_str(whole),
                     Some(value) => {
                         secrets::add(&value, whole != text || !is_open(key));
@@ -87,7 +87,7 @@ impl Providers {
     }
 }
 
-/// Whether a key's whole value is a name that everybody may know, which may be a common word.
+/// Whether the key's whole value is a non-secret name, which may be a common word.
 fn is_open(key: &str) -> bool {
     let open =
         ["user", "username", "hostname", "host", "port", "dbname", "database", "prefix", "topics", "region", "bucket"];
@@ -100,18 +100,18 @@ impl Resolved {
         Self { config, values: Vec::new() }
     }
 
-    /// Whether there was anything to resolve.
+    /// Whether the configuration had no placeholders.
     pub(crate) fn is_plain(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// A text with placeholders in the places of what they stand for.
+    /// Replaces the resolved values in `text` with their placeholders.
     pub(crate) fn masked(&self, text: &str) -> String {
         secrets::with_placeholders(text, self.values.iter().map(|known| (&*known.value, &*known.placeholder)))
     }
 
-    /// A task's configuration, made by a connector that saw resolved values, with the placeholders put back: it is stored
-    /// and shown too. `original` is the connector's own configuration.
+    /// Restores the placeholders in a task configuration that a connector built from resolved values, because task
+    /// configurations are also stored and displayed. `original` is the connector's own configuration.
     pub(crate) fn unresolve(&self, original: &Config, task: Config) -> Config {
         if self.is_plain() {
             return task;
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_with_its_key() {
+    fn a_missing_value_is_reported_with_its_key() {
         for text in
             ["${env:NOPE}", "${file:/run/db.properties:nope}", "${file:/none:a}", "${directory:/run/secrets:nope}"]
         {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_hold_no_way_out() {
+    fn directory_provider_rejects_path_traversal() {
         for text in ["${directory:/run/secrets:../db.properties}", "${directory:/run/secrets:/etc/passwd}"] {
             assert!(resolved(text).unwrap_err().to_string().contains("file name"), "{text}");
         }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_and_task_configurations_get_their_placeholders_back() {
+    fn restores_placeholders_in_messages_and_task_configurations() {
         let original = config(&[("password", "${env:PASSWORD}"), ("port", "${env:PORT}"), ("other", "${env:OTHER}")]);
         let resolved = providers(&[]).resolve(&original).unwrap();
         assert_eq!(
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_providers_are_refused() {
+    fn rejects_invalid_providers() {
         let wrong = |pairs: &[(&str, &str)]| {
             Providers::from_worker(&config(pairs), std::sync::Arc::new(Fake)).unwrap_err().to_string()
         };

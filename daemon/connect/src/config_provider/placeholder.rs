@@ -1,13 +1,13 @@
-//! Finds `${provider:path:key}` and `${provider:key}` in a text.
+//! Finds `${provider:path:key}` and `${provider:key}` in a string.
 
-/// A part of a text.
+/// A literal or a placeholder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Piece<'a> {
     Text(&'a str),
     Placeholder { whole: &'a str, provider: &'a str, path: &'a str, key: &'a str },
 }
 
-/// The parts of a text in order. What is no placeholder is text.
+/// Splits a string into literals and placeholders, in order.
 pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
     let mut rest = text;

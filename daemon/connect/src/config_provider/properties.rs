@@ -2,7 +2,7 @@
 
 use levada_java::properties::parse;
 
-/// The value of a key; the last one counts.
+/// The value of a key. If the key occurs several times, the last value wins.
 pub(super) fn find(text: &str, wanted: &str) -> Option<String> {
     parse(text).into_iter().rev().find(|(key, _)| key == wanted).map(|(_, value)| value)
 }

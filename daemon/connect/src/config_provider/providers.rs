@@ -34,10 +34,10 @@ impl Reader for SystemReader {
     }
 }
 
-/// Why a configuration can't be resolved. Never holds a value.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// Why a configuration cannot be resolved. Never contains a value.
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ProviderError {
-    /// The worker's own configuration is wrong.
+    /// The worker's provider configuration is invalid.
     #[error("{key}: {reason}")]
     Setup {
         /// The worker's key.
@@ -45,16 +45,40 @@ pub enum ProviderError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A placeholder stands for nothing.
+    /// A provider has no value for a placeholder.
     #[error("{key} is {placeholder}, which can't be resolved: {reason}")]
     Unresolved {
         /// The connector's key.
         key: String,
-        /// As it stands in the configuration.
+        /// The placeholder as written in the configuration.
         placeholder: String,
-        /// Why.
-        reason: String,
+        /// Why the lookup failed.
+        #[source]
+        reason: LookupError,
     },
+}
+
+/// Why a provider has no value for a placeholder.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LookupError {
+    /// The variable's name does not match the provider's allowlist.
+    #[error("the name is not allowed by allowlist.pattern")]
+    NameNotAllowed,
+    /// The variable is not set.
+    #[error("the environment has no such variable")]
+    NoSuchVariable,
+    /// The path is outside the provider's directories.
+    #[error("the path is not allowed by allowed.paths")]
+    PathNotAllowed,
+    /// The key of a directory provider has a path separator or `..`.
+    #[error("the key must be a file name")]
+    NotAFileName,
+    /// The properties file lacks the key.
+    #[error("the file has no such key")]
+    NoSuchKey,
+    /// Reading the file failed.
+    #[error("the file can't be read: {0}")]
+    Read(#[source] Arc<io::Error>),
 }
 
 #[derive(Clone, Debug)]
@@ -78,7 +102,7 @@ impl std::fmt::Debug for Providers {
 }
 
 impl Providers {
-    /// None at all: no placeholder is resolved.
+    /// No providers, so no placeholder is resolved.
     pub fn none() -> Self {
         struct Nothing;
         impl Reader for Nothing {
@@ -100,7 +124,7 @@ impl Providers {
         Ok(Self { providers, reader })
     }
 
-    /// Whether there is none.
+    /// Whether no provider is configured.
     pub fn is_empty(&self) -> bool {
         self.providers.is_empty()
     }
@@ -117,12 +141,12 @@ impl Providers {
             Kind::Env { allowed } => self.variable(allowed.as_deref(), key),
             Kind::File { allowed } => self
                 .read(allowed, Path::new(path))
-                .and_then(|text| properties::find(&text, key).ok_or_else(|| "the file has no such key".to_owned())),
+                .and_then(|text| properties::find(&text, key).ok_or(LookupError::NoSuchKey)),
             Kind::Directory { allowed } => {
                 let mut parts = Path::new(key).components();
                 match (parts.next(), parts.next()) {
                     (Some(Component::Normal(name)), None) => self.read(allowed, &Path::new(path).join(name)),
-                    _ => Err("the key must be a file name".to_owned()),
+                    _ => Err(LookupError::NotAFileName),
                 }
             }
         };
@@ -133,19 +157,19 @@ impl Providers {
         })
     }
 
-    fn variable(&self, allowed: Option<&JavaRegex>, name: &str) -> Result<String, String> {
+    fn variable(&self, allowed: Option<&JavaRegex>, name: &str) -> Result<String, LookupError> {
         if allowed.is_some_and(|allowed| !allowed.matches(name).unwrap_or(false)) {
-            return Err("the name is not allowed by allowlist.pattern".to_owned());
+            return Err(LookupError::NameNotAllowed);
         }
-        self.reader.variable(name).ok_or_else(|| "the environment has no such variable".to_owned())
+        self.reader.variable(name).ok_or(LookupError::NoSuchVariable)
     }
 
-    fn read(&self, allowed: &[PathBuf], path: &Path) -> Result<String, String> {
+    fn read(&self, allowed: &[PathBuf], path: &Path) -> Result<String, LookupError> {
         let climbs = path.components().any(|part| part == Component::ParentDir);
         if !allowed.is_empty() && (climbs || !allowed.iter().any(|allowed| path.starts_with(allowed))) {
-            return Err("the path is not allowed by allowed.paths".to_owned());
+            return Err(LookupError::PathNotAllowed);
         }
-        self.reader.file(path).map_err(|cause| format!("the file can't be read: {cause}"))
+        self.reader.file(path).map_err(|cause| LookupError::Read(Arc::new(cause)))
     }
 }
 

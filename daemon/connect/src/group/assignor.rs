@@ -1,9 +1,12 @@
-//! The leader's decision: a plan from the members' claims. Pure, and without memory, so any member can lead the next round.
+//! The leader's assignment: computes a plan from the members' claims. It is pure and stateless, so any member can lead
+//! the next round.
 //!
-//! A task stays where it runs. Only a new worker makes tasks move, so a change to one connector restarts no other. A move takes
-//! two rounds: the first takes the task away, and the second gives it out after its worker has stopped it (invariant 8).
+//! Assignment is sticky. Tasks move only when a worker joins, so a change to one connector restarts no other. A move
+//! takes two rounds: the first revokes the task, and the second assigns it after its worker has stopped it (invariant
+//! 8).
 
-use super::protocol::{Claim, Placement, Plan, TaskSet};
+use super::protocol::Claim;
+use crate::herder::{Placement, Plan, TaskSet};
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Places the `configured` tasks on the members, whose `claims` are given by member id.
@@ -40,14 +43,15 @@ pub(super) fn assign(configured: &TaskSet, claims: &BTreeMap<String, Claim>) -> 
     plan
 }
 
-/// Takes from each worker what exceeds an even share of `total` tasks. The busiest keep the remainder, so the fewest tasks move.
+/// Revokes the tasks that exceed each worker's even share of `total`. The busiest workers keep the remainder, so the
+/// fewest tasks move.
 fn take_surplus(plan: &mut Plan, total: usize) {
     let count = plan.workers.len();
     let mut busiest_first: Vec<&mut Placement> = plan.workers.iter_mut().collect();
     busiest_first.sort_by_key(|worker| Reverse(worker.tasks.len()));
     for (rank, worker) in busiest_first.into_iter().enumerate() {
         let share = total / count + usize::from(rank < total % count);
-        // High task numbers go first: each connector spreads out, and its instance stays.
+        // Revoke high task numbers first, so that each connector spreads out and its instance stays.
         let mut tasks: Vec<_> = std::mem::take(&mut worker.tasks).into_iter().collect();
         tasks.sort_by_key(|(_, number)| *number);
         plan.moving.extend(tasks.split_off(share.min(tasks.len())));
@@ -104,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_a_task_that_is_stopping_or_runs_twice() {
+    fn does_not_assign_a_task_that_is_stopping_or_runs_twice() {
         let stopping = Claim { stopping: tasks(0..1), ..running(tasks(1..2)) };
         let plan = round(&tasks(0..3), [stopping, running(tasks(1..3))]);
         assert_eq!((loads(&plan), plan.moving), (vec![0, 1], tasks(0..2)));

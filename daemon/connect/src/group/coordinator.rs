@@ -1,6 +1,7 @@
 //! A worker's requests to the coordinator of its group: JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
 
-use super::protocol::{Claim, PROTOCOL, PROTOCOL_TYPE, Plan};
+use super::protocol::{Claim, PROTOCOL, PROTOCOL_TYPE};
+use crate::herder::Plan;
 use bytes::Bytes;
 use levada_bus::BusError;
 use levada_client::{ClientError, Transport, call};
@@ -18,7 +19,7 @@ use levada_wire::{
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Deadline of requests whose failure does no harm.
+/// The timeout of requests whose failure is harmless.
 const BRIEF: Duration = Duration::from_secs(2);
 
 /// How long, and how often, a request is repeated while the coordinator moves or the connection to it is stale.
@@ -41,7 +42,8 @@ pub struct GroupOptions {
 }
 
 impl GroupOptions {
-    /// The transactional id of a worker of this group. It ends in no number, so no task has the same one.
+    /// The transactional id of a worker in this group. It does not end in a number, so it cannot collide with a task's
+    /// id.
     pub(super) fn transactional_id(&self, worker_id: &str) -> String {
         format!("{}-{worker_id}-worker", self.group_id)
     }
@@ -51,7 +53,7 @@ impl GroupOptions {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GroupError {
     #[error("{}: {}", .0.name(), advice(*.0))]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("another member sent what this worker can't read: {0}")]
@@ -73,7 +75,7 @@ fn advice(code: ErrorCode) -> &'static str {
     }
 }
 
-/// Who this worker is to the coordinator.
+/// This worker's identity in the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Identity {
     /// Empty before the first join.
@@ -81,7 +83,7 @@ pub(super) struct Identity {
     pub generation: i32,
 }
 
-/// The coordinator as one member sees it. Heartbeats may go on while a join waits.
+/// One member's client of the coordinator. Heartbeats can continue while a join is pending.
 pub(super) struct Coordinator {
     transport: Arc<dyn Transport>,
     pub options: GroupOptions,
@@ -110,22 +112,23 @@ impl Coordinator {
             protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL.to_owned(), metadata }],
             ..Default::default()
         };
-        let answer = call(&*self.transport, request, self.round_deadline()).await?;
-        if [0, ErrorCode::MemberIdRequired.code()].contains(&answer.error_code) {
-            *self.identity.lock() = Identity { member_id: answer.member_id.clone(), generation: answer.generation_id };
+        let response = call(&*self.transport, request, self.round_deadline()).await?;
+        if [0, ErrorCode::MemberIdRequired.code()].contains(&response.error_code) {
+            *self.identity.lock() =
+                Identity { member_id: response.member_id.clone(), generation: response.generation_id };
         }
-        self.check(answer.error_code)?;
-        if answer.leader != answer.member_id {
+        self.check(response.error_code)?;
+        if response.leader != response.member_id {
             return Ok(None);
         }
         let mut claims = BTreeMap::new();
-        for member in answer.members {
+        for member in response.members {
             claims.insert(member.member_id, serde_json::from_slice(&member.metadata)?);
         }
         Ok(Some(claims))
     }
 
-    /// Gets the plan of the generation that was joined. The leader brings the plan.
+    /// Fetches the plan of the joined generation. The leader supplies the plan.
     pub(super) async fn sync(&self, plan: Option<Plan>) -> Result<Plan, GroupError> {
         let bytes = Bytes::from(serde_json::to_vec(&plan)?);
         let workers = plan.into_iter().flat_map(|plan| plan.workers);
@@ -141,9 +144,9 @@ impl Coordinator {
                 .map(|worker| SyncGroupRequestAssignment { member_id: worker.member_id, assignment: bytes.clone() })
                 .collect(),
         };
-        let answer = call(&*self.transport, request, self.round_deadline()).await?;
-        self.check(answer.error_code)?;
-        Ok(serde_json::from_slice(&answer.assignment)?)
+        let response = call(&*self.transport, request, self.round_deadline()).await?;
+        self.check(response.error_code)?;
+        Ok(serde_json::from_slice(&response.assignment)?)
     }
 
     pub(super) async fn heartbeat(&self, identity: Identity) -> Result<(), GroupError> {
@@ -153,12 +156,13 @@ impl Coordinator {
     /// Asks whether the coordinator still knows the member; [`BusError::Revoked`] if it does not.
     pub(super) async fn confirm(&self, member_id: String) -> levada_bus::Result<()> {
         let identity = Identity { member_id, ..self.identity() };
-        let answer = retrying(|| self.send_heartbeat(identity.clone())).await;
-        let cause = match answer.map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)) {
-            // A coordinator looks for the member first, and a member keeps its tasks through a rebalance.
+        let response = retrying(|| self.send_heartbeat(identity.clone())).await;
+        let cause = match response.map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)) {
+            // The coordinator checks membership first, so these errors confirm it. A member keeps its tasks during a
+            // rebalance.
             Ok(ErrorCode::None | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => return Ok(()),
             Ok(ErrorCode::UnknownMemberId) => return Err(BusError::Revoked),
-            Ok(code) => GroupError::Refused(code).to_string(),
+            Ok(code) => GroupError::Rejected(code).to_string(),
             Err(error) => error.to_string(),
         };
         Err(BusError::Retriable { action: "the worker's heartbeat".to_owned(), cause })
@@ -192,13 +196,13 @@ impl Coordinator {
         self.options.rebalance_timeout + self.options.session_timeout
     }
 
-    /// Turns a code into an error, and forgets a member id that the coordinator has forgotten.
+    /// Converts an error code, and clears a member id that the coordinator no longer knows.
     fn check(&self, code: i16) -> Result<(), GroupError> {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         if code == ErrorCode::UnknownMemberId {
             *self.identity.lock() = Identity::default();
         }
-        if code == ErrorCode::None { Ok(()) } else { Err(GroupError::Refused(code)) }
+        if code == ErrorCode::None { Ok(()) } else { Err(GroupError::Rejected(code)) }
     }
 }
 
@@ -221,6 +225,6 @@ async fn retrying<F: Future<Output = Result<i16, ClientError>>>(attempt: impl Fn
 /// Whether the broker behind `transport` coordinates a group of that id with workers in it.
 pub async fn has_workers(transport: &dyn Transport, group_id: &str) -> bool {
     let request = DescribeGroupsRequest { groups: vec![group_id.to_owned()], ..Default::default() };
-    let groups = call(transport, request, BRIEF).await.map(|answer| answer.groups).unwrap_or_default();
+    let groups = call(transport, request, BRIEF).await.map(|response| response.groups).unwrap_or_default();
     groups.iter().any(|group| group.protocol_type == PROTOCOL_TYPE && !group.members.is_empty())
 }

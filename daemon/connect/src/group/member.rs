@@ -1,16 +1,16 @@
-//! A worker's life in its group: it joins, hands each plan to the herder, and joins again when the plan is out of date.
+//! A worker's group membership: it joins, passes each plan to the herder, and rejoins when the plan is out of date.
 //!
-//! Tasks keep running through a rebalance. A worker that the coordinator has dropped, or that has had no answer for a whole
-//! session, stops all its tasks at once and without a last commit: other workers may run them by now (invariant 8). Until it
-//! notices, its [`WriteLease`] keeps it from writing as their owner.
+//! Tasks keep running during a rebalance. A worker that the coordinator has removed, or that has had no response for a
+//! session timeout, stops all its tasks at once without a final commit, because other workers may already run them
+//! (invariant 8). Until it notices, its [`WriteLease`] prevents it from writing as their owner.
 
 use super::{
     assignor,
     coordinator::{Coordinator, GroupError, GroupOptions, Identity},
-    protocol::{Claim, Placement, Plan, TaskSet},
+    protocol::Claim,
 };
 use crate::{
-    herder::{Assignment, HerderHandle, Workload},
+    herder::{Assignment, HerderHandle, Placement, Plan, TaskSet, Workload},
     store::{OwnerCheck, WriteLease, fence_producer},
 };
 use levada_backoff::Backoff;
@@ -20,15 +20,15 @@ use levada_wire::ErrorCode;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// First and longest wait before a failed round is tried again.
+/// The initial and the maximum back-off before a failed round is retried.
 const FIRST_RETRY: Duration = Duration::from_millis(20);
 const LONGEST_RETRY: Duration = Duration::from_secs(1);
-/// Time between heartbeats after one has failed, and while tasks are moving, when the next round is near.
+/// The heartbeat interval after a failed heartbeat, and while tasks are moving and the next round is imminent.
 const QUICK_HEARTBEAT: Duration = Duration::from_millis(200);
 /// A start that takes longer may be waiting for a transaction that the worker's last process left open.
 const SLOW_START: Duration = Duration::from_secs(1);
 
-/// See the module's documentation.
+/// This worker as a member of its group.
 pub struct Member {
     coordinator: Arc<Coordinator>,
     herder: HerderHandle,
@@ -62,7 +62,8 @@ impl Member {
         self.coordinator.leave().await;
     }
 
-    /// A worker that ran alone keeps its tasks, which this returns, and starts no further ones without a plan.
+    /// Leaves standalone mode. The worker keeps its tasks, which this returns, and starts no new ones until it has a
+    /// plan.
     async fn end_time_alone(&self) -> TaskSet {
         if !self.herder.view().workload().is_alone() {
             return TaskSet::new();
@@ -90,7 +91,8 @@ impl Member {
             }
         };
         tokio::select! {
-            // A process that was frozen must see the end of its session before it acts on a plan that waited in a socket.
+            // A process that was frozen must notice its expired session before it acts on a plan that was buffered in a
+            // socket.
             biased;
             () = self.heartbeats(&ended_generation) => {}
             () = lease.ended() => {}
@@ -109,7 +111,8 @@ impl Member {
         WriteLease::begin(self.herder.bus(), options.transactional_id(&options.worker_id), check)
     }
 
-    /// Aborts the transaction that a worker may have left open, so that readers need not wait for its timeout. Nothing waits for this.
+    /// Aborts a transaction that a worker may have left open, so that readers need not wait for its timeout. Runs in
+    /// the background.
     fn fence(&self, worker_id: &str) {
         let (bus, id) = (self.herder.bus(), self.coordinator.options.transactional_id(worker_id));
         tokio::spawn(async move {
@@ -119,15 +122,15 @@ impl Member {
         });
     }
 
-    /// Tries rounds until one gives a plan. `None` when the coordinator has dropped this member.
+    /// Retries rebalance rounds until one yields a plan. Returns `None` if the coordinator has removed this member.
     async fn next_plan(&self, claim: &Claim) -> Option<Plan> {
         let backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
         let (mut retries, mut logged) = (0, String::new());
         loop {
             match self.round(claim).await {
                 Ok(plan) => return Some(plan),
-                Err(GroupError::Refused(ErrorCode::UnknownMemberId)) => return None,
-                Err(GroupError::Refused(ErrorCode::RebalanceInProgress)) => retries = 0,
+                Err(GroupError::Rejected(ErrorCode::UnknownMemberId)) => return None,
+                Err(GroupError::Rejected(ErrorCode::RebalanceInProgress)) => retries = 0,
                 Err(error) if backoff.delay(retries) == LONGEST_RETRY && error.to_string() != logged => {
                     logged = error.to_string();
                     let group = &self.coordinator.options.group_id;
@@ -147,7 +150,7 @@ impl Member {
         self.coordinator.sync(Some(assignor::assign(&tasks, &claims))).await
     }
 
-    /// Has the herder carry out `plan`, and keeps `claim` true. Returns when a new round is needed.
+    /// Has the herder apply `plan`, and keeps `claim` up to date. Returns when a new round is needed.
     async fn follow(
         &self,
         plan: Plan,
@@ -180,7 +183,7 @@ impl Member {
             }
         };
         tokio::select! {
-            // The herder gets every plan, however soon the next round begins.
+            // The herder receives every plan, even if the next round begins immediately.
             biased;
             () = others_can_take_over => {}
             () = self.herder.view().wait_for_tasks(|tasks| !assignment.plan.covers(tasks)) => {}
@@ -202,10 +205,10 @@ impl Member {
             let generation = identity.generation;
             match time::timeout_at(expires, self.coordinator.heartbeat(identity)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(GroupError::Refused(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration))) => {
+                Ok(Err(GroupError::Rejected(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration))) => {
                     ended_generation.send_replace(Some(generation));
                 }
-                Err(_) | Ok(Err(GroupError::Refused(ErrorCode::UnknownMemberId))) => return,
+                Err(_) | Ok(Err(GroupError::Rejected(ErrorCode::UnknownMemberId))) => return,
                 Ok(Err(error)) => {
                     tracing::debug!(%error, "a heartbeat of the worker failed");
                     pause = quick;
@@ -219,7 +222,7 @@ impl Member {
     }
 }
 
-/// The workers of the `former` plan that have no part in the `next`.
+/// The workers that are in the `former` plan but not in the `next`.
 fn lost_workers<'a>(former: &'a Plan, next: &Plan) -> Vec<&'a str> {
     let worker_ids = former.workers.iter().map(|worker| worker.worker_id.as_str());
     worker_ids.filter(|id| next.workers.iter().all(|worker| worker.worker_id != *id)).collect()

@@ -1,346 +1,237 @@
-//! The herder's own loop: this worker's only writer of the config topic and the only owner of what runs here.
+//! The herder's event loop. It routes commands, config changes and completed operations between the components that
+//! own the herder's state.
 //!
-//! A change is appended, read back and then acted on: [`next_step`] compares what the topic says with what runs and
-//! names the next operation. Operations call plugin code and wait for tasks, so each runs apart and reports when it is
-//! done; there is one at a time per connector, and connectors never wait for each other (invariant 10).
+//! A change is appended to the config topic, read back, and only then applied. The [`Reconciler`] compares the topic
+//! with what runs and chooses the next operation, which the [`Launcher`] runs in the background. A connector has at
+//! most one operation in progress, and connectors never wait for each other (invariant 10).
 
 use super::{
-    command::{Command, Done, Held, Reply},
+    command::{Command, Done, Outcome, Reply},
+    config_log::{ConfigLog, READ_RETRY},
+    convergence::{Action, Reconciler},
     error::HerderError,
+    fencing::Fencer,
+    launcher::Launcher,
     model::RestartRequest,
-    rebalance::Handover,
-    reports::TaskReports,
+    progress::{GeneratedTasks, ProgressRecorder},
+    rebalance::Ownership,
     restarts::Restarts,
-    slot::{Slot, Step, next_step},
     view::View,
-    workload::Workload,
+    waiters::{Waiter, Waiters},
 };
 use crate::{
-    store::{ConfigChange, ConfigStore, ConnectorEntry, OffsetStore, StatusKey, TargetState, WriteRight},
-    task::TaskId,
-    validate::ExactlyOnceSources,
-    worker::{Worker, WorkerOptions},
+    plugin::Failure,
+    store::{ConfigChange, ConnectorStatus},
 };
-use levada_bus::Bus;
 use levada_connector_api::Config;
-use levada_env::{
-    Instant,
-    time::{self, Duration},
-};
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::sync::{Notify, mpsc};
+use levada_env::time;
+use std::sync::Arc;
+use tokio::sync::mpsc::Receiver;
 
-/// Everything the herder owns.
+/// The herder's queues and components.
 pub(super) struct Actor {
-    pub options: WorkerOptions,
-    pub worker: Arc<dyn Worker>,
-    pub bus: Arc<dyn Bus>,
-    pub offsets: Arc<OffsetStore>,
-    pub store: ConfigStore,
+    pub commands: Receiver<Command>,
+    pub completions: Receiver<Done>,
     pub view: Arc<View>,
-    pub reports: Arc<TaskReports>,
-    pub commands: mpsc::Receiver<Command>,
-    pub done: (mpsc::Sender<Done>, mpsc::Receiver<Done>),
-    pub slots: BTreeMap<String, Slot>,
-    pub waiters: BTreeMap<String, Vec<Waiter>>,
+    pub config: ConfigLog,
+    pub reconciler: Reconciler,
+    pub launcher: Launcher,
+    pub fencer: Fencer,
+    pub progress: ProgressRecorder,
     pub restarts: Restarts,
-    /// Told when somebody has written to the config topic.
-    pub written: Arc<Notify>,
-    pub handover: Handover,
-    /// When to read the config topic again, after a read has failed.
-    pub follow_retry: Option<Instant>,
+    pub waiters: Waiters,
+    pub ownership: Ownership,
 }
-
-/// Who waits for a connector to be as wanted.
-pub(super) enum Waiter {
-    /// Anyone.
-    Settled(Reply<()>),
-    /// Who asked for the connector's restart.
-    Restarted(Reply<()>),
-    /// Who asked for a task's restart.
-    TaskRestarted(usize, Reply<()>),
-    /// Who wants to change offsets.
-    Hold(Reply<Held>),
-}
-
-/// Waits between tries to read the topics.
-const LOAD_RETRY: Duration = Duration::from_millis(500);
-/// Longest time that a read of the config topic holds up other work.
-const FOLLOW_TIME: Duration = Duration::from_secs(5);
 
 impl Actor {
-    /// Reads the topics, starts what they say and serves until it is shut down.
+    /// Reads the internal topics, starts the configured connectors, and serves requests until shutdown.
     pub(super) async fn run(mut self) {
         while let Err(error) = self.load().await {
             tracing::error!(%error, "the worker's topics could not be read, will retry");
-            if self.wait_while_unready().await {
+            if self.reject_commands_until_retry().await {
                 return;
             }
         }
         self.view.ready.send_replace(true);
-        let names: Vec<String> = self.slots.keys().cloned().collect();
-        for name in names {
+        for name in self.reconciler.names() {
             self.reconcile(&name);
         }
         loop {
             tokio::select! {
                 command = self.commands.recv() => match command {
                     Some(Command::Shutdown { reply }) => {
-                        self.shutdown().await;
-                        let _ = reply.send(Ok(()));
-                        return;
+                        self.reconciler.shut_down(&mut self.completions).await;
+                        return respond(reply, Ok(()));
                     }
-                    Some(command) => self.handle(command).await,
-                    None => return self.shutdown().await,
+                    Some(command) => self.on_command(command).await,
+                    None => return self.reconciler.shut_down(&mut self.completions).await,
                 },
-                Some(done) = self.done.1.recv() => self.finished(done).await,
-                () = self.reports.arrived() => self.task_reports(),
-                () = self.written.notified() => self.follow().await,
-                () = time::sleep_until(self.follow_retry.unwrap_or_else(Instant::now)), if self.follow_retry.is_some() => {
-                    self.follow().await;
+                Some(done) = self.completions.recv() => self.on_done(done).await,
+                () = self.progress.reports_arrived() => self.on_task_reports(),
+                () = self.config.read_due() => {
+                    let changes = self.config.read().await;
+                    self.apply(changes);
                 }
             }
-            // A write that failed may have changed something all the same.
-            let untold = self.store.take_untold();
-            self.changed(untold);
+            // A write that returned an error may still have been appended.
+            let changes = self.config.take_unreported_changes();
+            self.apply(changes);
         }
-    }
-
-    /// Acts on what others have written to the config topic; own writes were read back already.
-    pub(super) async fn follow(&mut self) {
-        let failed_before = self.follow_retry.take().is_some();
-        let error = match time::timeout(FOLLOW_TIME, self.store.refresh()).await {
-            Ok(Ok(changes)) => return self.changed(changes),
-            Ok(Err(error)) => error.to_string(),
-            Err(elapsed) => elapsed.to_string(),
-        };
-        if !failed_before {
-            tracing::warn!(error, "the config topic could not be read, will retry");
-        }
-        self.follow_retry = Some(Instant::now() + LOAD_RETRY);
     }
 
     async fn load(&mut self) -> levada_bus::Result<()> {
-        self.store.refresh().await?;
-        self.view.statuses.load().await?;
-        self.reset_statuses(&Workload::Waiting, &self.view.workload());
-        self.options.holds.adopt(&self.view.names());
-        self.slots = self.view.names().into_iter().map(|name| (name, Slot::default())).collect();
+        self.config.load().await?;
+        self.ownership.load().await?;
+        let names = self.view.names();
+        self.restarts.adopt_holds(&names);
+        self.reconciler.load(names);
         Ok(())
     }
 
-    /// A crash may have left statuses of connectors and tasks that are gone.
-    pub(super) fn drop_stale_statuses(&self) {
-        let tasks_of = |name: &str| self.view.config.read().connector(name).map(|entry| entry.tasks.len());
-        let stale = |key: &&StatusKey| match key {
-            StatusKey::Task(name, number) => tasks_of(name).is_none_or(|tasks| *number >= tasks),
-            key => tasks_of(key.connector()).is_none(),
-        };
-        let stale: Vec<StatusKey> =
-            self.view.statuses.read(|all| all.iter().map(|(key, _)| key).filter(stale).cloned().collect());
-        for key in stale {
-            self.view.statuses.remove(key);
-        }
-    }
-
-    /// Refuses what comes before the topics are read. True when the herder shall end.
-    async fn wait_while_unready(&mut self) -> bool {
-        let wait = time::sleep(LOAD_RETRY);
+    /// Rejects commands while the internal topics are unread. Returns true if the herder must stop.
+    async fn reject_commands_until_retry(&mut self) -> bool {
+        let wait = time::sleep(READ_RETRY);
         tokio::pin!(wait);
         loop {
             tokio::select! {
                 () = &mut wait => return false,
                 command = self.commands.recv() => match command {
                     Some(Command::Shutdown { reply }) => {
-                        let _ = reply.send(Ok(()));
+                        respond(reply, Ok(()));
                         return true;
                     }
-                    Some(command) => command.refuse(HerderError::NotReady),
+                    Some(command) => command.reject(HerderError::NotReady),
                     None => return true,
                 },
             }
         }
     }
 
-    async fn handle(&mut self, command: Command) {
+    async fn on_command(&mut self, command: Command) {
         match command {
             Command::Put { name, config, target, create_only, expected, reply } => {
-                let _ = reply.send(self.put(&name, &config, target, create_only, expected).await);
+                let written = self.config.put(&name, &config, target, create_only, expected).await;
+                let created = written.map(|(created, changes)| {
+                    self.apply(changes);
+                    created
+                });
+                respond(reply, created);
             }
-            Command::Delete { name, reply } => self.delete(name, reply).await,
-            Command::SetTarget { name, target, reply } => {
-                let _ = reply.send(self.set_target(&name, target).await);
-            }
-            Command::Stop { name, reply } => self.stop(name, reply).await,
-            Command::RestartConnector { name, reply } => self.restart_connector(name, reply),
-            Command::Restart { name, request, reply } => {
-                let _ = reply.send(self.restart(&name, request).await);
-            }
-            Command::RestartTask { name, task, reply } => self.restart_task(name, task, reply),
-            Command::HoldStopped { name, reply } => self.hold_stopped(name, reply),
-            Command::ResetTopics { name, reply } => {
-                let _ = reply.send(self.reset_topics(&name));
-            }
-            Command::PluginsChanged { names, reply } => self.plugins_changed(names, reply),
-            Command::Assign { workload, reply } => self.assign(workload, reply).await,
-            Command::CatchUp { reply } => {
-                if !reply.is_closed() && self.follow_retry.is_none() {
-                    self.follow().await;
+            Command::Delete { name, reply } => match self.config.delete(&name).await {
+                Ok(changes) => {
+                    self.waiters.add(&name, Waiter::Settled(reply));
+                    self.apply(changes);
                 }
-                let _ = reply.send(Ok(()));
+                Err(error) => respond(reply, Err(error)),
+            },
+            Command::SetTarget { name, target, reply } => {
+                let written = self.config.set_target(&name, target).await;
+                respond(reply, written.map(|changes| self.apply(changes)));
             }
-            Command::Ping { reply } | Command::Shutdown { reply } => {
-                let _ = reply.send(Ok(()));
+            Command::Stop { name, reply } => self.stop(&name, reply).await,
+            Command::RestartConnector { name, reply } => {
+                match self.restarts.restart_connector(&name, self.reconciler.slot(&name)) {
+                    Ok(()) => self.reconcile_for(&name, Waiter::Restarted(reply)),
+                    Err(error) => respond(reply, Err(error)),
+                }
             }
+            Command::Restart { name, request, reply } => respond(reply, self.restart(&name, request).await),
+            Command::RestartTask { name, task, reply } => {
+                match self.restarts.restart_task(&name, self.reconciler.slot(&name), task) {
+                    Ok(()) => self.reconcile_for(&name, Waiter::TaskRestarted(task, reply)),
+                    Err(error) => respond(reply, Err(error)),
+                }
+            }
+            Command::HoldStopped { name, reply } => match self.config.require_stopped(&name) {
+                Ok(()) => self.reconcile_for(&name, Waiter::Hold(reply)),
+                Err(error) => respond(reply, Err(error)),
+            },
+            Command::ResetTopics { name, reply } => respond(reply, self.ownership.reset_topics(&name)),
+            Command::PluginsChanged { mut names, reply } => {
+                names.retain(|name| self.reconciler.slot(name).is_some_and(|slot| !slot.is_empty()));
+                for name in &names {
+                    self.restarts.plugin_changed(name, self.reconciler.slot(name));
+                    self.reconcile(name);
+                }
+                respond(reply, Ok(names));
+            }
+            Command::Assign { workload, reply } => {
+                if workload.assignment().is_some() {
+                    // The group's leader may have read further than this worker.
+                    let changes = self.config.read().await;
+                    self.apply(changes);
+                }
+                for name in self.ownership.assign(workload, self.reconciler.names(), reply) {
+                    self.reconcile(&name);
+                }
+            }
+            Command::CatchUp { reply } => {
+                if !reply.is_closed() {
+                    self.catch_up().await;
+                }
+                respond(reply, Ok(()));
+            }
+            Command::Ping { reply } | Command::Shutdown { reply } => respond(reply, Ok(())),
         }
     }
 
-    fn reset_topics(&self, name: &str) -> Result<(), HerderError> {
-        for topic in self.view.topics(name) {
-            if self.view.workload().right().has_ended() {
-                return Err(HerderError::Conflict);
-            }
-            self.view.statuses.remove(StatusKey::Topic { connector: name.to_owned(), topic });
-        }
-        Ok(())
-    }
-
-    async fn put(
-        &mut self,
-        name: &str,
-        config: &Config,
-        target: Option<TargetState>,
-        create_only: bool,
-        expected: Option<Config>,
-    ) -> Result<bool, HerderError> {
-        let known = self.view.config.read().config(name).cloned();
-        if create_only && known.is_some() {
-            return Err(HerderError::AlreadyExists(name.to_owned()));
-        }
-        if expected.is_some() && expected != known {
-            return Err(HerderError::Conflict);
-        }
-        let changes = self.store.put_connector(name, config, target).await?;
-        let kind = if known.is_none() { "created" } else { "updated" };
-        self.view.events.add(name, kind, None, format!("configuration {kind}"));
-        self.changed(changes);
-        Ok(known.is_none())
-    }
-
-    async fn delete(&mut self, name: String, reply: Reply<()>) {
-        if !self.view.contains(&name) {
-            let _ = reply.send(Err(HerderError::connector_not_found(&name)));
-            return;
-        }
-        match self.store.remove_connector(&name).await {
-            Ok(changes) => {
-                self.wait(&name, Waiter::Settled(reply));
-                self.changed(changes);
-            }
-            Err(error) => {
-                let _ = reply.send(Err(error.into()));
-            }
-        }
-    }
-
-    async fn set_target(&mut self, name: &str, target: TargetState) -> Result<(), HerderError> {
-        if !self.view.contains(name) {
-            return Err(HerderError::unknown_connector(name));
-        }
-        let changes = self.store.put_target(name, target).await?;
-        self.view.events.add(name, "target", None, format!("target state is {}", target.name()));
-        self.changed(changes);
-        Ok(())
-    }
-
-    /// Task configs go before the target state, as Connect writes them: a reader in between sees a connector that
-    /// merely has no tasks.
-    async fn stop(&mut self, name: String, reply: Reply<()>) {
-        let Some(entry) = self.entry(&name) else {
-            let _ = reply.send(Err(HerderError::unknown_connector(&name)));
-            return;
-        };
+    async fn stop(&mut self, name: &str, reply: Reply<()>) {
         let mut changes = Vec::new();
-        let written = async {
-            if !entry.tasks.is_empty() {
-                changes.extend(self.store.put_tasks(&name, &[], &WriteRight::Plain).await?);
-            }
-            changes.extend(self.store.put_target(&name, TargetState::Stopped).await?);
-            Ok::<(), levada_bus::BusError>(())
-        }
-        .await;
-        match written {
-            Ok(()) => {
-                self.view.events.add(&name, "target", None, "target state is STOPPED");
-                self.wait(&name, Waiter::Settled(reply));
-            }
+        match self.config.stop(name, &mut changes).await {
+            Ok(()) => self.waiters.add(name, Waiter::Settled(reply)),
             Err(error) => {
-                // The task configurations may be gone while the target is what it was.
-                if let Some(slot) = self.slots.get_mut(&name) {
+                // The task configurations may have been removed although the target state was not written.
+                if let (HerderError::Log(_), Some(slot)) = (&error, self.reconciler.slot(name)) {
                     slot.restart = true;
                 }
-                let _ = reply.send(Err(error.into()));
+                respond(reply, Err(error));
             }
         }
-        self.changed(changes);
+        self.apply(changes);
     }
 
-    fn hold_stopped(&mut self, name: String, reply: Reply<Held>) {
-        match self.entry(&name) {
-            None => {
-                let _ = reply.send(Err(HerderError::connector_not_found(&name)));
-            }
-            Some(entry) if entry.target != TargetState::Stopped || !entry.tasks.is_empty() => {
-                let _ = reply.send(Err(HerderError::BadRequest(not_stopped(&name))));
-            }
-            Some(_) => {
-                self.wait(&name, Waiter::Hold(reply));
-                self.reconcile(&name);
-            }
+    /// Writes the restart request. The restart begins when the request is read back.
+    async fn restart(&mut self, name: &str, request: RestartRequest) -> Result<ConnectorStatus, HerderError> {
+        let plan = self.restarts.plan(name, request)?;
+        let changes = self.config.put_restart(name, request).await?;
+        self.apply(changes);
+        Ok(plan)
+    }
+
+    /// Reads the config topic to its end, unless the last read failed and awaits its retry.
+    async fn catch_up(&mut self) {
+        if self.config.is_current() {
+            let changes = self.config.read().await;
+            self.apply(changes);
         }
     }
 
-    pub(super) fn entry(&self, name: &str) -> Option<ConnectorEntry> {
-        self.view.config.read().connector(name).cloned()
-    }
-
-    pub(super) fn wait(&mut self, name: &str, waiter: Waiter) {
-        self.waiters.entry(name.to_owned()).or_default().push(waiter);
-    }
-
-    /// Acts on what was read back from the config topic.
-    pub(super) fn changed(&mut self, changes: Vec<ConfigChange>) {
+    /// Applies changes that were read from the config topic.
+    fn apply(&mut self, changes: Vec<ConfigChange>) {
         if !changes.is_empty() {
             self.view.config_changed.send_replace(());
         }
         for change in changes {
             let name = match change {
                 ConfigChange::Connector(name) => {
-                    self.release_hold(&name);
-                    let slot = self.slots.entry(name.clone()).or_default();
-                    slot.failed = None;
-                    self.restarts.forget(&name);
+                    self.restarts.release_hold(&name, self.reconciler.slot(&name));
+                    self.restarts.reset_backoff(&name);
+                    self.reconciler.config_changed(&name);
                     name
                 }
                 ConfigChange::Target(name) => {
-                    let stopped = self.entry(&name).is_some_and(|entry| entry.target == TargetState::Stopped);
-                    let slot = self.slots.entry(name.clone()).or_default();
-                    if stopped {
-                        slot.failed = None;
-                        slot.restart = true;
-                    }
+                    self.reconciler.target_changed(&name);
                     name
                 }
                 ConfigChange::Removed(name) => {
-                    self.release_hold(&name);
-                    if let Some(slot) = self.slots.get_mut(&name) {
-                        slot.restart = true;
-                    }
+                    self.restarts.release_hold(&name, self.reconciler.slot(&name));
+                    self.reconciler.config_removed(&name);
                     name
                 }
                 ConfigChange::Tasks(name) => name,
                 ConfigChange::Restart { connector, include_tasks, only_failed } => {
-                    self.apply_restart(&connector, RestartRequest { include_tasks, only_failed });
+                    let request = RestartRequest { include_tasks, only_failed };
+                    self.restarts.apply(&connector, self.reconciler.slot(&connector), request);
                     connector
                 }
                 ConfigChange::Logger(..) => continue,
@@ -349,104 +240,124 @@ impl Actor {
         }
     }
 
-    /// Brings what runs of a connector one operation nearer to what is wanted.
-    pub(super) fn reconcile(&mut self, name: &str) {
-        if let Some(slot) = self.slots.get_mut(name) {
-            slot.set_share(self.view.workload().share(name));
-            // Not during an operation, which may yet start something from the old plugin.
-            if !slot.busy && std::mem::take(&mut slot.has_old_plugin) {
-                slot.failed = None;
-                self.apply_restart(name, RestartRequest { include_tasks: true, only_failed: false });
-            }
+    /// Moves a connector one operation closer to its desired state.
+    fn reconcile(&mut self, name: &str) {
+        if let Some(slot) = self.reconciler.update_share(name) {
+            self.restarts.replace_old_plugin(name, slot);
         }
-        loop {
-            let entry = self.entry(name);
-            let has_generations = entry.as_ref().is_some_and(|entry| self.has_generations(entry));
-            let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.busy) else { return };
-            slot.has_generations = has_generations;
-            slot.stands_in = self.options.policy.exactly_once_sources == ExactlyOnceSources::ByDefault;
-            match next_step(entry.as_ref(), slot) {
-                Step::Nothing => return self.settled(name),
-                Step::Forget => return self.forget(name),
-                Step::SetPaused(tasks, pause) => {
-                    for number in tasks {
-                        let Some(task) = slot.tasks.get_mut(&number) else { continue };
-                        task.paused = pause;
-                        if let Some(running) = &task.running {
-                            if pause { running.pause() } else { running.resume() }
-                        }
-                    }
-                }
-                step => {
-                    slot.busy = true;
-                    return self.begin(name, step, entry);
-                }
+        match self.reconciler.next_action(name) {
+            Action::Wait => {}
+            Action::Fence(slot, entry) => self.fencer.begin(name, slot, &entry),
+            Action::Run(slot, step, entry) => {
+                let admission = || self.fencer.admission(name, entry.as_ref()?);
+                self.launcher.begin(name, slot, step, entry.as_ref(), admission);
+            }
+            Action::Settled(slot, entry) => {
+                self.ownership.settled(name);
+                self.progress.settled(name, slot, &entry);
+                self.waiters.settled(name, slot, entry.config.unwrap_or_default());
+            }
+            Action::Removed => {
+                self.ownership.settled(name);
+                self.restarts.reset_backoff(name);
+                self.progress.removed(name);
+                self.waiters.removed(name);
             }
         }
     }
 
-    fn begin(&mut self, name: &str, step: Step, entry: Option<ConnectorEntry>) {
-        let operation = super::operation::Operation {
-            name: name.to_owned(),
-            worker: Arc::clone(&self.worker),
-            registry: self.view.registry(),
-            graceful: self.options.graceful_timeout,
-            holds: Arc::clone(&self.options.holds),
-            restrictions: self.options.policy.restrictions.clone(),
+    fn reconcile_for(&mut self, name: &str, waiter: Waiter) {
+        self.waiters.add(name, waiter);
+        self.reconcile(name);
+    }
+
+    async fn on_done(&mut self, Done { name, outcome }: Done) {
+        if let Outcome::ReadRequested(reply) = outcome {
+            if !reply.is_closed() {
+                self.catch_up().await;
+            }
+            let _ = reply.send(self.config.is_current());
+            return;
+        }
+        let ends_operation = outcome.ends_operation();
+        if ends_operation {
+            self.reconciler.operation_ended(&name);
+        }
+        let Some(slot) = self.reconciler.slot(&name) else { return };
+        // An error that was raised during a start or a reconfiguration found no instance in the slot.
+        let may_have_raised = ends_operation || matches!(outcome, Outcome::ErrorRaised);
+        match outcome {
+            Outcome::InstanceStopped | Outcome::Released | Outcome::ErrorRaised | Outcome::ReadRequested(_) => {}
+            Outcome::RestartDue(task) => self.restarts.backoff_elapsed(&name, slot, task),
+            Outcome::ReconfigurationRequested => slot.request_reconfiguration(),
+            Outcome::Fenced { generation, result } => self.on_fenced(&name, generation, result).await,
+            Outcome::InstanceStarted { config, started } => {
+                let generated = self.progress.instance_started(&name, slot, config, started);
+                self.commit_tasks(&name, generated).await;
+            }
+            Outcome::Reconfigured { instance, tasks } => {
+                let generated = self.progress.reconfigured(&name, slot, instance, tasks);
+                self.commit_tasks(&name, generated).await;
+            }
+            Outcome::TasksStopped(numbers) => self.progress.tasks_stopped(&name, slot, &numbers),
+            Outcome::TasksStarted(tasks) => {
+                for (task, failure) in self.progress.tasks_started(&name, slot, tasks) {
+                    self.restarts.task_failed(&name, task, &failure.trace);
+                }
+                // A task may have reported before it was added to its slot.
+                self.on_task_reports();
+            }
+        }
+        if may_have_raised && let Some((config, failure)) = self.reconciler.raised_error(&name) {
+            self.fail_connector(&name, &config, failure);
+        }
+        self.reconcile(&name);
+    }
+
+    /// Writes the task count that lets the tasks of `generation` start, unless that generation was superseded.
+    async fn on_fenced(&mut self, name: &str, generation: u64, result: levada_bus::Result<()>) {
+        let Some(slot) = self.reconciler.slot(name) else { return };
+        let Some(entry) = self.fencer.awaiting_entry(name, slot, generation) else { return };
+        let written = match result {
+            Ok(()) => self.config.put_task_count(name, entry.tasks.len()).await,
+            Err(error) => Err(error),
         };
-        if let Some(what) = step.name() {
-            self.view.operations.write().insert(name.to_owned(), (what, Instant::now()));
+        self.fencer.record_result(name, slot, &entry, written.as_ref().err());
+        self.apply(written.unwrap_or_default());
+    }
+
+    async fn commit_tasks(&mut self, name: &str, generated: Option<GeneratedTasks>) {
+        let Some(GeneratedTasks { config, tasks, is_reconfiguration }) = generated else { return };
+        let written = match tasks {
+            Ok(tasks) => self.config.put_tasks(name, &tasks).await,
+            Err(failure) => Err(failure),
+        };
+        match written {
+            Ok(changes) => self.apply(changes),
+            // The connector requests the reconfiguration again.
+            Err(failure) if is_reconfiguration && failure.is_retriable() => {
+                self.progress.reconfiguration_postponed(name, &failure);
+            }
+            Err(failure) => self.fail_connector(name, &config, failure),
         }
-        let done = self.done.0.clone();
-        let Some(slot) = self.slots.get_mut(name) else { return };
-        match step {
-            Step::StopInstance => {
-                let instance = slot.instance.take();
-                tokio::spawn(operation.stop_instance(instance, done));
+    }
+
+    fn fail_connector(&mut self, name: &str, config: &Config, failure: Failure) {
+        self.progress.connector_failed(name, self.reconciler.slot(name), config, &failure);
+        self.restarts.connector_failed(name, config, &failure.trace);
+    }
+
+    fn on_task_reports(&mut self) {
+        for (id, status) in self.progress.take_reports() {
+            let Some(slot) = self.reconciler.slot(&id.connector) else { continue };
+            if let Some(trace) = self.progress.task_reported(&id, slot, status) {
+                self.restarts.task_failed(&id.connector, id.task, &trace);
             }
-            Step::StopTasks(numbers) => {
-                let running = numbers
-                    .iter()
-                    .filter_map(|number| slot.tasks.get(number))
-                    .filter_map(|task| task.running.clone())
-                    .collect();
-                tokio::spawn(operation.stop_tasks(numbers, running, done));
-            }
-            Step::StartInstance => {
-                let config = entry.and_then(|entry| entry.config).unwrap_or_default();
-                tokio::spawn(operation.start_instance(config, done));
-            }
-            Step::Divide => {
-                let instance = slot.instance.take();
-                tokio::spawn(operation.divide(instance, done));
-            }
-            Step::StartTasks(numbers) => {
-                let Some(entry) = entry else { return };
-                for number in &numbers {
-                    let id = TaskId { connector: name.into(), task: *number };
-                    self.reports.set_version(&id, version_of(&self.view, &entry));
-                }
-                let admission = self.admission(name, &entry);
-                tokio::spawn(operation.start_tasks(entry, numbers, admission, done));
-            }
-            Step::Fence => {
-                let Some(entry) = entry else { return };
-                self.begin_fencing(name, &entry);
-            }
-            Step::Nothing | Step::Forget | Step::SetPaused(..) => {}
         }
     }
 }
 
-pub(super) fn not_stopped(name: &str) -> String {
-    format!(
-        "Connectors must be in the STOPPED state before their offsets can be modified. This can be done for the \
-         specified connector by issuing a 'PUT' request to the '/connectors/{name}/stop' endpoint"
-    )
-}
-
-pub(super) fn version_of(view: &View, entry: &ConnectorEntry) -> String {
-    let registry = view.registry();
-    let plugin = entry.config.as_ref().and_then(|config| registry.lookup(config));
-    plugin.map(|plugin| plugin.info.version.clone()).unwrap_or_default()
+fn respond<T>(reply: Reply<T>, result: Result<T, HerderError>) {
+    // The caller may have stopped waiting.
+    let _ = reply.send(result);
 }

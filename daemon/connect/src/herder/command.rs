@@ -1,109 +1,113 @@
-//! What the herder can be asked, and what its operations tell it when they are done.
+//! The herder's messages: commands from callers, and outcomes of background operations.
 
-use super::{
-    error::HerderError,
-    model::{ConnectorStatus, RestartRequest},
-    raised::Raised,
-    slot::Instance,
-    workload::Workload,
-};
+use super::{error::HerderError, model::RestartRequest, raised::Raised, slot::Instance, workload::Workload};
 use crate::{
-    store::TargetState,
+    store::{ConnectorStatus, TargetState},
     worker::{Failure, RunningConnector, RunningTask},
 };
 use levada_connector_api::Config;
 use std::sync::Arc;
 use tokio::sync::{mpsc::OwnedPermit, oneshot};
 
-/// Where an answer goes.
+/// The channel for a command's response.
 pub(super) type Reply<T> = oneshot::Sender<Result<T, HerderError>>;
 
-/// A request.
+/// A request to the herder.
 pub(super) enum Command {
-    /// Writes a connector's configuration; true when it is new.
+    /// Writes a connector's configuration. Responds with true if that created the connector.
     Put {
         name: String,
         config: Config,
-        /// Target state to begin with.
+        /// The initial target state.
         target: Option<TargetState>,
-        /// Refuse when the connector is there.
+        /// Reject the request if the connector exists.
         create_only: bool,
-        /// Refuse when the configuration is another than this.
+        /// Reject the request if the current configuration differs from this one.
         expected: Option<Config>,
         reply: Reply<bool>,
     },
-    /// Removes a connector; answered when nothing of it runs any more.
+    /// Deletes a connector. Responds when nothing of it runs any more.
     Delete { name: String, reply: Reply<()> },
-    /// Pauses or resumes a connector; answered when that is written.
+    /// Pauses or resumes a connector. Responds when the target state is written.
     SetTarget { name: String, target: TargetState, reply: Reply<()> },
-    /// Stops a connector; answered when nothing of it runs any more.
+    /// Stops a connector. Responds when nothing of it runs any more.
     Stop { name: String, reply: Reply<()> },
-    /// Restarts a connector alone; answered when it has started or failed.
+    /// Restarts a connector without its tasks. Responds when it has started or failed.
     RestartConnector { name: String, reply: Reply<()> },
-    /// Restarts what the request covers; answered with the plan.
+    /// Restarts what the request covers. Responds with the restart plan.
     Restart { name: String, request: RestartRequest, reply: Reply<ConnectorStatus> },
-    /// Restarts one task; answered when it has been started.
+    /// Restarts one task. Responds when it has been started.
     RestartTask { name: String, task: usize, reply: Reply<()> },
     /// Keeps a stopped connector stopped while its offsets are changed.
     HoldStopped { name: String, reply: Reply<Held> },
-    /// Forgets which topics a connector has used.
+    /// Clears the set of topics that a connector has used.
     ResetTopics { name: String, reply: Reply<()> },
-    /// Restarts what runs here of these connectors; returns those of which something does.
+    /// Restarts the local instances and tasks of these connectors. Responds with the connectors that have any.
     PluginsChanged { names: Vec<String>, reply: Reply<Vec<String>> },
-    /// Changes what this worker runs; answered when nothing else runs here any more.
+    /// Changes this worker's assignment. Responds when everything that was revoked has stopped.
     Assign { workload: Workload, reply: Reply<()> },
     /// Reads the config topic to its end.
     CatchUp { reply: Reply<()> },
-    /// Answers, to show that it can.
+    /// A liveness check.
     Ping { reply: Reply<()> },
-    /// Stops all tasks in order; the herder ends afterwards.
+    /// Stops all tasks gracefully, and then the herder.
     Shutdown { reply: Reply<()> },
 }
 
-/// An operation's end.
+/// A message about one connector from a background operation, timer or task.
 pub(super) struct Done {
     pub name: String,
     pub outcome: Outcome,
 }
 
-/// What an operation brought.
+/// The result of an operation, or a notification.
 pub(super) enum Outcome {
     InstanceStopped,
     InstanceStarted {
         config: Config,
         started: Result<Started, Failure>,
     },
-    /// The connector asks for its work to be divided anew.
-    DivisionAsked,
+    /// The connector requests new task configurations.
+    ReconfigurationRequested,
     /// An instance of the connector has raised an error.
     ErrorRaised,
-    /// It was divided anew; `None` is an instance that was lost on the way.
-    Divided {
+    /// The task configurations were regenerated. `instance` is `None` if a panic lost it.
+    Reconfigured {
         instance: Option<Instance>,
         tasks: Result<Vec<Config>, Failure>,
     },
     TasksStopped(Vec<usize>),
     TasksStarted(Vec<StartedTask>),
-    /// The tasks before this generation were fenced, or not.
+    /// The attempt to fence the tasks that precede this generation has ended.
     Fenced {
         generation: u64,
         result: levada_bus::Result<()>,
     },
-    /// A task asks the herder to read the config topic; the answer says whether it reached the end.
-    ReadAsked(oneshot::Sender<bool>),
+    /// A task asks the herder to read the config topic. The response is true if the read reached the end.
+    ReadRequested(oneshot::Sender<bool>),
     Released,
-    /// A wait before an automatic restart is over.
+    /// The back-off before an automatic restart has elapsed.
     RestartDue(Option<usize>),
 }
 
-/// A connector that has started and divided its work.
+impl Outcome {
+    /// Whether this completes the connector's operation. The other outcomes are notifications that may arrive at any time.
+    pub(super) fn ends_operation(&self) -> bool {
+        !matches!(
+            self,
+            Self::ReconfigurationRequested | Self::ErrorRaised | Self::ReadRequested(_) | Self::RestartDue(_)
+        )
+    }
+}
+
+/// A connector that has started, with the task configurations that it generated.
 pub(super) struct Started {
     pub running: Box<dyn RunningConnector>,
     pub tasks: Result<Vec<Config>, Failure>,
     pub raised: Raised,
 }
 
-/// A task that has been started, or not.
+/// The result of starting a task.
 pub(super) struct StartedTask {
     pub number: usize,
     pub config: Config,
@@ -113,7 +117,7 @@ pub(super) struct StartedTask {
     pub started: Result<Arc<dyn RunningTask>, Failure>,
 }
 
-/// While this lives, the connector stays stopped.
+/// A guard that keeps the connector stopped until it is dropped.
 pub(super) struct Held {
     pub name: String,
     pub config: Config,
@@ -129,8 +133,8 @@ impl Drop for Held {
 }
 
 impl Command {
-    /// Answers with an error.
-    pub(super) fn refuse(self, error: HerderError) {
+    /// Responds with `error`, except to a ping.
+    pub(super) fn reject(self, error: HerderError) {
         match self {
             Self::Put { reply, .. } => drop(reply.send(Err(error))),
             Self::Restart { reply, .. } => drop(reply.send(Err(error))),

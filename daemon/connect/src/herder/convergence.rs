@@ -1,122 +1,170 @@
-//! Detects when the running state matches the desired state, when a connector is gone, and when the herder has stopped.
+//! Tracks what runs on this worker, and chooses the operations that converge it to the desired state.
 
 use super::{
-    actor::{Actor, Waiter, not_stopped, version_of},
-    command::{Done, Held, Outcome, Started},
-    error::HerderError,
-    slot::Instance,
+    command::{Done, Outcome, Started},
+    slot::{Instance, ReconcileStep, Slot, next_step},
+    view::View,
 };
 use crate::{
-    store::{State, StatusKey, TargetState},
+    plugin::Failure,
+    store::{ConnectorEntry, State, StatusKey, TargetState},
     task::TaskId,
+    validate::ExactlyOnceSources,
+    worker::WorkerOptions,
 };
 use levada_connector_api::Config;
-use levada_env::time::{self, Duration};
+use levada_env::time::{self, Duration, Instant};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::sync::mpsc::Receiver;
 
-impl Actor {
-    /// Everything is as wanted: shows it and tells who waits.
-    pub(super) fn settled(&mut self, name: &str) {
-        self.handover.settled(name);
-        let Some(entry) = self.entry(name) else { return };
-        let Some(slot) = self.slots.get(name) else { return };
-        let shown = match entry.target {
-            TargetState::Stopped => Some(State::Stopped),
-            TargetState::Paused if slot.failed.is_none() => Some(State::Paused),
-            TargetState::Paused | TargetState::Started => None,
+/// What a connector needs next.
+pub(super) enum Action<'a> {
+    /// An operation is in progress, or the connector is unknown.
+    Wait,
+    /// The previous generation's tasks must be fenced. The slot is now busy.
+    Fence(&'a Slot, ConnectorEntry),
+    /// An operation that calls the plugin must run. The slot is now busy.
+    Run(&'a mut Slot, ReconcileStep, Option<ConnectorEntry>),
+    /// The connector is in its desired state.
+    Settled(&'a mut Slot, ConnectorEntry),
+    /// The connector was deleted and nothing of it runs. Its slot is gone.
+    Removed,
+}
+
+/// Owns the [`Slot`] of every connector.
+pub(super) struct Reconciler {
+    slots: BTreeMap<String, Slot>,
+    view: Arc<View>,
+    exactly_once: ExactlyOnceSources,
+    graceful_timeout: Duration,
+}
+
+impl Reconciler {
+    pub(super) fn new(view: Arc<View>, options: &WorkerOptions) -> Self {
+        let (exactly_once, graceful_timeout) = (options.policy.exactly_once_sources, options.graceful_timeout);
+        Self { slots: BTreeMap::new(), view, exactly_once, graceful_timeout }
+    }
+
+    /// Creates empty slots for the connectors that exist at startup.
+    pub(super) fn load(&mut self, names: Vec<String>) {
+        self.slots = names.into_iter().map(|name| (name, Slot::default())).collect();
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.slots.keys().cloned().collect()
+    }
+
+    pub(super) fn slot(&mut self, name: &str) -> Option<&mut Slot> {
+        self.slots.get_mut(name)
+    }
+
+    /// A new configuration allows another attempt after a failed start.
+    pub(super) fn config_changed(&mut self, name: &str) {
+        self.slots.entry(name.to_owned()).or_default().failed = None;
+    }
+
+    /// A stop invalidates the running instance, even if the connector is resumed at once.
+    pub(super) fn target_changed(&mut self, name: &str) {
+        let slot = self.slots.entry(name.to_owned()).or_default();
+        if self.view.target_state(name) == Some(TargetState::Stopped) {
+            (slot.failed, slot.restart) = (None, true);
+        }
+    }
+
+    /// A deletion invalidates the running instance, even if the connector is recreated at once.
+    pub(super) fn config_removed(&mut self, name: &str) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.restart = true;
+        }
+    }
+
+    /// Updates the slot with this worker's current share of the connector.
+    pub(super) fn update_share(&mut self, name: &str) -> Option<&mut Slot> {
+        let slot = self.slots.get_mut(name)?;
+        slot.set_share(self.view.workload().share(name));
+        Some(slot)
+    }
+
+    /// Chooses the next action. Pausing and resuming tasks takes no time, so it happens here.
+    pub(super) fn next_action(&mut self, name: &str) -> Action<'_> {
+        let entry = self.view.entry(name);
+        let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.busy) else { return Action::Wait };
+        let config = entry.as_ref().and_then(|entry| entry.config.as_ref());
+        slot.has_generations = self.exactly_once != ExactlyOnceSources::Disabled
+            && config.is_some_and(|config| self.view.kind(config) == "source");
+        slot.stands_in = self.exactly_once == ExactlyOnceSources::ByDefault;
+        let step = loop {
+            match next_step(entry.as_ref(), slot) {
+                ReconcileStep::SetPaused(tasks, pause) => slot.set_paused(&tasks, pause),
+                step => break step,
+            }
         };
-        let now = self.view.statuses.read(|all| all.connector(name).map(|status| status.state));
-        if let Some(state) = shown.filter(|state| slot.share.has_instance() && Some(*state) != now) {
-            let key = StatusKey::Connector(name.to_owned());
-            self.view.statuses.put(key, state, None, Some(version_of(&self.view, &entry)));
+        if let Some(operation) = step.name() {
+            slot.busy = true;
+            self.view.operations.write().insert(name.to_owned(), (operation, Instant::now()));
         }
-        // A task may have come to this worker and lost its configuration before it was started.
-        let is_gone = |number: &usize| *number >= entry.tasks.len() && slot.share.has_task(*number);
-        let gone: Vec<usize> =
-            self.view.statuses.read(|all| all.tasks(name).map(|(number, _)| number).filter(is_gone).collect());
-        for number in gone {
-            self.view.statuses.remove(StatusKey::Task(name.to_owned(), number));
+        if step == ReconcileStep::Forget {
+            self.slots.remove(name);
+            return Action::Removed;
         }
-        self.answer_waiters(name, entry.config.unwrap_or_default());
+        let Some(slot) = self.slots.get_mut(name) else { return Action::Wait };
+        match (step, entry) {
+            (ReconcileStep::Nothing, Some(entry)) => Action::Settled(slot, entry),
+            (ReconcileStep::Fence, Some(entry)) => Action::Fence(slot, entry),
+            (step, entry) => Action::Run(slot, step, entry),
+        }
     }
 
-    fn answer_waiters(&mut self, name: &str, config: Config) {
-        let mut waiters = self.waiters.remove(name).unwrap_or_default().into_iter();
-        for waiter in waiters.by_ref() {
-            let Some(slot) = self.slots.get_mut(name) else { return };
-            match waiter {
-                Waiter::Settled(reply) => drop(reply.send(Ok(()))),
-                // Another worker is the owner by now.
-                Waiter::Restarted(reply) if !slot.share.has_instance() => drop(reply.send(Err(HerderError::Conflict))),
-                Waiter::Hold(reply) if !slot.share.has_instance() => drop(reply.send(Err(HerderError::Conflict))),
-                Waiter::TaskRestarted(number, reply) if !slot.share.has_task(number) => {
-                    drop(reply.send(Err(HerderError::Conflict)));
-                }
-                Waiter::Restarted(reply) => {
-                    let failed = slot.failed.is_some();
-                    let text = format!("Failed to start connector: {name}");
-                    drop(reply.send(if failed { Err(HerderError::Plugin(text)) } else { Ok(()) }));
-                }
-                Waiter::TaskRestarted(number, reply) => {
-                    let started = slot.tasks.get(&number).is_some_and(|task| task.running.is_some());
-                    let text = format!("Failed to start task: {name}-{number}");
-                    drop(reply.send(if started { Ok(()) } else { Err(HerderError::Plugin(text)) }));
-                }
-                Waiter::Hold(reply) => {
-                    let stopped = slot.instance.is_none() && slot.tasks.is_empty();
-                    let Ok(permit) = self.done.0.clone().try_reserve_owned() else {
-                        drop(reply.send(Err(HerderError::Conflict)));
-                        continue;
-                    };
-                    if !stopped {
-                        drop(reply.send(Err(HerderError::BadRequest(not_stopped(name)))));
-                        continue;
-                    }
-                    slot.busy = true;
-                    let held = Held { name: name.to_owned(), config: config.clone(), permit: Some(permit) };
-                    // Where nobody waits any more, dropping it releases the connector.
-                    drop(reply.send(Ok(held)));
-                    break;
-                }
+    /// Allows the connector's next operation.
+    pub(super) fn operation_ended(&mut self, name: &str) {
+        self.view.operations.write().remove(name);
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.busy = false;
+        }
+    }
+
+    /// The error that the current instance has raised, with its configuration, if the connector has not failed yet.
+    /// Its tasks keep running, as in Kafka Connect.
+    pub(super) fn raised_error(&self, name: &str) -> Option<(Config, Failure)> {
+        let slot = self.slots.get(name).filter(|slot| slot.failed.is_none() && !slot.restart)?;
+        let (instance, failure) = (slot.instance.as_ref()?, slot.raised.get()?);
+        let is_current = self.view.config.read().config(name) == Some(&instance.config);
+        (is_current && slot.share.has_instance()).then(|| (instance.config.clone(), failure.clone()))
+    }
+
+    /// Stops all tasks concurrently, then the connectors, and marks them UNASSIGNED.
+    pub(super) async fn shut_down(&mut self, completions: &mut Receiver<Done>) {
+        let deadline = Instant::now() + self.graceful_timeout;
+        self.await_operations(completions, deadline).await;
+        let tasks: Vec<_> = self.view.running_tasks();
+        for (_, task) in &tasks {
+            task.request_stop();
+        }
+        for (_, task) in tasks {
+            task.stop(deadline.saturating_duration_since(Instant::now())).await;
+        }
+        self.view.tasks.write().clear();
+        for (name, slot) in std::mem::take(&mut self.slots) {
+            let Some(instance) = slot.instance else { continue };
+            let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(100));
+            if time::timeout(left, instance.running.stop()).await.is_err() {
+                tracing::warn!(connector = name, "connector did not stop in time");
             }
+            self.view.statuses.change(StatusKey::Connector(name), State::Unassigned);
         }
-        let left: Vec<Waiter> = waiters.collect();
-        if !left.is_empty() {
-            self.waiters.insert(name.to_owned(), left);
-        }
-    }
-
-    /// Nothing of a deleted connector runs any more.
-    pub(super) fn forget(&mut self, name: &str) {
-        self.handover.settled(name);
-        self.slots.remove(name);
-        self.restarts.forget(name);
-        self.view.events.forget(name);
-        let keys: Vec<StatusKey> = self
-            .view
-            .statuses
-            .read(|all| all.iter().map(|(key, _)| key).filter(|key| key.connector() == name).cloned().collect());
-        for key in keys {
-            self.view.statuses.remove(key);
-        }
-        for waiter in self.waiters.remove(name).unwrap_or_default() {
-            match waiter {
-                Waiter::Settled(reply) => drop(reply.send(Ok(()))),
-                Waiter::Restarted(reply) | Waiter::TaskRestarted(_, reply) => {
-                    drop(reply.send(Err(HerderError::connector_not_found(name))));
-                }
-                Waiter::Hold(reply) => drop(reply.send(Err(HerderError::connector_not_found(name)))),
-            }
+        if time::timeout(Duration::from_secs(5), self.view.statuses.flush()).await.is_err() {
+            tracing::warn!("the last statuses could not be written in time");
         }
     }
 
-    /// Takes in what operations under way have started, so that it is stopped too.
-    async fn await_operations(&mut self, deadline: time::Instant) {
+    /// Collects what the operations in progress start, so that the shutdown stops it too.
+    async fn await_operations(&mut self, completions: &mut Receiver<Done>, deadline: Instant) {
         while self.slots.values().any(|slot| slot.busy) {
-            let Ok(Some(Done { name, outcome })) = time::timeout_at(deadline, self.done.1.recv()).await else { return };
+            let Ok(Some(Done { name, outcome })) = time::timeout_at(deadline, completions.recv()).await else { return };
             let Some(slot) = self.slots.get_mut(&name) else { continue };
             match outcome {
-                Outcome::RestartDue(_) | Outcome::DivisionAsked | Outcome::ReadAsked(_) => continue,
-                Outcome::Divided { instance, .. } => slot.instance = instance,
+                Outcome::RestartDue(_) | Outcome::ReconfigurationRequested | Outcome::ReadRequested(_) => continue,
+                Outcome::Reconfigured { instance, .. } => slot.instance = instance,
                 Outcome::InstanceStarted { config, started: Ok(Started { running, .. }) } => {
                     slot.instance = Some(Instance { running, config });
                 }
@@ -131,31 +179,6 @@ impl Actor {
                 _ => {}
             }
             slot.busy = false;
-        }
-    }
-
-    /// Stops all tasks together, then the connectors, and shows that nothing runs here any more.
-    pub(super) async fn shutdown(&mut self) {
-        let deadline = time::Instant::now() + self.options.graceful_timeout;
-        self.await_operations(deadline).await;
-        let tasks: Vec<_> = self.view.running_tasks();
-        for (_, task) in &tasks {
-            task.request_stop();
-        }
-        for (_, task) in tasks {
-            task.stop(deadline.saturating_duration_since(time::Instant::now())).await;
-        }
-        self.view.tasks.write().clear();
-        for (name, slot) in std::mem::take(&mut self.slots) {
-            let Some(instance) = slot.instance else { continue };
-            let left = deadline.saturating_duration_since(time::Instant::now()).max(Duration::from_millis(100));
-            if time::timeout(left, instance.running.stop()).await.is_err() {
-                tracing::warn!(connector = name, "connector did not stop in time");
-            }
-            self.view.statuses.change(StatusKey::Connector(name), State::Unassigned);
-        }
-        if time::timeout(Duration::from_secs(5), self.view.statuses.flush()).await.is_err() {
-            tracing::warn!("the last statuses could not be written in time");
         }
     }
 }

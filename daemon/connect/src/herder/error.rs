@@ -1,21 +1,21 @@
-//! Why a request to the herder was refused.
+//! The errors of requests to the herder.
 
 use crate::validate::ValidateError;
 use levada_bus::BusError;
 
-/// A refused request. Texts are Connect's where Connect has one, since tools match on them.
+/// A rejected request. Messages equal Kafka Connect's where it has one, because tools match on them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HerderError {
     /// There is no such connector, task or status.
     #[error("{0}")]
     NotFound(String),
-    /// The connector is there already.
+    /// The connector already exists.
     #[error("Connector {0} already exists")]
     AlreadyExists(String),
-    /// The request itself is wrong.
+    /// The request is invalid.
     #[error("{0}")]
     BadRequest(String),
-    /// Try again: something else is changing the same connector.
+    /// A concurrent operation is changing the same connector. The request can be retried.
     #[error("Cannot complete request because of a conflicting operation (e.g. worker rebalance)")]
     Conflict,
     /// The worker has not read its topics yet.
@@ -23,13 +23,13 @@ pub enum HerderError {
         "Cannot complete request momentarily due to stale configuration (typically caused by a concurrent config change)"
     )]
     NotReady,
-    /// The plugin refused or failed.
+    /// The plugin rejected the request or failed.
     #[error("{0}")]
     Plugin(String),
     /// The log could not be used.
     #[error("{0}")]
     Log(#[from] BusError),
-    /// The herder is gone.
+    /// The herder has shut down.
     #[error("the worker is shutting down")]
     Stopped,
 }
@@ -46,7 +46,15 @@ impl HerderError {
         Self::NotFound(format!("Connector {name} not found"))
     }
 
-    /// `Unknown connector X`, as pause and resume say.
+    /// Kafka Connect's message for an offset change of a connector that is not stopped.
+    pub(super) fn not_stopped(name: &str) -> Self {
+        Self::BadRequest(format!(
+            "Connectors must be in the STOPPED state before their offsets can be modified. This can be done for the \
+             specified connector by issuing a 'PUT' request to the '/connectors/{name}/stop' endpoint"
+        ))
+    }
+
+    /// `Unknown connector X`, the message for pause and resume.
     pub(crate) fn unknown_connector(name: &str) -> Self {
         Self::NotFound(format!("Unknown connector {name}"))
     }

@@ -1,4 +1,4 @@
-//! What happened to each connector, for people: the last events, kept in memory.
+//! The recent events of each connector, kept in memory for users.
 
 use levada_env::Clock;
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use std::{
 /// Events kept per connector.
 const KEPT: usize = 100;
 
-/// Longest text of an event; a trace is cut.
+/// The maximum length of an event's message in bytes. Longer traces are truncated.
 const LONGEST: usize = 2_000;
 
 /// One event.
@@ -18,11 +18,11 @@ const LONGEST: usize = 2_000;
 pub struct Event {
     /// Milliseconds since the epoch.
     pub at: i64,
-    /// What kind: `created`, `failed`, `warning`, ...
+    /// The kind, such as `created`, `failed` or `warning`.
     pub kind: &'static str,
     /// The task it is about.
     pub task: Option<usize>,
-    /// Text.
+    /// The message.
     pub text: String,
 }
 
@@ -38,7 +38,7 @@ impl EventLog {
         Self { clock, events: Mutex::default() }
     }
 
-    /// Adds an event; the oldest one makes room.
+    /// Adds an event, and evicts the oldest one if the log is full.
     pub fn add(&self, connector: &str, kind: &'static str, task: Option<usize>, text: impl Into<String>) {
         let mut text: String = text.into();
         if text.len() > LONGEST {
@@ -59,7 +59,7 @@ impl EventLog {
         self.events.lock().get(connector).map(|events| events.iter().cloned().collect()).unwrap_or_default()
     }
 
-    /// Forgets a deleted connector's.
+    /// Removes the events of a deleted connector.
     pub fn forget(&self, connector: &str) {
         self.events.lock().remove(connector);
     }

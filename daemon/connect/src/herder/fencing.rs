@@ -1,4 +1,5 @@
-//! Zombie fencing of exactly-once sources (KIP-618): no task of a new generation starts while one of the former can still commit.
+//! Zombie fencing of exactly-once sources (KIP-618): no task of a new generation starts while a task of the previous
+//! one can still commit.
 //!
 //! Each commit of task configurations begins a generation. The connector's owner fences the transactional ids of as many tasks as the last
 //! `tasks-fencing-NAME` record counts, and then writes the new count. The tasks on all workers wait for that record.
@@ -7,17 +8,17 @@
 //! as an owner, so a node whose tasks have waited for [`OWNER_TIME`] fences in its place.
 
 use super::{
-    actor::{Actor, version_of},
     command::{Done, Outcome},
     health_monitor::resolved,
+    slot::Slot,
     view::View,
 };
 use crate::{
     config_provider::Providers,
-    store::{ConnectorEntry, State, StatusKey, WriteRight, fence_producer},
+    plugin::Failure,
+    store::{ConnectorEntry, State, StatusKey, WriteMode, fence_producer},
     task::TaskId,
-    validate::ExactlyOnceSources,
-    worker::{Admission, Failure},
+    worker::{Admission, WorkerOptions},
 };
 use levada_bus::{Bus, BusError};
 use levada_connector_api::Config;
@@ -28,35 +29,35 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Longest time of one try, during which nothing else happens to the connector, and the pause before the next.
+/// The timeout of one attempt, which blocks other operations on the connector, and the delay before the next.
 const FENCE_TIME: Duration = Duration::from_secs(10);
 const FENCE_RETRY: Duration = Duration::from_secs(1);
 /// How long another worker leaves the fencing to the connector's owner.
 const OWNER_TIME: Duration = Duration::from_secs(5);
 
-/// How many tasks must be fenced. A single task that follows a single task fences it when it starts.
+/// How many tasks must be fenced. A single task that replaces a single task fences its predecessor when it starts.
 fn zombies(former: usize, wanted: usize) -> usize {
     if former == 1 && wanted == 1 { 0 } else { former }
 }
 
-impl Actor {
-    /// Whether the connector's tasks run in generations.
-    pub(super) fn has_generations(&self, entry: &ConnectorEntry) -> bool {
-        let is_source = |config| self.view.kind(config) == "source";
-        self.options.policy.exactly_once_sources != ExactlyOnceSources::Disabled
-            && entry.config.as_ref().is_some_and(is_source)
-    }
+/// Fences the tasks of previous generations, and admits those of the current one.
+pub(super) struct Fencer {
+    pub bus: Arc<dyn Bus>,
+    pub options: Arc<WorkerOptions>,
+    pub view: Arc<View>,
+    pub done: Sender<Done>,
+}
 
-    /// Fences the former tasks apart from the herder.
-    pub(super) fn begin_fencing(&self, name: &str, entry: &ConnectorEntry) {
+impl Fencer {
+    /// Fences the previous generation's tasks in the background.
+    pub(super) fn begin(&self, name: &str, slot: &Slot, entry: &ConnectorEntry) {
         let count = zombies(self.view.config.read().task_count(name), entry.tasks.len());
         let id = |task| self.options.transactional_id(&TaskId { connector: name.into(), task });
         let ids = (0..count).map(id).collect();
-        let is_retry = self.slots.get(name).is_some_and(|slot| slot.fencing_failed);
+        let (is_retry, is_owner) = (slot.fencing_failed, slot.share.has_instance());
         let (bus, done, name, generation) =
-            (Arc::clone(&self.bus), self.done.0.clone(), name.to_owned(), entry.generation);
+            (Arc::clone(&self.bus), self.done.clone(), name.to_owned(), entry.generation);
         let (config, providers) = (entry.config.clone().unwrap_or_default(), self.options.providers.clone());
-        let is_owner = self.slots.get(&name).is_some_and(|slot| slot.share.has_instance());
         let view = Arc::clone(&self.view);
         tokio::spawn(async move {
             if !is_owner && time::timeout(OWNER_TIME, fenced_or_replaced(&view, &name, generation)).await.is_ok() {
@@ -72,65 +73,53 @@ impl Actor {
         });
     }
 
-    /// Lets the tasks of `generation` start, unless there is a newer one by now.
-    pub(super) async fn fenced(&mut self, name: &str, generation: u64, result: levada_bus::Result<()>) {
-        let Some(entry) = self.entry(name).filter(|entry| entry.generation == generation) else { return };
-        let Some(slot) = self.slots.get_mut(name).filter(|slot| slot.fences(entry.tasks.len())) else { return };
-        let is_owner = slot.share.has_instance();
-        let written = match result {
-            Ok(()) => self.store.put_task_count(name, entry.tasks.len(), &self.view.workload().right()).await,
-            Err(error) => Err(error),
-        };
-        let failed_before = std::mem::replace(&mut slot.fencing_failed, written.is_err());
-        match written {
-            Ok(changes) => self.changed(changes),
-            Err(_) if failed_before => {}
-            Err(error) => {
-                let text =
-                    format!("the former tasks could not be fenced, so no task starts; the worker retries: {error}");
-                tracing::warn!(connector = name, "{text}");
-                self.view.events.add(name, "warning", None, text.clone());
-                // Invariant 11.
-                if is_owner && !entry.tasks.is_empty() {
-                    let (trace, version) = (Failure::connect(text).trace, version_of(&self.view, &entry));
-                    self.view.statuses.put_safe(
-                        StatusKey::Task(name.to_owned(), 0),
-                        State::Failed,
-                        Some(trace),
-                        Some(version),
-                    );
-                }
-            }
+    /// The connector's entry, if `generation` is still current and this worker still fences for it.
+    pub(super) fn awaiting_entry(&self, name: &str, slot: &Slot, generation: u64) -> Option<ConnectorEntry> {
+        self.view.entry(name).filter(|entry| entry.generation == generation && slot.fences(entry.tasks.len()))
+    }
+
+    /// Records how an attempt ended. Only the first of consecutive failures is reported.
+    pub(super) fn record_result(&self, name: &str, slot: &mut Slot, entry: &ConnectorEntry, error: Option<&BusError>) {
+        let failed_before = std::mem::replace(&mut slot.fencing_failed, error.is_some());
+        let Some(error) = error.filter(|_| !failed_before) else { return };
+        let message = format!("the former tasks could not be fenced, so no task starts; the worker retries: {error}");
+        tracing::warn!(connector = name, "{message}");
+        self.view.events.add(name, "warning", None, message.clone());
+        // The status must show why no task runs (invariant 11).
+        if slot.share.has_instance() && !entry.tasks.is_empty() {
+            let (trace, version) = (Failure::connect(message).trace, self.view.plugin_version(entry));
+            self.view.statuses.put_safe(StatusKey::Task(name.to_owned(), 0), State::Failed, Some(trace), Some(version));
         }
     }
 
-    /// What the tasks of `entry` must ask once they have their transactional ids. Tasks of a single node need not ask.
+    /// The check that the tasks of `entry` must pass after acquiring their transactional ids. A standalone worker needs
+    /// none.
     pub(super) fn admission(&self, name: &str, entry: &ConnectorEntry) -> Option<Admission> {
         let workload = self.view.workload();
-        if workload.is_alone() || !self.has_generations(entry) {
+        if workload.is_alone() {
             return None;
         }
-        let (view, done) = (Arc::clone(&self.view), self.done.0.clone());
-        let applicant = Arc::new(Applicant {
+        let (view, done) = (Arc::clone(&self.view), self.done.clone());
+        let applicant = Arc::new(AdmissionCheck {
             name: name.to_owned(),
             generation: entry.generation,
-            right: workload.right(),
+            write_mode: workload.write_mode(),
             view,
             done,
         });
-        Some(Admission(Arc::new(move || Box::pin(Arc::clone(&applicant).ask()))))
+        Some(Admission(Arc::new(move || Box::pin(Arc::clone(&applicant).request()))))
     }
 }
 
-/// Waits until the tasks of `generation` wait for no fencing any more.
+/// Waits until `generation` has been fenced or superseded.
 async fn fenced_or_replaced(view: &View, name: &str, generation: u64) {
     let is_due = |entry: &ConnectorEntry| entry.generation == generation && entry.is_fencing_due;
     let _ =
         view.config_changed.subscribe().wait_for(|()| !view.config.read().connector(name).is_some_and(is_due)).await;
 }
 
-/// Fences with the client and the login of the connector's tasks. They can have transactions where the worker's own client has none:
-/// as another user, or on Apache Kafka before 4.0.
+/// Fences with the client and credentials of the connector's tasks. These may have transactions where the worker's own
+/// client does not: as another user, or on Apache Kafka before 4.0.
 async fn fence_all(
     bus: Arc<dyn Bus>,
     config: Config,
@@ -152,8 +141,8 @@ async fn fence_all(
     }
     while let Some(joined) = fencings.join_next().await {
         match joined.map_err(|_| BusError::Closed)? {
-            // The tasks are refused in the same way, so none has a transaction with this id.
-            (Err(error @ BusError::Refused { .. }), id) => {
+            // The tasks are rejected in the same way, so none has a transaction with this id.
+            (Err(error @ BusError::Rejected { .. }), id) => {
                 tracing::warn!(transactional_id = id, %error, "a former task can't be fenced, and the connector continues");
             }
             (result, _) => result?,
@@ -162,21 +151,21 @@ async fn fence_all(
     Ok(())
 }
 
-/// A task that has taken its transactional id. If it took the id after the fencing, only this check stops it.
-struct Applicant {
+/// A task that has acquired its transactional id. If it did so after the fencing, only this check stops it.
+struct AdmissionCheck {
     name: String,
     generation: u64,
-    right: WriteRight,
+    write_mode: WriteMode,
     view: Arc<View>,
     done: Sender<Done>,
 }
 
-impl Applicant {
-    async fn ask(self: Arc<Self>) -> levada_bus::Result<()> {
-        let (reply, answer) = oneshot::channel();
-        let asked = self.done.send(Done { name: self.name.clone(), outcome: Outcome::ReadAsked(reply) }).await;
+impl AdmissionCheck {
+    async fn request(self: Arc<Self>) -> levada_bus::Result<()> {
+        let (reply, response) = oneshot::channel();
+        let asked = self.done.send(Done { name: self.name.clone(), outcome: Outcome::ReadRequested(reply) }).await;
         asked.map_err(|_| BusError::Revoked)?;
-        if !answer.await.map_err(|_| BusError::Revoked)? {
+        if !response.await.map_err(|_| BusError::Revoked)? {
             let (action, cause) = ("read of the config topic".to_owned(), "its end was not reached".to_owned());
             return Err(BusError::Retriable { action, cause });
         }
@@ -184,10 +173,10 @@ impl Applicant {
         if generation != Some(self.generation) {
             return Err(BusError::Revoked);
         }
-        match &self.right {
-            WriteRight::Plain => Ok(()),
-            WriteRight::Missing => Err(BusError::Revoked),
-            WriteRight::Fenced(lease) => lease.confirm().await,
+        match &self.write_mode {
+            WriteMode::Plain => Ok(()),
+            WriteMode::Missing => Err(BusError::Revoked),
+            WriteMode::Fenced(lease) => lease.confirm().await,
         }
     }
 }
@@ -197,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_former_tasks_are_fenced_unless_one_follows_one() {
+    fn fences_all_previous_tasks_unless_one_replaces_one() {
         assert_eq!([(0, 3), (1, 1), (1, 0), (1, 2), (3, 1), (3, 3)].map(|(a, b)| zombies(a, b)), [0, 0, 1, 1, 3, 3]);
     }
 }

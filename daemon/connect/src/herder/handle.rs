@@ -1,17 +1,16 @@
-//! The way to the herder.
+//! The client interface of the herder.
 
 use super::{
     command::{Command, Reply},
     error::HerderError,
-    holds::VALIDATION_LABEL,
-    model::{ConnectorDescription, ConnectorStatus, RestartRequest},
+    model::{ConnectorDescription, RestartRequest},
     view::View,
 };
 use crate::{
     preview::{self, Preview, PreviewError},
-    store::{OffsetStore, TargetState},
+    store::{ConnectorStatus, OffsetStore, TargetState},
     validate::{self, Converters, Policy, RawConfig, Validation},
-    worker::{Worker, WorkerOptions},
+    worker::{VALIDATION_LABEL, Worker, WorkerOptions},
 };
 use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::Config;
@@ -20,10 +19,10 @@ use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// Tries of a change that reads, checks and writes.
+/// Attempts of the read-validate-write cycle of a patch.
 const PATCH_TRIES: usize = 5;
 
-/// Asks the herder. Cheap to clone.
+/// Sends requests to the herder. Cheap to clone.
 #[derive(Clone)]
 pub struct HerderHandle {
     commands: mpsc::Sender<Command>,
@@ -44,32 +43,23 @@ impl HerderHandle {
         bus: Arc<dyn Bus>,
         offset_store: Arc<OffsetStore>,
         converters: Arc<dyn Converters>,
-        options: WorkerOptions,
+        options: Arc<WorkerOptions>,
     ) -> Self {
-        Self {
-            commands,
-            view,
-            worker,
-            bus,
-            offset_store,
-            converters,
-            options: Arc::new(options),
-            previews: preview::Slots::default(),
-        }
+        Self { commands, view, worker, bus, offset_store, converters, options, previews: preview::Slots::default() }
     }
 
-    /// What can be read without waiting.
+    /// The state that can be read without waiting for the herder.
     pub fn view(&self) -> &View {
         &self.view
     }
 
-    pub(super) async fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, HerderError> {
-        let (reply, answer) = oneshot::channel();
+    pub(super) async fn request<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, HerderError> {
+        let (reply, response) = oneshot::channel();
         self.commands.send(command(reply)).await.map_err(|_| HerderError::Stopped)?;
-        answer.await.map_err(|_| HerderError::Stopped)?
+        response.await.map_err(|_| HerderError::Stopped)?
     }
 
-    /// Checks a configuration without using it.
+    /// Validates a configuration without applying it.
     pub async fn validate(&self, config: &RawConfig) -> Result<Validation, HerderError> {
         self.validate_under(self.options.policy.clone(), config).await
     }
@@ -79,7 +69,7 @@ impl HerderHandle {
         let converters = Arc::clone(&self.converters);
         let providers = self.options.providers.clone();
         let raw = config.clone();
-        // Definitions hold functions of the plugin's, so this may hang (invariant 10).
+        // Config definitions call plugin code, so this may hang (invariant 10).
         let check = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
             Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw))
@@ -88,7 +78,7 @@ impl HerderHandle {
         Ok(checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??)
     }
 
-    /// Everything that validation finds, and what is no error but may be unintended.
+    /// All validation errors, and warnings about settings that may be unintended.
     pub async fn findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
         let validation = self.validate(config).await?;
         if validation.error_count() > 0 {
@@ -133,8 +123,8 @@ impl HerderHandle {
 
     async fn checked(&self, name: &str, raw: &RawConfig) -> Result<Config, HerderError> {
         let validation = self.validate(raw).await?;
-        if let Some(refusal) = validation.refusal() {
-            return Err(HerderError::BadRequest(refusal));
+        if let Some(rejection) = validation.rejection() {
+            return Err(HerderError::BadRequest(rejection));
         }
         for warning in &validation.warnings {
             tracing::warn!(connector = name, "{warning}");
@@ -143,7 +133,7 @@ impl HerderHandle {
         Ok(raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect())
     }
 
-    /// Makes a connector.
+    /// Creates a connector.
     pub async fn create(
         &self,
         name: &str,
@@ -153,11 +143,11 @@ impl HerderHandle {
         let config = self.checked(name, config).await?;
         let put =
             |reply| Command::Put { name: name.to_owned(), config, target, create_only: true, expected: None, reply };
-        self.ask(put).await?;
+        self.request(put).await?;
         self.describe(name)
     }
 
-    /// Makes a connector or replaces its configuration; true when it is new.
+    /// Creates a connector or replaces its configuration. The flag is true if it was created.
     pub async fn put_config(
         &self,
         name: &str,
@@ -172,7 +162,7 @@ impl HerderHandle {
             expected: None,
             reply,
         };
-        let created = self.ask(put).await?;
+        let created = self.request(put).await?;
         Ok((created, self.describe(name)?))
     }
 
@@ -190,7 +180,7 @@ impl HerderHandle {
                 expected: Some(known),
                 reply,
             };
-            match self.ask(put).await {
+            match self.request(put).await {
                 Err(HerderError::Conflict) => {}
                 Err(error) => return Err(error),
                 Ok(_) => return self.describe(name),
@@ -205,59 +195,59 @@ impl HerderHandle {
 
     /// Removes a connector; its offsets stay.
     pub async fn delete(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::Delete { name: name.to_owned(), reply }).await
+        self.request(|reply| Command::Delete { name: name.to_owned(), reply }).await
     }
 
     /// Pauses a connector.
     pub async fn pause(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::SetTarget { name: name.to_owned(), target: TargetState::Paused, reply }).await
+        self.request(|reply| Command::SetTarget { name: name.to_owned(), target: TargetState::Paused, reply }).await
     }
 
     /// Resumes a paused or stopped connector.
     pub async fn resume(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::SetTarget { name: name.to_owned(), target: TargetState::Started, reply }).await
+        self.request(|reply| Command::SetTarget { name: name.to_owned(), target: TargetState::Started, reply }).await
     }
 
     /// Stops a connector.
     pub async fn stop(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::Stop { name: name.to_owned(), reply }).await?;
+        self.request(|reply| Command::Stop { name: name.to_owned(), reply }).await?;
         self.wait_for_remote_tasks(name).await
     }
 
-    /// Restarts a connector, not its tasks; an error when it does not start.
+    /// Restarts a connector without its tasks. Fails if the connector does not start.
     pub async fn restart_connector(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::RestartConnector { name: name.to_owned(), reply }).await
+        self.request(|reply| Command::RestartConnector { name: name.to_owned(), reply }).await
     }
 
-    /// Restarts what the request covers; the plan comes back before it is done.
+    /// Restarts what the request covers. Returns the plan before the restart completes.
     pub async fn restart(&self, name: &str, request: RestartRequest) -> Result<ConnectorStatus, HerderError> {
-        self.ask(|reply| Command::Restart { name: name.to_owned(), request, reply }).await
+        self.request(|reply| Command::Restart { name: name.to_owned(), request, reply }).await
     }
 
     /// Restarts one task.
     pub async fn restart_task(&self, name: &str, task: usize) -> Result<(), HerderError> {
-        self.ask(|reply| Command::RestartTask { name: name.to_owned(), task, reply }).await
+        self.request(|reply| Command::RestartTask { name: name.to_owned(), task, reply }).await
     }
 
-    /// Forgets which topics a connector has used.
+    /// Clears the set of topics that a connector has used.
     pub async fn reset_topics(&self, name: &str) -> Result<(), HerderError> {
-        self.ask(|reply| Command::ResetTopics { name: name.to_owned(), reply }).await
+        self.request(|reply| Command::ResetTopics { name: name.to_owned(), reply }).await
     }
 
-    /// Whether the herder answers.
+    /// Succeeds if the herder is responsive.
     pub async fn ping(&self) -> Result<(), HerderError> {
-        self.ask(|reply| Command::Ping { reply }).await
+        self.request(|reply| Command::Ping { reply }).await
     }
 
-    /// Stops all tasks in order, with their offsets committed, and ends the herder.
+    /// Stops all tasks gracefully, with their offsets committed, and then the herder.
     pub async fn shutdown(&self) {
-        if let Err(error) = self.ask(|reply| Command::Shutdown { reply }).await {
+        if let Err(error) = self.request(|reply| Command::Shutdown { reply }).await {
             tracing::debug!(%error, "herder had already stopped");
         }
     }
 }
 
-/// A configuration with a patch applied, as KIP-477 says.
+/// Applies a patch to a configuration (KIP-477).
 fn merge(known: &Config, patch: &RawConfig) -> RawConfig {
     let mut merged: RawConfig = known.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
     for (key, value) in patch {

@@ -20,27 +20,27 @@ use std::{
     sync::Arc,
 };
 
-/// Time between two looks.
+/// The minimum time between two polls.
 const PERIOD: Duration = Duration::from_secs(3);
-/// Share of the time that looks may take: with very many sinks there are fewer.
-const REST_FACTOR: u32 = 20;
-/// Longest wait for a group's position; the last known one stands meanwhile.
-const LOOK_TIME: Duration = Duration::from_secs(2);
+/// The pause after a poll is at least this many times its duration, so many sinks are polled less often.
+const PAUSE_FACTOR: u32 = 20;
+/// The timeout for a group's position. After a timeout the last known position remains.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Looks for ever.
-pub(super) async fn run(bus: Arc<dyn Bus>, view: Arc<View>, options: WorkerOptions) {
+/// Polls until the task is aborted.
+pub(super) async fn run(bus: Arc<dyn Bus>, view: Arc<View>, options: Arc<WorkerOptions>) {
     view.wait_ready().await;
-    let mut told = BTreeMap::new();
+    let mut logged = BTreeMap::new();
     loop {
         let began = Instant::now();
-        look(&*bus, &view, &options).await;
-        tell(&view, &mut told);
-        time::sleep(PERIOD.max(began.elapsed() * REST_FACTOR)).await;
+        poll_positions(&*bus, &view, &options).await;
+        log_changes(&view, &mut logged);
+        time::sleep(PERIOD.max(began.elapsed() * PAUSE_FACTOR)).await;
     }
 }
 
-/// Looks up where the groups of all sinks are.
-async fn look(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
+/// Fetches the consumer group positions of all sinks.
+async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
     let WorkerOptions { clients, providers, policy, .. } = worker;
     let names = view.names();
     view.positions.write().retain(|name, _| names.contains(name));
@@ -49,11 +49,11 @@ async fn look(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
         let Some(config) = of_consumer(info.config, providers).await else { continue };
         let config = clients.under(config);
         let options = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new());
-        // What is wrong with it is the connector's own trouble.
+        // The connector reports an invalid configuration itself.
         let Ok(SinkTaskOptions { mut consumer, .. }) = options else { continue };
         consumer.excluded_topics = policy.restrictions.reserved_topics();
         let own = bus.for_connector(&config);
-        match time::timeout(LOOK_TIME, own.as_deref().unwrap_or(bus).group_positions(&consumer)).await {
+        match time::timeout(LOOKUP_TIMEOUT, own.as_deref().unwrap_or(bus).group_positions(&consumer)).await {
             Ok(Ok(found)) => {
                 let from_start = consumer.offset_reset == OffsetReset::Earliest;
                 let mut found = SinkPositions {
@@ -71,57 +71,58 @@ async fn look(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
     }
 }
 
-/// The keys that say what a sink consumes and as whom, with their placeholders resolved; `None` where that can't be done now.
+/// The keys for a sink's subscription and credentials, with placeholders resolved. `None` if they cannot be resolved
+/// now.
 pub(super) async fn of_consumer(config: Config, providers: &Providers) -> Option<Config> {
     resolved(config, &["topics", "consumer.", "admin."], providers).await
 }
 
-/// The keys that begin with one of `prefixes`, with their placeholders resolved; `None` where that can't be done now.
+/// The keys that start with one of `prefixes`, with placeholders resolved. `None` if they cannot be resolved now.
 pub(super) async fn resolved(mut config: Config, prefixes: &[&str], providers: &Providers) -> Option<Config> {
     config.retain(|key, _| prefixes.iter().any(|prefix| key.starts_with(prefix)));
     if !config.values().any(|text| providers.has_placeholder(text)) {
         return Some(config);
     }
     let providers = providers.clone();
-    // It reads files.
+    // Providers read files, which blocks.
     let resolve = tokio::task::spawn_blocking(move || providers.resolve(&config));
-    Some(time::timeout(LOOK_TIME, resolve).await.ok()?.ok()?.ok()?.config)
+    Some(time::timeout(LOOKUP_TIMEOUT, resolve).await.ok()?.ok()?.ok()?.config)
 }
 
-/// What was logged of a connector last: whether it was in trouble, and its causes and findings without their numbers.
+/// What was last logged for a connector: whether it was unhealthy, and its causes and findings with digits removed.
 #[derive(Default)]
-struct Told {
-    trouble: bool,
+struct Logged {
+    is_unhealthy: bool,
     lines: BTreeSet<String>,
 }
 
-fn tell(view: &View, told: &mut BTreeMap<String, Told>) {
+fn log_changes(view: &View, logged: &mut BTreeMap<String, Logged>) {
     let (names, running) = (view.names(), view.running_tasks());
-    told.retain(|name, _| names.contains(name));
+    logged.retain(|name, _| names.contains(name));
     for name in names {
         let (_, health) = view.health(&name, view.status(&name).as_ref(), &running);
-        log(view, &name, &health, told.entry(name.clone()).or_default());
+        log(view, &name, &health, logged.entry(name.clone()).or_default());
     }
 }
 
-/// Each cause and finding once, and the end of all trouble. A failure is logged where it happens.
-fn log(view: &View, name: &str, health: &Health, told: &mut Told) {
-    let (state, trouble) = (health.state.name(), !health.causes.is_empty());
+/// Logs each cause and finding once, and logs the recovery. Failures are logged where they occur.
+fn log(view: &View, name: &str, health: &Health, logged: &mut Logged) {
+    let (state, is_unhealthy) = (health.state.name(), !health.causes.is_empty());
     let failed = health.state == HealthState::Failed;
     let mut lines = BTreeSet::new();
-    for line in health.causes.iter().chain(&health.findings) {
+    for line in health.causes.iter().map(|cause| &cause.message).chain(&health.findings) {
         let plain: String = line.chars().filter(|c| !c.is_ascii_digit()).collect();
-        if !told.lines.contains(&plain) && !failed {
+        if !logged.lines.contains(&plain) && !failed {
             tracing::warn!(connector = name, health = state, "{line}");
             view.events.add(name, "health", None, format!("{state}: {line}"));
         }
         lines.insert(plain);
     }
-    if told.trouble && !trouble {
+    if logged.is_unhealthy && !is_unhealthy {
         tracing::info!(connector = name, health = state, "the connector has recovered");
         view.events.add(name, "health", None, state);
     }
-    *told = Told { trouble, lines };
+    *logged = Logged { is_unhealthy, lines };
 }
 
 #[cfg(test)]
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn topics_are_those_that_placeholders_stand_for() {
+    async fn resolves_placeholders_in_topics() {
         let config = |pairs: &[(&str, &str)]| -> Config {
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
         };

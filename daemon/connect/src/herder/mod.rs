@@ -1,20 +1,23 @@
-//! The herder: what connectors there are, what they shall do, and that they do it.
+//! The herder: stores the connectors' configurations and target states, and starts and stops connectors and tasks to
+//! match.
 //!
-//! [`Herder::start`] makes an actor that owns everything and a cheap-clone [`HerderHandle`] to ask it. Reads come from a
-//! shared [`View`] and never wait for the actor; changes go through its queue.
+//! [`Herder::start`] spawns an actor and returns a [`HerderHandle`] that is cheap to clone. Reads use a shared [`View`]
+//! and never wait for the actor. Changes go through its queue.
 
 mod actor;
 mod command;
+mod config_log;
 mod convergence;
 mod error;
 mod events;
 mod fencing;
 mod handle;
 mod health_monitor;
-mod holds;
+mod launcher;
 mod model;
 mod offsets;
 mod operation;
+mod plan;
 mod positions;
 mod progress;
 mod raised;
@@ -26,13 +29,19 @@ mod slot;
 #[cfg(test)]
 mod tests;
 mod view;
+mod waiters;
 mod workload;
 
+pub use crate::{
+    store::ConnectorStatus,
+    worker::{Holds, VALIDATION_LABEL},
+};
 pub use error::HerderError;
 pub(crate) use events::EventLog;
 pub use handle::HerderHandle;
-pub use holds::{Holds, VALIDATION_LABEL};
-pub use model::{ConnectorDescription, ConnectorStatus, Offsets, RestartRequest};
+pub use model::{ConnectorDescription, Offsets, RestartRequest};
+pub use plan::Placement;
+pub(crate) use plan::{Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
@@ -49,13 +58,13 @@ use super::{
 use levada_bus::Bus;
 use levada_env::Clock;
 use parking_lot::RwLock;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// Requests that may wait for the herder.
+/// The capacity of the herder's queues.
 const QUEUE: usize = 256;
 
-/// What a herder is made of. [`Herder::prepare`] makes what a worker needs before there is one.
+/// A herder that has not started. [`Herder::prepare`] creates the parts that the worker needs first.
 pub struct Herder {
     options: WorkerOptions,
     bus: Arc<dyn Bus>,
@@ -69,7 +78,7 @@ pub struct Herder {
 }
 
 impl Herder {
-    /// Makes the stores and the listener of task reports.
+    /// Creates the stores and the listener for task reports.
     pub fn prepare(
         options: WorkerOptions,
         bus: Arc<dyn Bus>,
@@ -106,8 +115,8 @@ impl Herder {
         let topic = || InternalTopic::new(Arc::clone(&self.bus), self.options.config_topic.clone());
         let written = Arc::new(Notify::new());
         let follower = tokio::spawn(topic().follow(Arc::clone(&written)));
-        self.statuses.set_right(self.workload.right());
-        self.offsets.set_right(self.workload.right());
+        self.statuses.set_write_mode(self.workload.write_mode());
+        self.offsets.set_write_mode(self.workload.write_mode());
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
@@ -122,26 +131,36 @@ impl Herder {
             positions: RwLock::default(),
         });
         let (commands, queue) = mpsc::channel(QUEUE);
+        let (done, completions) = mpsc::channel(QUEUE);
+        let store = ConfigStore::new(topic(), config);
+        let options = Arc::new(self.options);
         let actor = actor::Actor {
-            options: self.options.clone(),
-            worker: Arc::clone(&worker),
-            bus: Arc::clone(&self.bus),
-            offsets: Arc::clone(&self.offsets),
-            store: ConfigStore::new(topic(), config),
-            view: Arc::clone(&view),
-            reports: self.reports,
             commands: queue,
-            done: mpsc::channel(QUEUE),
-            slots: BTreeMap::new(),
-            waiters: BTreeMap::new(),
-            restarts: restarts::Restarts::default(),
-            written,
-            handover: rebalance::Handover::default(),
-            follow_retry: None,
+            completions,
+            view: Arc::clone(&view),
+            config: config_log::ConfigLog::new(store, Arc::clone(&view), written),
+            reconciler: convergence::Reconciler::new(Arc::clone(&view), &options),
+            launcher: launcher::Launcher {
+                worker: Arc::clone(&worker),
+                options: Arc::clone(&options),
+                view: Arc::clone(&view),
+                reports: Arc::clone(&self.reports),
+                done: done.clone(),
+            },
+            fencer: fencing::Fencer {
+                bus: Arc::clone(&self.bus),
+                options: Arc::clone(&options),
+                view: Arc::clone(&view),
+                done: done.clone(),
+            },
+            progress: progress::ProgressRecorder::new(Arc::clone(&view), self.reports),
+            restarts: restarts::Restarts::new(&options, Arc::clone(&worker), Arc::clone(&view), done.clone()),
+            waiters: waiters::Waiters::new(done),
+            ownership: rebalance::Ownership::new(Arc::clone(&view), Arc::clone(&self.offsets)),
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
         let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));
-        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), self.options.clone()));
+        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), Arc::clone(&options)));
         tokio::spawn(async move {
             actor.run().await;
             writer.abort();
@@ -149,6 +168,6 @@ impl Herder {
             follower.abort();
             status_follower.abort();
         });
-        HerderHandle::new(commands, view, worker, self.bus, self.offsets, self.converters, self.options)
+        HerderHandle::new(commands, view, worker, self.bus, self.offsets, self.converters, options)
     }
 }

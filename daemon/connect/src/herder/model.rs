@@ -1,12 +1,12 @@
-//! What the herder tells of connectors.
+//! The types in the herder's requests and responses.
 
-use crate::store::{State, Status};
+use crate::store::{ConnectorStatus, State};
 use levada_connector_api::{Config, OffsetMap};
 
 /// A connector's configuration and tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectorDescription {
-    /// Name.
+    /// The connector's name.
     pub name: String,
     /// Configuration as stored.
     pub config: Config,
@@ -16,28 +16,15 @@ pub struct ConnectorDescription {
     pub kind: &'static str,
 }
 
-/// A connector's status and its tasks'.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectorStatus {
-    /// Name.
-    pub name: String,
-    /// The connector's own.
-    pub connector: Status,
-    /// The tasks' by number.
-    pub tasks: Vec<(usize, Status)>,
-    /// `source`, `sink` or `unknown`.
-    pub kind: &'static str,
-}
-
 /// Offsets of a connector: partitions with their offsets.
 pub type Offsets = Vec<(OffsetMap, Option<OffsetMap>)>;
 
-/// What a restart is asked to cover.
+/// The scope of a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestartRequest {
-    /// Tasks too.
+    /// Whether tasks restart too.
     pub include_tasks: bool,
-    /// Only what has failed.
+    /// Whether only failed instances and tasks restart.
     pub only_failed: bool,
 }
 
@@ -52,7 +39,7 @@ impl RestartRequest {
         self.include_tasks && (!self.only_failed || state == State::Failed)
     }
 
-    /// The statuses with what is planned shown as RESTARTING.
+    /// Returns `status` with everything that will restart marked RESTARTING.
     pub fn plan(self, mut status: ConnectorStatus) -> ConnectorStatus {
         if self.covers_connector(status.connector.state) {
             status.connector.state = State::Restarting;
@@ -69,6 +56,7 @@ impl RestartRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::Status;
 
     #[test]
     fn a_plan_marks_only_what_it_covers_and_keeps_traces() {

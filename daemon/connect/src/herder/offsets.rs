@@ -23,7 +23,7 @@ const PARTITION: &str = "kafka_partition";
 const OFFSET: &str = "kafka_offset";
 
 impl HerderHandle {
-    /// What a connector has committed.
+    /// A connector's committed offsets.
     pub async fn offsets(&self, name: &str) -> Result<Offsets, HerderError> {
         let config = self.view().config_of(name)?;
         match self.plugin_of(&config)?.info.kind {
@@ -44,7 +44,8 @@ impl HerderHandle {
         }
     }
 
-    /// Sets or, with `None`, removes offsets of a stopped connector. The text says how much the plugin vouches for it.
+    /// Sets offsets of a stopped connector, or removes those that are `None`. The returned message says whether the
+    /// plugin confirmed the change.
     pub async fn alter_offsets(&self, name: &str, offsets: Offsets) -> Result<String, HerderError> {
         if offsets.is_empty() {
             return Err(HerderError::BadRequest(
@@ -55,20 +56,20 @@ impl HerderHandle {
         let plugin = self.plugin_of(&held.config)?;
         match plugin.info.kind {
             ConnectorKind::Source => {
-                let vouched = self.ask_plugin(plugin, &held, &offsets).await?;
+                let is_confirmed = self.notify_plugin(plugin, &held, &offsets).await?;
                 self.offset_store.put(name, &offsets, None).await?;
-                Ok(message("altered", vouched))
+                Ok(message("altered", is_confirmed))
             }
             ConnectorKind::Sink => {
                 let changes = offsets
                     .iter()
                     .map(|(partition, offset)| Ok((parse_partition(partition)?, parse_offset(offset.as_ref())?)));
                 let changes: Vec<(TopicPartition, Option<i64>)> = changes.collect::<Result<_, HerderError>>()?;
-                // Before the plugin, which may change what it keeps elsewhere.
+                // Check the group before calling the plugin, which may change offsets that it stores externally.
                 let group = self.idle_group(name, &held).await?;
-                let vouched = self.ask_plugin(plugin, &held, &offsets).await?;
+                let is_confirmed = self.notify_plugin(plugin, &held, &offsets).await?;
                 self.bus_of(&held.config).await.alter_group_offsets(&group, changes).await?;
-                Ok(message("altered", vouched))
+                Ok(message("altered", is_confirmed))
             }
         }
     }
@@ -77,34 +78,35 @@ impl HerderHandle {
     pub async fn reset_offsets(&self, name: &str) -> Result<String, HerderError> {
         let held = self.hold(name).await?;
         let plugin = self.plugin_of(&held.config)?;
-        // A task that is still leaving may commit more.
+        // A task that is still stopping may commit more offsets.
         let group = match plugin.info.kind {
             ConnectorKind::Source => None,
             ConnectorKind::Sink => Some(self.idle_group(name, &held).await?),
         };
         let known = self.offsets(name).await?;
         let changes: Offsets = known.into_iter().map(|(partition, _)| (partition, None)).collect();
-        let vouched = self.ask_plugin(Arc::clone(&plugin), &held, &changes).await?;
+        let is_confirmed = self.notify_plugin(Arc::clone(&plugin), &held, &changes).await?;
         match group {
             Some(group) => {
                 if !changes.is_empty() {
-                    // A sink may keep offsets of partitions that its group has none of any more.
-                    self.ask_plugin(plugin, &held, &Offsets::new()).await?;
+                    // A sink may store offsets for partitions in which its group no longer has any.
+                    self.notify_plugin(plugin, &held, &Offsets::new()).await?;
                 }
                 self.bus_of(&held.config).await.delete_group(&group).await?;
             }
             None if changes.is_empty() => {}
             None => self.offset_store.put(name, &changes, None).await?,
         }
-        Ok(message("reset", vouched))
+        Ok(message("reset", is_confirmed))
     }
 
     async fn hold(&self, name: &str) -> Result<Held, HerderError> {
         self.wait_for_remote_tasks(name).await?;
-        self.ask(|reply| Command::HoldStopped { name: name.to_owned(), reply }).await
+        self.request(|reply| Command::HoldStopped { name: name.to_owned(), reply }).await
     }
 
-    /// The bus with a sink's `admin.override.*`. The worker's `admin.*` alone count while a placeholder can't be resolved.
+    /// The bus with a sink's `admin.override.*`. If a placeholder cannot be resolved, only the worker's `admin.*`
+    /// apply.
     async fn bus_of(&self, config: &Config) -> Arc<dyn Bus> {
         let config = of_consumer(config.clone(), &self.options.providers).await.unwrap_or_default();
         self.bus.for_connector(&config).unwrap_or_else(|| Arc::clone(&self.bus))
@@ -115,12 +117,12 @@ impl HerderHandle {
         plugin.map_err(|error| HerderError::Plugin(error.to_string()))
     }
 
-    async fn ask_plugin(&self, plugin: Arc<Plugin>, held: &Held, changes: &Offsets) -> Result<bool, HerderError> {
+    async fn notify_plugin(&self, plugin: Arc<Plugin>, held: &Held, changes: &Offsets) -> Result<bool, HerderError> {
         let asked = self.worker.alter_offsets(plugin, held.config.clone(), changes.clone()).await;
         asked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))
     }
 
-    /// A sink's group, which must have no members: a task that is still leaving would commit over the change.
+    /// A sink's group, which must be empty: a task that is still stopping would overwrite the change with its commit.
     async fn idle_group(&self, name: &str, held: &Held) -> Result<String, HerderError> {
         let group = SinkTaskOptions::group(name, &held.config);
         let members = self.bus_of(&held.config).await.describe_group(&group).await?.map_or(0, |group| group.members);
@@ -135,8 +137,8 @@ impl HerderHandle {
     }
 }
 
-fn message(what: &str, vouched: bool) -> String {
-    if vouched {
+fn message(what: &str, is_confirmed: bool) -> String {
+    if is_confirmed {
         return format!("The offsets for this connector have been {what} successfully");
     }
     format!(
@@ -162,7 +164,7 @@ fn bad(text: impl Into<String>) -> HerderError {
     HerderError::BadRequest(text.into())
 }
 
-/// Numbers are taken as numbers and as texts, as Connect does.
+/// Accepts JSON numbers and numeric strings, as Kafka Connect does.
 fn whole(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| value.as_str()?.trim().parse().ok())
 }
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn sink_partitions_and_offsets_are_taken_as_numbers_or_texts() {
+    fn parses_sink_partitions_and_offsets_from_numbers_or_strings() {
         let parsed = parse_partition(&map(r#"{"kafka_topic":"t","kafka_partition":"3"}"#)).unwrap();
         assert_eq!((&*parsed.topic, parsed.partition), ("t", 3));
         assert_eq!(parse_offset(Some(&map(r#"{"kafka_offset":"1000"}"#))), Ok(Some(1000)));

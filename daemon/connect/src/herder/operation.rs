@@ -1,8 +1,7 @@
-//! Operations on one connector that take time: they run apart from the herder and report when they are done.
+//! Slow operations on one connector. They run outside the herder's loop and report their outcome to it.
 
 use super::{
     command::{Done, Outcome, Started, StartedTask},
-    holds::Holds,
     progress::tasks_max,
     raised::Raised,
     slot::Instance,
@@ -12,15 +11,15 @@ use crate::{
     store::{ConnectorEntry, TargetState},
     task::{self, TaskId},
     validate::Restrictions,
-    worker::{Admission, Failure, RunningTask, TaskLaunch, Worker},
+    worker::{Admission, Failure, Holds, RunningTask, TaskLaunch, Worker},
 };
 use levada_connector_api::{Config, ConnectorContext};
 use levada_env::time::{Duration, Instant};
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 
-/// One operation. Its end is always reported, whatever the plugin does: calls into it have deadlines, and a panic ends
-/// only the part it happens in. A connector whose operation is never reported could not be changed any more.
+/// One operation. It always reports an outcome, whatever the plugin does: plugin calls have timeouts, and panics are
+/// caught. Without that report the connector could never be changed again.
 #[derive(Clone)]
 pub(super) struct Operation {
     pub name: String,
@@ -56,30 +55,30 @@ impl Operation {
         let (name, raised) = (self.name.clone(), Raised::default());
         let context = ConnectorContext::new(&*name).with_error_handler(raised.handler(name.clone(), asked.clone()));
         let context = context.with_reconfiguration(move || {
-            // Without room it is lost, and the connector asks again.
-            let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::DivisionAsked });
+            // If the queue is full, the request is dropped and the connector repeats it.
+            let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::ReconfigurationRequested });
         });
         let running = self.worker.start_connector(context, plugin, config.clone()).await?;
         let tasks = running.task_configs(self.tasks_allowed(config)).await;
         Ok(Started { running, tasks, raised })
     }
 
-    /// Asks a running connector to divide its work anew.
-    pub(super) async fn divide(self, instance: Option<Instance>, done: Sender<Done>) {
-        let most = instance.as_ref().map_or(1, |instance| self.tasks_allowed(&instance.config));
-        let divide = async move {
+    /// Asks a running connector for new task configurations.
+    pub(super) async fn reconfigure(self, instance: Option<Instance>, done: Sender<Done>) {
+        let max_tasks = instance.as_ref().map_or(1, |instance| self.tasks_allowed(&instance.config));
+        let reconfigure = async move {
             let tasks = match &instance {
-                Some(instance) => instance.running.task_configs(most).await,
+                Some(instance) => instance.running.task_configs(max_tasks).await,
                 None => Err(Failure::connect("the connector is not running")),
             };
             (instance, tasks)
         };
-        let divided = guarded("generation of task configurations", divide).await;
-        let (instance, tasks) = divided.unwrap_or_else(|failure| (None, Err(failure)));
-        self.report(Outcome::Divided { instance, tasks }, &done).await;
+        let reconfigured = guarded("generation of task configurations", reconfigure).await;
+        let (instance, tasks) = reconfigured.unwrap_or_else(|failure| (None, Err(failure)));
+        self.report(Outcome::Reconfigured { instance, tasks }, &done).await;
     }
 
-    /// Tells all tasks before it waits for the first, so that they stop together within the time of one.
+    /// Signals all tasks before waiting for the first, so that they stop concurrently within one graceful timeout.
     pub(super) async fn stop_tasks(self, numbers: Vec<usize>, running: Vec<Arc<dyn RunningTask>>, done: Sender<Done>) {
         let deadline = Instant::now() + self.graceful;
         let stop = async move {
@@ -108,7 +107,8 @@ impl Operation {
             let (operation, of_connector, of_task) = (self.clone(), connector.clone(), config.clone());
             let admission = admission.clone();
             let start = async move {
-                // Task configurations that an earlier version stored, or those of a connector that ignores `tasks.max`.
+                // This catches task configurations that an earlier version stored, and connectors that ignore
+                // `tasks.max`.
                 let limit = operation.restrictions.tasks_max_limit;
                 if number >= limit {
                     return Err(Failure::connect(format!("the task is beyond worker.tasks.max.limit={limit}")));
@@ -140,11 +140,14 @@ impl Operation {
 
     /// `tasks.max`, capped: a stored value may be older than the limit (invariant 9).
     fn tasks_allowed(&self, config: &Config) -> usize {
-        let (asked, most) = (tasks_max(config), self.restrictions.most_tasks(config));
-        if asked > most {
-            tracing::warn!(connector = self.name, "tasks.max={asked} is capped at {most}; see worker.tasks.max.limit");
+        let (asked, max_tasks) = (tasks_max(config), self.restrictions.max_tasks(config));
+        if asked > max_tasks {
+            tracing::warn!(
+                connector = self.name,
+                "tasks.max={asked} is capped at {max_tasks}; see worker.tasks.max.limit"
+            );
         }
-        asked.min(most)
+        asked.min(max_tasks)
     }
 
     /// The plugin to start the connector or one of its tasks from.
@@ -154,12 +157,12 @@ impl Operation {
     }
 
     async fn report(self, outcome: Outcome, done: &Sender<Done>) {
-        // The herder is gone at shutdown; then nobody needs to know.
+        // The send fails only after the herder has shut down.
         let _ = done.send(Done { name: self.name, outcome }).await;
     }
 }
 
-/// Runs `part` as a task of its own, so that its panic is a failure like any other.
+/// Runs `part` in its own Tokio task, so that a panic becomes an ordinary failure.
 async fn guarded<T: Send + 'static>(what: &str, part: impl Future<Output = T> + Send + 'static) -> Result<T, Failure> {
     tokio::spawn(part).await.map_err(|ended| {
         tracing::error!(%ended, "the {what} panicked");
@@ -167,7 +170,7 @@ async fn guarded<T: Send + 'static>(what: &str, part: impl Future<Output = T> + 
     })
 }
 
-/// The target that a task's runner knows.
+/// Converts a connector's target state to a task's.
 fn task_target(target: TargetState) -> task::TargetState {
     if target == TargetState::Paused { task::TargetState::Paused } else { task::TargetState::Started }
 }

@@ -1,7 +1,8 @@
-//! Where the groups of sinks are: looked up now and then by [`super::health_monitor`], whoever consumes, and read by REST and metrics.
+//! The consumer group positions of sinks. [`super::health_monitor`] polls them wherever the tasks run, and REST and
+//! metrics read them.
 
 use crate::{
-    health::{Health, HealthState},
+    health::{CauseKind, Health, HealthState},
     task::TaskHealth,
 };
 use levada_bus::GroupPosition;
@@ -10,12 +11,12 @@ use levada_env::{Instant, time::Duration};
 use levada_telemetry::plural::counted;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A transaction that holds a sink back for this long is a finding.
+/// A transaction that blocks a sink for this long is reported as a finding.
 const SLOW_TRANSACTION: Duration = Duration::from_secs(5);
-/// From this age on it is a stall. An exactly-once source keeps a transaction open for up to 15 s by default.
+/// A transaction of this age is a stall. An exactly-once source keeps a transaction open for up to 15 s by default.
 const STUCK_TRANSACTION: Duration = Duration::from_secs(18);
 
-/// What the last look at a sink's group found.
+/// The result of the last poll of a sink's group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkPositions {
     /// Each partition of its topics.
@@ -41,7 +42,7 @@ impl SinkPositions {
         }
     }
 
-    /// Adds the oldest open transaction that holds the sink back to its health (invariant 11).
+    /// Adds the oldest open transaction that blocks the sink to its health (invariant 11).
     pub(super) fn report_transaction(&self, health: &mut Health) {
         let opened = self
             .partitions
@@ -65,24 +66,24 @@ impl SinkPositions {
             health.findings.push(line);
             return;
         }
-        health.causes.push(line);
+        health.causes.push(CauseKind::OpenTransaction.with(line));
         if health.state == HealthState::Healthy {
             health.state = HealthState::Stalled;
         }
     }
 
-    /// Records of a partition that are not committed.
+    /// The number of records in a partition that the group has not committed.
     pub(crate) fn lag_of(&self, position: &GroupPosition) -> u64 {
         let next = position.committed.unwrap_or(if self.from_start { position.start } else { position.end });
         u64::try_from(position.end.saturating_sub(next)).unwrap_or(0)
     }
 
-    /// The same of all partitions.
+    /// The total lag of all partitions.
     pub fn lag(&self) -> u64 {
         self.partitions.iter().map(|position| self.lag_of(position)).sum()
     }
 
-    /// The same of the partitions that a task has. What a failed task had is another's once that has it.
+    /// The lag of a task's partitions. A failed task's partition stops counting once another task has taken it over.
     pub fn lag_of_task(&self, task: usize, tasks: &[(usize, TaskHealth)]) -> Option<u64> {
         let (_, health) = tasks.iter().find(|(number, _)| *number == task)?;
         let alive = tasks.iter().filter(|(number, health)| *number != task && !health.ended);
@@ -94,7 +95,7 @@ impl SinkPositions {
         Some(self.partitions.iter().filter(of_task).map(|position| self.lag_of(position)).sum())
     }
 
-    /// What people should know of although it is no trouble yet, one line each.
+    /// Warnings that do not affect the health, one line each.
     pub fn findings(&self) -> Vec<String> {
         let missing = self.missing.iter().map(|topic| format!("topic {topic} does not exist; the sink waits for it"));
         let deleted = self.partitions.iter().filter_map(|position| {
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_what_is_not_committed() {
+    fn lag_counts_uncommitted_records() {
         let partitions = vec![position(0, Some(45)), position(1, None), position(2, Some(4)), position(3, Some(99))];
         let mut positions = SinkPositions { partitions, from_start: true, ..SinkPositions::default() };
         assert_eq!(positions.lag(), 5 + 40 + 46);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_tasks_partitions_are_its_own_until_another_has_them() {
+    fn a_failed_task_keeps_its_lag_until_its_partitions_are_reassigned() {
         let positions = SinkPositions {
             partitions: vec![position(0, Some(40)), position(1, Some(49))],
             ..SinkPositions::default()

@@ -1,236 +1,227 @@
-//! What becomes of an operation's end or a task's report: statuses, task configurations, restarts.
+//! Records the outcomes of operations and the reports of tasks in slots, statuses and events.
 
 use super::{
-    actor::{Actor, version_of},
-    command::{Done, Outcome, Started, StartedTask},
-    slot::{Instance, TaskSlot},
+    command::{Started, StartedTask},
+    reports::TaskReports,
+    slot::{Instance, Slot, TaskSlot},
     view::View,
 };
 use crate::{
-    plugin::Placement,
-    store::{State, StatusKey, TargetState},
+    plugin::{Failure, Placement},
+    store::{ConnectorEntry, State, StatusKey, TargetState},
     task::{TaskId, TaskStatus},
-    worker::{Failure, RunningConnector, is_config, is_retriable},
+    worker::RunningConnector,
 };
 use levada_connector_api::{Config, ConnectorKind};
-use levada_wire::ErrorCode;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-impl Actor {
-    pub(super) async fn finished(&mut self, done: Done) {
-        let Done { name, outcome } = done;
-        if let Outcome::RestartDue(task) = outcome {
-            self.restart_due(&name, task);
-            return self.reconcile(&name);
-        }
-        if let Outcome::DivisionAsked = outcome {
-            if let Some(slot) = self.slots.get_mut(&name) {
-                slot.divide = slot.instance.is_none() || !slot.raised.is_set();
-            }
-            return self.reconcile(&name);
-        }
-        if let Outcome::ErrorRaised = outcome {
-            self.fail_if_raised(&name);
-            return self.reconcile(&name);
-        }
-        if let Outcome::ReadAsked(reply) = outcome {
-            if !reply.is_closed() && self.follow_retry.is_none() {
-                self.follow().await;
-            }
-            let _ = reply.send(self.follow_retry.is_none());
-            return;
-        }
-        self.view.operations.write().remove(&name);
-        let Some(slot) = self.slots.get_mut(&name) else { return };
-        slot.busy = false;
-        match outcome {
-            Outcome::InstanceStopped
-            | Outcome::Released
-            | Outcome::RestartDue(_)
-            | Outcome::DivisionAsked
-            | Outcome::ErrorRaised
-            | Outcome::ReadAsked(_) => {}
-            Outcome::Fenced { generation, result } => self.fenced(&name, generation, result).await,
-            Outcome::Divided { instance, tasks } => self.divided(&name, instance, tasks).await,
-            Outcome::InstanceStarted { config, started } => self.instance_started(&name, config, started).await,
-            Outcome::TasksStopped(numbers) => self.tasks_stopped(&name, &numbers),
-            Outcome::TasksStarted(tasks) => self.tasks_started(&name, tasks),
-        }
-        // An error that was raised during a start or a division found no instance in the slot.
-        self.fail_if_raised(&name);
-        self.reconcile(&name);
+/// Task configurations that must be written to the config topic, or the failure to generate them.
+pub(super) struct GeneratedTasks {
+    /// The connector configuration that they were generated from.
+    pub config: Config,
+    pub tasks: Result<Vec<Config>, Failure>,
+    /// False at the start of an instance.
+    pub is_reconfiguration: bool,
+}
+
+/// Publishes what happens to this worker's connectors and tasks. It returns failures, and leaves restarts to the caller.
+pub(super) struct ProgressRecorder {
+    view: Arc<View>,
+    reports: Arc<TaskReports>,
+}
+
+impl ProgressRecorder {
+    pub(super) fn new(view: Arc<View>, reports: Arc<TaskReports>) -> Self {
+        Self { view, reports }
     }
 
-    pub(super) async fn instance_started(&mut self, name: &str, config: Config, started: Result<Started, Failure>) {
-        let Some(slot) = self.slots.get_mut(name) else { return };
-        (slot.restart, slot.divide) = (false, false);
-        let outcome = match started {
-            Ok(Started { running, tasks, raised }) => {
-                slot.raised = raised;
-                let tasks = tasks.and_then(|tasks| finish_task_configs(name, &config, &*running, &self.view, tasks));
-                let version = running.version();
-                slot.instance = Some(Instance { running, config: config.clone() });
-                slot.failed = None;
-                tasks.map(|tasks| (tasks, version))
-            }
-            Err(failure) => Err(failure),
-        };
+    pub(super) fn instance_started(
+        &self,
+        name: &str,
+        slot: &mut Slot,
+        config: Config,
+        started: Result<Started, Failure>,
+    ) -> Option<GeneratedTasks> {
+        (slot.restart, slot.reconfigure) = (false, false);
+        let outcome = started.and_then(|Started { running, tasks, raised }| {
+            slot.raised = raised;
+            let tasks = tasks.and_then(|tasks| finish_task_configs(name, &config, &*running, &self.view, tasks));
+            let version = running.version();
+            slot.instance = Some(Instance { running, config: config.clone() });
+            slot.failed = None;
+            tasks.map(|tasks| (tasks, version))
+        });
         if !slot.share.has_instance() {
-            return;
+            return None;
         }
-        // The configuration may have changed meanwhile; then this start counts for nothing.
-        let Some(entry) = self.entry(name).filter(|entry| entry.config.as_ref() == Some(&config)) else { return };
-        match outcome {
-            Ok((tasks, version)) => {
-                let key = StatusKey::Connector(name.to_owned());
-                self.view.statuses.put(key, State::Running, None, Some(version));
-                self.view.events.add(name, "running", None, format!("connector is running, {} task(s)", tasks.len()));
-                if tasks != entry.tasks && entry.target == TargetState::Started {
-                    match self.store.put_tasks(name, &tasks, &self.view.workload().right()).await {
-                        Ok(changes) => self.changed(changes),
-                        Err(error) => self.connector_failed(name, &config, bus_failure(&error)),
-                    }
-                }
-            }
-            Err(failure) => self.connector_failed(name, &config, failure),
-        }
+        let entry = self.entry_with(name, &config)?;
+        let tasks = outcome.map(|(tasks, version)| {
+            self.view.statuses.put(StatusKey::Connector(name.to_owned()), State::Running, None, Some(version));
+            self.view.events.add(name, "running", None, format!("connector is running, {} task(s)", tasks.len()));
+            tasks
+        });
+        let is_needed = tasks.as_ref().ok().is_none_or(|tasks| needs_write(&entry, tasks));
+        is_needed.then_some(GeneratedTasks { config, tasks, is_reconfiguration: false })
     }
 
-    /// Takes what a running connector has divided anew. What passes is asked for again by the connector.
-    async fn divided(&mut self, name: &str, instance: Option<Instance>, tasks: Result<Vec<Config>, Failure>) {
-        let Some(slot) = self.slots.get_mut(name) else { return };
-        slot.divide = false;
-        // A lost instance is made anew.
-        let Some(instance) = instance else { return };
+    /// Returns the instance to its slot after it has regenerated its task configurations.
+    pub(super) fn reconfigured(
+        &self,
+        name: &str,
+        slot: &mut Slot,
+        instance: Option<Instance>,
+        tasks: Result<Vec<Config>, Failure>,
+    ) -> Option<GeneratedTasks> {
+        slot.reconfigure = false;
+        // The next reconciliation recreates a lost instance.
+        let instance = instance?;
         let config = instance.config.clone();
         let tasks = tasks.and_then(|tasks| finish_task_configs(name, &config, &*instance.running, &self.view, tasks));
         let version = instance.running.version();
         slot.instance = Some(instance);
         if !slot.share.has_instance() {
-            return;
+            return None;
         }
-        let failed = tasks.is_ok() && slot.failed.take().is_some();
-        let Some(entry) = self.entry(name).filter(|entry| entry.config.as_ref() == Some(&config)) else { return };
-        if failed {
-            // An earlier division did not succeed.
+        let has_recovered = tasks.is_ok() && slot.failed.take().is_some();
+        let entry = self.entry_with(name, &config)?;
+        if has_recovered {
             self.view.statuses.put(StatusKey::Connector(name.to_owned()), State::Running, None, Some(version));
         }
-        match tasks {
-            Ok(tasks) if tasks == entry.tasks || entry.target != TargetState::Started => {}
-            Ok(tasks) => {
-                self.view.events.add(name, "divided", None, format!("tasks reconfigured, {} task(s)", tasks.len()));
-                match self.store.put_tasks(name, &tasks, &self.view.workload().right()).await {
-                    Ok(changes) => self.changed(changes),
-                    Err(error) => self.not_divided(name, &config, bus_failure(&error)),
-                }
+        if let Ok(tasks) = &tasks {
+            if !needs_write(&entry, tasks) {
+                return None;
             }
-            Err(failure) => self.not_divided(name, &config, failure),
+            self.view.events.add(name, "divided", None, format!("tasks reconfigured, {} task(s)", tasks.len()));
         }
+        Some(GeneratedTasks { config, tasks, is_reconfiguration: true })
     }
 
-    fn not_divided(&mut self, name: &str, config: &Config, failure: Failure) {
-        if failure.is_retriable() {
-            self.view.events.add(name, "warning", None, format!("tasks not reconfigured: {}", failure.text()));
-        } else {
-            self.connector_failed(name, config, failure);
-        }
+    pub(super) fn reconfiguration_postponed(&self, name: &str, failure: &Failure) {
+        self.view.events.add(name, "warning", None, format!("tasks not reconfigured: {}", failure.text()));
     }
 
-    pub(super) fn connector_failed(&mut self, name: &str, config: &Config, failure: Failure) {
+    pub(super) fn connector_failed(&self, name: &str, slot: Option<&mut Slot>, config: &Config, failure: &Failure) {
         tracing::error!(connector = name, trace = failure.trace, "connector failed");
-        if let Some(slot) = self.slots.get_mut(name) {
+        if let Some(slot) = slot {
             slot.failed = Some(config.clone());
         }
         self.view.events.add(name, "failed", None, failure.trace.clone());
-        let key = StatusKey::Connector(name.to_owned());
-        let version = self.entry(name).map(|entry| version_of(&self.view, &entry));
-        let passing = self.may_pass(config, &failure.trace);
-        self.restarts.failed(&self.options.restart, name, None, passing, &self.done.0);
-        self.view.statuses.put_safe(key, State::Failed, Some(failure.trace), version);
+        self.put_failed(StatusKey::Connector(name.to_owned()), failure);
     }
 
-    fn tasks_stopped(&mut self, name: &str, numbers: &[usize]) {
-        let wanted = self.entry(name).map_or(0, |entry| entry.tasks.len());
-        let Some(slot) = self.slots.get_mut(name) else { return };
+    pub(super) fn tasks_stopped(&self, name: &str, slot: &mut Slot, numbers: &[usize]) {
+        let configured = self.view.entry(name).map_or(0, |entry| entry.tasks.len());
         for number in numbers {
             slot.tasks.remove(number);
             let id = TaskId { connector: name.into(), task: *number };
             self.view.tasks.write().remove(&id);
-            if *number >= wanted {
+            if *number >= configured {
                 self.reports.forget(&id);
                 self.view.statuses.remove(StatusKey::Task(name.to_owned(), *number));
             }
         }
     }
 
-    fn tasks_started(&mut self, name: &str, tasks: Vec<StartedTask>) {
+    /// Adds the tasks to the slot, and returns those that failed to start.
+    pub(super) fn tasks_started(&self, name: &str, slot: &mut Slot, tasks: Vec<StartedTask>) -> Vec<(usize, Failure)> {
+        let mut failures = Vec::new();
         for StartedTask { number, config, connector, generation, paused, started } in tasks {
-            let id = TaskId { connector: name.into(), task: number };
-            let Some(slot) = self.slots.get_mut(name) else { return };
-            let failure = started.as_ref().err().cloned();
-            let running = started.ok();
-            if let Some(running) = &running {
-                self.view.tasks.write().insert(id.clone(), Arc::clone(running));
-            }
-            let failed = failure.is_some();
+            let (running, failed) = (started.as_ref().ok().cloned(), started.is_err());
             slot.tasks
                 .insert(number, TaskSlot { config, connector, generation, running, paused, failed, restart: false });
-            if let Some(failure) = failure {
-                tracing::error!(connector = name, task = number, trace = failure.trace, "task could not be started");
-                let version = self.entry(name).map(|entry| version_of(&self.view, &entry));
-                let key = StatusKey::Task(name.to_owned(), number);
-                self.view.statuses.put_safe(key, State::Failed, Some(failure.trace.clone()), version);
-                self.task_failed(name, number, &failure.trace);
+            match started {
+                Ok(running) => {
+                    self.view.tasks.write().insert(TaskId { connector: name.into(), task: number }, running);
+                }
+                Err(failure) => {
+                    tracing::error!(
+                        connector = name,
+                        task = number,
+                        trace = failure.trace,
+                        "task could not be started"
+                    );
+                    self.put_failed(StatusKey::Task(name.to_owned(), number), &failure);
+                    self.view.events.add(name, "failed", Some(number), &failure.trace);
+                    failures.push((number, failure));
+                }
             }
         }
-        // A task may have reported before it was in its slot.
-        self.task_reports();
+        failures
     }
 
-    pub(super) fn task_reports(&mut self) {
-        for (id, status) in self.reports.take() {
-            let name = id.connector.to_string();
-            let Some(task) = self.slots.get_mut(&name).and_then(|slot| slot.tasks.get_mut(&id.task)) else { continue };
-            match status {
-                TaskStatus::Failed { trace } => {
-                    task.failed = true;
-                    self.task_failed(&name, id.task, &trace);
-                }
-                TaskStatus::Running | TaskStatus::Paused => {
-                    task.failed = false;
-                    let text = if status == TaskStatus::Running { "task is running" } else { "task is paused" };
-                    self.view.events.add(&name, "task", Some(id.task), text);
-                }
-                TaskStatus::Unassigned => {}
+    /// Resolves when [`Self::take_reports`] has something to return.
+    pub(super) async fn reports_arrived(&self) {
+        self.reports.arrived().await;
+    }
+
+    /// The latest report of each task since the previous call.
+    pub(super) fn take_reports(&self) -> BTreeMap<TaskId, TaskStatus> {
+        self.reports.take()
+    }
+
+    /// Records a task's report, and returns the trace if the task has failed.
+    pub(super) fn task_reported(&self, id: &TaskId, slot: &mut Slot, status: TaskStatus) -> Option<String> {
+        let task = slot.tasks.get_mut(&id.task)?;
+        let message = match status {
+            TaskStatus::Failed { trace } => {
+                task.failed = true;
+                self.view.events.add(&id.connector, "failed", Some(id.task), &trace);
+                return Some(trace);
             }
+            TaskStatus::Running => "task is running",
+            TaskStatus::Paused => "task is paused",
+            TaskStatus::Unassigned => return None,
+        };
+        task.failed = false;
+        self.view.events.add(&id.connector, "task", Some(id.task), message);
+        None
+    }
+
+    /// Publishes PAUSED or STOPPED once a connector has reached that state, and removes the statuses of deleted tasks.
+    pub(super) fn settled(&self, name: &str, slot: &Slot, entry: &ConnectorEntry) {
+        let reached = match entry.target {
+            TargetState::Stopped => Some(State::Stopped),
+            TargetState::Paused if slot.failed.is_none() => Some(State::Paused),
+            TargetState::Paused | TargetState::Started => None,
+        };
+        let current = self.view.statuses.read(|all| all.connector(name).map(|status| status.state));
+        if let Some(state) = reached.filter(|state| slot.share.has_instance() && Some(*state) != current) {
+            let key = StatusKey::Connector(name.to_owned());
+            self.view.statuses.put(key, state, None, Some(self.view.plugin_version(entry)));
+        }
+        // A task may have been assigned to this worker and lost its configuration before it started.
+        let is_gone = |number: &usize| *number >= entry.tasks.len() && slot.share.has_task(*number);
+        let gone: Vec<usize> =
+            self.view.statuses.read(|all| all.tasks(name).map(|(number, _)| number).filter(is_gone).collect());
+        for number in gone {
+            self.view.statuses.remove(StatusKey::Task(name.to_owned(), number));
         }
     }
 
-    fn task_failed(&mut self, name: &str, task: usize, trace: &str) {
-        self.view.events.add(name, "failed", Some(task), trace);
-        let passing = self.entry(name).is_some_and(|entry| {
-            let own = entry.tasks.get(task).is_some_and(|config| self.may_pass(config, trace));
-            own || entry.config.as_ref().is_some_and(|config| self.may_pass(config, trace))
-        });
-        // A former owner that woke up late took the sink's place in its consumer group, and has stopped since.
-        let displaced = !self.view.workload().is_alone() && trace.contains(ErrorCode::FencedInstanceId.name());
-        self.restarts.failed(&self.options.restart, name, Some(task), passing || displaced, &self.done.0);
+    /// Removes the events and statuses of a deleted connector.
+    pub(super) fn removed(&self, name: &str) {
+        self.view.events.forget(name);
+        for key in self.view.status_keys(|key| key.connector() == name) {
+            self.view.statuses.remove(key);
+        }
     }
 
-    /// Whether a start later may go well: also with a configuration that was wrong, where part of it is kept elsewhere. A
-    /// password that was changed on the server is changed in its file a little later.
-    fn may_pass(&self, config: &Config, trace: &str) -> bool {
-        is_retriable(trace) || (is_config(trace) && self.worker.has_values_elsewhere(config))
+    /// The connector's entry, unless its configuration has changed since an operation began with `config`.
+    fn entry_with(&self, name: &str, config: &Config) -> Option<ConnectorEntry> {
+        self.view.entry(name).filter(|entry| entry.config.as_ref() == Some(config))
+    }
+
+    fn put_failed(&self, key: StatusKey, failure: &Failure) {
+        let version = self.view.entry(key.connector()).map(|entry| self.view.plugin_version(&entry));
+        self.view.statuses.put_safe(key, State::Failed, Some(failure.trace.clone()), version);
     }
 }
 
-fn bus_failure(error: &levada_bus::BusError) -> Failure {
-    let class = if error.is_retriable() { "RetriableException" } else { "ConnectException" };
-    let text = format!("the task configurations could not be written: {error}");
-    Failure { trace: format!("org.apache.kafka.connect.errors.{class}: {text}") }
+fn needs_write(entry: &ConnectorEntry, tasks: &[Config]) -> bool {
+    tasks != entry.tasks && entry.target == TargetState::Started
 }
 
-/// Adds what the worker puts into every task configuration, and holds the connector to `tasks.max`.
+/// Adds the worker's keys to every task configuration, and enforces `tasks.max`.
 fn finish_task_configs(
     name: &str,
     config: &Config,

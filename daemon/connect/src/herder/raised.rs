@@ -1,9 +1,6 @@
 //! Errors that a running connector raises by itself, outside of any call.
 
-use super::{
-    actor::Actor,
-    command::{Done, Outcome},
-};
+use super::command::{Done, Outcome};
 use crate::{task::TaskFailure, worker::Failure};
 use levada_connector_api::ConnectorError;
 use levada_telemetry::secrets;
@@ -27,20 +24,7 @@ impl Raised {
         }
     }
 
-    pub(super) fn is_set(&self) -> bool {
-        self.0.get().is_some()
-    }
-}
-
-impl Actor {
-    /// Fails the connector if its running instance has raised an error. Its tasks keep running, as in Connect.
-    pub(super) fn fail_if_raised(&mut self, name: &str) {
-        let Some(slot) = self.slots.get(name).filter(|slot| slot.failed.is_none() && !slot.restart) else { return };
-        let (Some(instance), Some(failure)) = (&slot.instance, slot.raised.0.get()) else { return };
-        let is_current = self.entry(name).is_some_and(|entry| entry.config.as_ref() == Some(&instance.config));
-        if is_current && slot.share.has_instance() {
-            let (config, failure) = (instance.config.clone(), failure.clone());
-            self.connector_failed(name, &config, failure);
-        }
+    pub(super) fn get(&self) -> Option<&Failure> {
+        self.0.get()
     }
 }

@@ -1,77 +1,89 @@
-//! A change of workload: the herder starts what it has gained, stops what it has lost, and reports when other workers may
-//! take over.
+//! Workload changes: which connectors and tasks this worker owns, and when other workers may take over those it has lost.
 
 use super::{
     HerderError, HerderHandle,
-    actor::Actor,
     command::{Command, Reply},
     view::View,
     workload::Workload,
 };
-use crate::store::{State, StatusKey, TargetState};
+use crate::store::{OffsetStore, State, StatusKey, TargetState};
 use levada_bus::Bus;
 use levada_env::time::{self, Duration};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Longest wait for the end of the config topic, where what is known so far will do.
+/// The longest wait for the end of the config topic when slightly stale data is acceptable.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Longest wait for the last statuses of tasks that go to other workers.
 const LAST_STATUSES: Duration = Duration::from_secs(2);
-/// Longest wait for tasks on other workers to stop, and the time between two looks at their statuses.
+/// The longest wait for tasks on other workers to stop, and the interval at which their statuses are polled.
 const REMOTE_STOP: Duration = Duration::from_secs(30);
 const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
 
-/// A change of workload that is under way.
-#[derive(Default)]
-pub(super) struct Handover {
-    /// Connectors of which something may still run here that is no longer this worker's.
-    connectors: BTreeSet<String>,
-    reply: Option<Reply<()>>,
+/// Applies workload changes to the stores, and tracks the handover that is in progress.
+pub(super) struct Ownership {
+    view: Arc<View>,
+    offsets: Arc<OffsetStore>,
+    /// Connectors whose share has changed and that have not settled yet.
+    unsettled: BTreeSet<String>,
+    /// Completed when `unsettled` becomes empty.
+    handover: Option<Reply<()>>,
 }
 
-impl Handover {
-    /// Only what this worker shall run of the connector runs here now.
-    pub(super) fn settled(&mut self, connector: &str) {
-        self.connectors.remove(connector);
-        self.answer_if_done();
+impl Ownership {
+    pub(super) fn new(view: Arc<View>, offsets: Arc<OffsetStore>) -> Self {
+        Self { view, offsets, unsettled: BTreeSet::new(), handover: None }
     }
 
-    fn answer_if_done(&mut self) {
-        if let Some(reply) = self.reply.take_if(|_| self.connectors.is_empty()) {
+    /// Reads the status topic at startup, and resets the statuses of everything that this worker owns.
+    pub(super) async fn load(&self) -> levada_bus::Result<()> {
+        self.view.statuses.load().await?;
+        self.reset_statuses(&Workload::Waiting, &self.view.workload());
+        Ok(())
+    }
+
+    /// Switches to `workload`. Returns those of `connectors` whose share has changed; `reply` completes when they have settled.
+    pub(super) fn assign(&mut self, workload: Workload, mut connectors: Vec<String>, reply: Reply<()>) -> Vec<String> {
+        if let Some(assignment) = workload.assignment() {
+            self.view.statuses.set_generation(assignment.generation.into());
+        }
+        self.view.statuses.set_write_mode(workload.write_mode());
+        self.offsets.set_write_mode(workload.write_mode());
+        let previous = self.view.workload.send_replace(workload.clone());
+        self.reset_statuses(&previous, &workload);
+        connectors.retain(|name| previous.share(name) != workload.share(name));
+        self.unsettled.extend(connectors.iter().cloned());
+        self.handover = Some(reply);
+        self.complete_handover();
+        connectors
+    }
+
+    /// Notes that only this worker's share of the connector still runs here.
+    pub(super) fn settled(&mut self, connector: &str) {
+        self.unsettled.remove(connector);
+        self.complete_handover();
+    }
+
+    /// Clears the set of topics that a connector has used. Fails if this worker loses its write lease.
+    pub(super) fn reset_topics(&self, name: &str) -> Result<(), HerderError> {
+        for topic in self.view.topics(name) {
+            if self.view.workload().write_mode().has_ended() {
+                return Err(HerderError::Conflict);
+            }
+            self.view.statuses.remove(StatusKey::Topic { connector: name.to_owned(), topic });
+        }
+        Ok(())
+    }
+
+    fn complete_handover(&mut self) {
+        if let Some(reply) = self.handover.take_if(|_| self.unsettled.is_empty()) {
             let _ = reply.send(Ok(()));
         }
     }
-}
 
-impl Actor {
-    pub(super) async fn assign(&mut self, workload: Workload, reply: Reply<()>) {
-        if let Some(assignment) = workload.assignment() {
-            // The leader may have read further than this worker.
-            self.follow().await;
-            self.view.statuses.set_generation(assignment.generation.into());
-        }
-        self.view.statuses.set_right(workload.right());
-        self.offsets.set_right(workload.right());
-        let former = self.view.workload.send_replace(workload.clone());
-        self.reset_statuses(&former, &workload);
-        let changed = self.slots.keys().filter(|name| former.share(name) != workload.share(name));
-        let changed: Vec<String> = changed.cloned().collect();
-        self.handover.connectors.extend(changed.iter().cloned());
-        self.handover.reply = Some(reply);
-        for name in changed {
-            self.reconcile(&name);
-        }
-        self.handover.answer_if_done();
-    }
-
-    /// The status of what comes to this worker, or leaves it, is no longer true (invariant 11).
-    pub(super) fn reset_statuses(&self, former: &Workload, workload: &Workload) {
-        let changes_hands = |key: &&StatusKey| former.owns(key) != workload.owns(key);
-        let keys: Vec<StatusKey> =
-            self.view.statuses.read(|all| all.iter().map(|(key, _)| key).filter(changes_hands).cloned().collect());
-        for key in keys {
-            let target = self.view.config.read().connector(key.connector()).map(|entry| entry.target);
-            let state = match (&key, target) {
+    /// The status of a connector or task that changes its worker is no longer accurate (invariant 11).
+    fn reset_statuses(&self, previous: &Workload, workload: &Workload) {
+        for key in self.view.status_keys(|key| previous.owns(key) != workload.owns(key)) {
+            let state = match (&key, self.view.target_state(key.connector())) {
                 (StatusKey::Connector(_), Some(TargetState::Paused)) => State::Paused,
                 (StatusKey::Connector(_), Some(TargetState::Stopped)) => State::Stopped,
                 _ => State::Unassigned,
@@ -79,12 +91,24 @@ impl Actor {
             self.view.statuses.take_over(key, state);
         }
         if workload.is_first() {
-            self.drop_stale_statuses();
+            self.remove_stale_statuses();
+        }
+    }
+
+    /// A crash may have left statuses of connectors and tasks that no longer exist.
+    fn remove_stale_statuses(&self) {
+        let task_count = |name: &str| self.view.config.read().connector(name).map(|entry| entry.tasks.len());
+        let is_stale = |key: &StatusKey| match key {
+            StatusKey::Task(name, number) => task_count(name).is_none_or(|tasks| *number >= tasks),
+            key => task_count(key.connector()).is_none(),
+        };
+        for key in self.view.status_keys(is_stale) {
+            self.view.statuses.remove(key);
         }
     }
 }
 
-/// Reads the statuses of the other workers for ever, from the moment that there may be any.
+/// Follows the statuses of other workers, starting when this worker is no longer standalone.
 pub(super) async fn follow_statuses(view: Arc<View>) {
     view.wait_ready().await;
     view.wait_for_workload(|workload| !workload.is_alone()).await;
@@ -92,13 +116,13 @@ pub(super) async fn follow_statuses(view: Arc<View>) {
 }
 
 impl HerderHandle {
-    /// Changes what this worker runs. Returns when nothing else runs here any more.
+    /// Changes this worker's assignment. Returns when everything that was revoked has stopped.
     pub async fn assign(&self, workload: Workload) {
-        // A herder that has ended runs nothing.
-        let _ = self.ask(|reply| Command::Assign { workload, reply }).await;
+        // This fails only if the herder has stopped, and then nothing runs.
+        let _ = self.request(|reply| Command::Assign { workload, reply }).await;
     }
 
-    /// Waits until the statuses are written, unless that takes long: they belong before those of a task's next owner.
+    /// Waits briefly until the statuses are written, so that they precede those of a task's next owner.
     pub(crate) async fn flush_statuses(&self) {
         let _ = time::timeout(LAST_STATUSES, self.view().statuses.flush()).await;
     }
@@ -108,7 +132,7 @@ impl HerderHandle {
         Arc::clone(&self.bus)
     }
 
-    /// Takes the right to write from all tasks now, even while the herder waits for a log that does not answer.
+    /// Revokes the write access of all tasks immediately, even while the herder waits for an unresponsive log.
     pub(crate) async fn abandon_tasks(&self) {
         let mut stops = tokio::task::JoinSet::new();
         for (_, task) in self.view().running_tasks() {
@@ -117,9 +141,9 @@ impl HerderHandle {
         while stops.join_next().await.is_some() {}
     }
 
-    /// Reads what other workers have written to the config topic, unless that takes long.
+    /// Reads what other workers have written to the config topic, with a short timeout.
     pub async fn catch_up(&self) {
-        let _ = time::timeout(CATCH_UP, self.ask(|reply| Command::CatchUp { reply })).await;
+        let _ = time::timeout(CATCH_UP, self.request(|reply| Command::CatchUp { reply })).await;
     }
 
     /// Waits until the tasks of a stopped connector have ended on the other workers too. Each removes its status when it ends.

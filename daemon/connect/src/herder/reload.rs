@@ -1,11 +1,6 @@
 //! Reloads `plugin.path`, and restarts what this worker runs of the connectors whose code has changed.
 
-use super::{
-    actor::Actor,
-    command::{Command, Reply},
-    error::HerderError,
-    handle::HerderHandle,
-};
+use super::{command::Command, error::HerderError, handle::HerderHandle};
 use crate::{
     plugin::{Change, ComponentKind},
     worker::{WorkerOptions, converter_of},
@@ -44,30 +39,15 @@ impl HerderHandle {
         for Change { path, kind, reason, .. } in &changes {
             tracing::info!(path = %path.display(), change = kind.name(), reason, "plugin reloaded");
         }
-        // Listed after the exchange, so that no connector starts from the old registry unnoticed.
+        // List the connectors after the swap, so that none starts from the old registry unnoticed.
         let mut names = view.names();
         names.retain(|name| {
             view.config_of(name)
                 .is_ok_and(|config| previous.differs_for(&next, &config, &components(&config, &self.options)))
         });
-        let restarted = self.ask(|reply| Command::PluginsChanged { names, reply }).await?;
+        let restarted = self.request(|reply| Command::PluginsChanged { names, reply }).await?;
         let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
         Ok(Reloaded { changes, restarted })
-    }
-}
-
-impl Actor {
-    pub(super) fn plugins_changed(&mut self, mut names: Vec<String>, reply: Reply<Vec<String>>) {
-        names.retain(|name| self.slots.get(name).is_some_and(|slot| !slot.is_empty()));
-        for name in &names {
-            if let Some(slot) = self.slots.get_mut(name) {
-                slot.has_old_plugin = true;
-            }
-            self.restarts.forget(name);
-            self.view.events.add(name, "restart", None, "restart after a reload of its plugin");
-            self.reconcile(name);
-        }
-        let _ = reply.send(Ok(names));
     }
 }
 

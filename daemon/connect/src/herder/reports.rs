@@ -1,7 +1,7 @@
-//! Brings task reports to the statuses at once and to the herder when it has time.
+//! Writes task reports to the status store immediately, and queues them for the herder.
 //!
-//! Task threads call in here and must not block, and a task can report as often as it likes: only its last report
-//! waits for the herder, so that the backlog is bounded by the number of tasks (invariant 9).
+//! Task threads call this and must not block. Only the latest report of each task is queued, so the backlog is bounded
+//! by the number of tasks (invariant 9).
 
 use crate::{
     store::{State, StatusKey, StatusStore},
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::Notify;
 
-/// The listener that task runners get.
+/// The status listener of all task runners.
 pub struct TaskReports {
     statuses: Arc<StatusStore>,
     clock: Arc<dyn Clock>,
@@ -24,7 +24,7 @@ pub struct TaskReports {
 }
 
 impl TaskReports {
-    /// Reports go to `statuses`; topics only where they are tracked.
+    /// Writes reports to `statuses`. Topics are recorded only with `topic_tracking`.
     pub fn new(statuses: Arc<StatusStore>, clock: Arc<dyn Clock>, topic_tracking: bool) -> Arc<Self> {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
         Arc::new(Self { statuses, clock, topic_tracking, versions, waiting, arrived: Notify::new() })
@@ -35,18 +35,18 @@ impl TaskReports {
         self.versions.lock().insert(task.clone(), version);
     }
 
-    /// Forgets a task that is gone.
+    /// Removes the state of a deleted task.
     pub fn forget(&self, task: &TaskId) {
         self.versions.lock().remove(task);
         self.waiting.lock().remove(task);
     }
 
-    /// Waits until there is something to take.
+    /// Waits until a report is queued.
     pub(super) async fn arrived(&self) {
         self.arrived.notified().await;
     }
 
-    /// The last report of each task since the last time.
+    /// The latest report of each task since the previous call.
     pub(super) fn take(&self) -> BTreeMap<TaskId, TaskStatus> {
         std::mem::take(&mut *self.waiting.lock())
     }
@@ -57,7 +57,7 @@ impl TaskStatusListener for TaskReports {
         let key = StatusKey::Task(task.connector.to_string(), task.task);
         let version = self.versions.lock().get(task).cloned();
         let status = match status {
-            // Texts of connectors and drivers may repeat their configuration (invariant 12).
+            // Messages of connectors and drivers may quote secrets from their configuration (invariant 12).
             TaskStatus::Failed { trace } => TaskStatus::Failed { trace: secrets::masked(&trace).into_owned() },
             other => other,
         };

@@ -1,45 +1,182 @@
-//! Restarts: those that are asked for, and those of failures that may pass.
+//! Decides what restarts: on request, after a plugin reload, and automatically after a transient failure.
 
 use super::{
-    actor::{Actor, Waiter},
-    command::{Done, Outcome, Reply},
+    command::{Done, Outcome},
     error::HerderError,
-    model::{ConnectorStatus, RestartRequest},
+    model::RestartRequest,
+    slot::Slot,
+    view::View,
 };
 use crate::{
-    store::{State, StatusKey, TargetState},
-    worker::RestartPolicy,
+    store::{ConnectorStatus, State, StatusKey, TargetState},
+    task::TraceKinds,
+    worker::{Holds, RestartPolicy, Worker, WorkerOptions},
 };
 use levada_backoff::Backoff;
+use levada_connector_api::Config;
 use levada_env::time::{self, Instant};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::mpsc::Sender;
 
-/// A connector (`None`) or one of its tasks.
-type Who = (String, Option<usize>);
+/// A connector's instance (`None`) or one of its tasks.
+type Target = (String, Option<usize>);
 
-/// Counts failures in a row, for the waits between automatic restarts.
-#[derive(Debug, Default)]
+/// Marks instances and tasks for a restart, which the next reconciliation performs.
 pub(super) struct Restarts {
-    failures: BTreeMap<Who, (u32, Instant)>,
+    /// The number of consecutive failures, and the time of the last one.
+    failures: BTreeMap<Target, (u32, Instant)>,
+    policy: RestartPolicy,
+    holds: Arc<Holds>,
+    worker: Arc<dyn Worker>,
+    view: Arc<View>,
+    done: Sender<Done>,
 }
 
 impl Restarts {
-    /// Plans a restart after a failure; the failure stays visible until then.
-    pub(super) fn failed(
-        &mut self,
-        policy: &RestartPolicy,
-        name: &str,
-        task: Option<usize>,
-        retriable: bool,
-        done: &Sender<Done>,
-    ) {
-        let RestartPolicy::Retry { initial, max } = *policy else { return };
-        if !retriable {
-            return;
+    pub(super) fn new(options: &WorkerOptions, worker: Arc<dyn Worker>, view: Arc<View>, done: Sender<Done>) -> Self {
+        let (policy, holds) = (options.restart, Arc::clone(&options.holds));
+        Self { failures: BTreeMap::new(), policy, holds, worker, view, done }
+    }
+
+    /// Limits the crash loop holds to the connectors that exist at startup.
+    pub(super) fn adopt_holds(&self, names: &[String]) {
+        self.holds.adopt(names);
+    }
+
+    /// If the connector is held because of a crash loop, lets it and its tasks start again.
+    pub(super) fn release_hold(&self, name: &str, slot: Option<&mut Slot>) {
+        if self.holds.release(name)
+            && let Some(slot) = slot
+        {
+            slot.restart = true;
+            for task in slot.tasks.values_mut() {
+                task.restart = true;
+            }
         }
+    }
+
+    /// Restarts the connector's instance, but not its tasks.
+    pub(super) fn restart_connector(&mut self, name: &str, slot: Option<&mut Slot>) -> Result<(), HerderError> {
+        if !self.view.contains(name) {
+            return Err(unknown_connector(name));
+        }
+        self.reset_backoff(name);
+        self.apply(name, slot, RestartRequest::default());
+        Ok(())
+    }
+
+    pub(super) fn restart_task(&self, name: &str, mut slot: Option<&mut Slot>, task: usize) -> Result<(), HerderError> {
+        let entry = self.view.entry(name).ok_or_else(|| unknown_connector(name))?;
+        if task >= entry.tasks.len() {
+            return Err(HerderError::NotFound(format!("Unknown task: {name}-{task}")));
+        }
+        self.release_hold(name, slot.as_deref_mut());
+        if let Some(slot) = slot {
+            self.mark_task(name, slot, task);
+        }
+        Ok(())
+    }
+
+    /// Accepts a request that will go through the config topic, and returns the status that it will cause.
+    pub(super) fn plan(&mut self, name: &str, request: RestartRequest) -> Result<ConnectorStatus, HerderError> {
+        if !self.view.contains(name) {
+            return Err(unknown_connector(name));
+        }
+        let status = self.view.status(name);
+        let status = status.ok_or_else(|| HerderError::NotFound(format!("Status for connector {name} not found")))?;
+        self.reset_backoff(name);
+        Ok(request.plan(status))
+    }
+
+    /// Marks the instance and tasks on this worker that `request` covers.
+    pub(super) fn apply(&self, name: &str, mut slot: Option<&mut Slot>, request: RestartRequest) {
+        self.release_hold(name, slot.as_deref_mut());
+        // The instance and its tasks restart in turn, so their plugin process would never become idle and exit.
+        if request.include_tasks
+            && !request.only_failed
+            && let Some(loader) = self.view.registry().loader()
+        {
+            loader.retire_processes(name);
+        }
+        let (Some(status), Some(slot)) = (self.view.status(name), slot) else { return };
+        if slot.share.has_instance() && request.covers_connector(status.connector.state) {
+            self.mark_instance(name, slot);
+        }
+        for (number, task) in &status.tasks {
+            if request.covers_task(task.state) {
+                self.mark_task(name, slot, *number);
+            }
+        }
+    }
+
+    /// Notes that a reload has replaced the connector's code. [`Self::replace_old_plugin`] then restarts it.
+    pub(super) fn plugin_changed(&mut self, name: &str, slot: Option<&mut Slot>) {
+        if let Some(slot) = slot {
+            slot.has_old_plugin = true;
+        }
+        self.reset_backoff(name);
+        self.view.events.add(name, "restart", None, "restart after a reload of its plugin");
+    }
+
+    /// Restarts everything that runs an old plugin, but not during an operation, which may still start something from it.
+    pub(super) fn replace_old_plugin(&self, name: &str, slot: &mut Slot) {
+        if !slot.busy && std::mem::take(&mut slot.has_old_plugin) {
+            slot.failed = None;
+            self.apply(name, Some(slot), RestartRequest { include_tasks: true, only_failed: false });
+        }
+    }
+
+    /// Schedules an automatic restart of the instance if its failure may be transient.
+    pub(super) fn connector_failed(&mut self, name: &str, config: &Config, trace: &str) {
+        if self.is_transient(config, TraceKinds::decode(trace)) {
+            self.schedule(name, None);
+        }
+    }
+
+    /// Schedules an automatic restart of the task if its failure may be transient.
+    pub(super) fn task_failed(&mut self, name: &str, task: usize, trace: &str) {
+        let kinds = TraceKinds::decode(trace);
+        let is_transient = self.view.entry(name).is_some_and(|entry| {
+            entry.tasks.get(task).into_iter().chain(&entry.config).any(|config| self.is_transient(config, kinds))
+        });
+        // A previous owner that resumed late displaced the sink from its consumer group, and has stopped since.
+        let is_displaced = kinds.is_fenced_instance && !self.view.workload().is_alone();
+        if is_transient || is_displaced {
+            self.schedule(name, Some(task));
+        }
+    }
+
+    /// Performs a scheduled restart if the instance or task is still failed.
+    pub(super) fn backoff_elapsed(&self, name: &str, slot: &mut Slot, task: Option<usize>) {
+        match task {
+            None if slot.failed.is_some() => {
+                self.view.events.add(name, "restart", None, "automatic restart after a failure");
+                self.mark_instance(name, slot);
+            }
+            Some(number) if slot.tasks.get(&number).is_some_and(|task| task.failed) => {
+                self.view.events.add(name, "restart", Some(number), "automatic restart after a failure");
+                self.mark_task(name, slot, number);
+            }
+            _ => {}
+        }
+    }
+
+    /// Clears the failure counts of the connector and its tasks.
+    pub(super) fn reset_backoff(&mut self, name: &str) {
+        self.failures.retain(|(connector, _), _| connector != name);
+    }
+
+    /// A configuration error counts as transient if a config provider supplies values: a password that was changed on
+    /// the server may be updated in its file a little later.
+    fn is_transient(&self, config: &Config, kinds: TraceKinds) -> bool {
+        kinds.is_retriable || (kinds.is_config && self.worker.has_values_elsewhere(config))
+    }
+
+    /// Starts the back-off timer. The FAILED status stays visible until it fires.
+    fn schedule(&mut self, name: &str, task: Option<usize>) {
+        let RestartPolicy::Retry { initial, max } = self.policy else { return };
         let (count, last) = self.failures.entry((name.to_owned(), task)).or_insert((0, Instant::now()));
-        // After a long time without a failure the next one is a new story.
+        // A long time without failures resets the back-off.
         if last.elapsed() > max.saturating_mul(2) {
             *count = 0;
         }
@@ -47,109 +184,29 @@ impl Restarts {
         *count += 1;
         *last = Instant::now();
         tracing::info!(connector = name, task, wait_ms = wait.as_millis() as u64, "restart planned");
-        let (done, name) = (done.clone(), name.to_owned());
+        let (done, name) = (self.done.clone(), name.to_owned());
         tokio::spawn(async move {
             time::sleep(wait).await;
             let _ = done.send(Done { name, outcome: Outcome::RestartDue(task) }).await;
         });
     }
 
-    /// Begins to count anew.
-    pub(super) fn forget(&mut self, name: &str) {
-        self.failures.retain(|(connector, _), _| connector != name);
-    }
-}
-
-impl Actor {
-    pub(super) fn restart_connector(&mut self, name: String, reply: Reply<()>) {
-        if !self.view.contains(&name) {
-            let _ = reply.send(Err(HerderError::NotFound(format!("Unknown connector: {name}"))));
-            return;
-        }
-        self.restarts.forget(&name);
-        self.wait(&name, Waiter::Restarted(reply));
-        self.apply_restart(&name, RestartRequest::default());
-        self.reconcile(&name);
-    }
-
-    /// Writes the request; what it covers restarts when it is read back.
-    pub(super) async fn restart(
-        &mut self,
-        name: &str,
-        request: RestartRequest,
-    ) -> Result<ConnectorStatus, HerderError> {
-        if !self.view.contains(name) {
-            return Err(HerderError::NotFound(format!("Unknown connector: {name}")));
-        }
-        let status = self.view.status(name);
-        let status = status.ok_or_else(|| HerderError::NotFound(format!("Status for connector {name} not found")))?;
-        self.restarts.forget(name);
-        let changes = self.store.put_restart(name, request.include_tasks, request.only_failed).await?;
-        self.changed(changes);
-        Ok(request.plan(status))
-    }
-
-    pub(super) fn restart_task(&mut self, name: String, task: usize, reply: Reply<()>) {
-        let Some(entry) = self.entry(&name) else {
-            let _ = reply.send(Err(HerderError::NotFound(format!("Unknown connector: {name}"))));
-            return;
-        };
-        if task >= entry.tasks.len() {
-            let _ = reply.send(Err(HerderError::NotFound(format!("Unknown task: {name}-{task}"))));
-            return;
-        }
-        self.release_hold(&name);
-        self.mark_task(&name, task);
-        self.wait(&name, Waiter::TaskRestarted(task, reply));
-        self.reconcile(&name);
-    }
-
-    pub(super) fn apply_restart(&mut self, name: &str, request: RestartRequest) {
-        self.release_hold(name);
-        // Instance and tasks restart one after the other, so their process would never be empty and end.
-        if request.include_tasks
-            && !request.only_failed
-            && let Some(loader) = self.view.registry().loader()
-        {
-            loader.retire_processes(name);
-        }
-        let Some(status) = self.view.status(name) else { return };
-        let started = self.entry(name).is_some_and(|entry| entry.target == TargetState::Started);
-        let Some(slot) = self.slots.get_mut(name) else { return };
-        if started && slot.share.has_instance() && request.covers_connector(status.connector.state) {
+    /// A paused or stopped connector has no instance to restart.
+    fn mark_instance(&self, name: &str, slot: &mut Slot) {
+        if self.view.target_state(name) == Some(TargetState::Started) {
             slot.restart = true;
             self.view.statuses.change(StatusKey::Connector(name.to_owned()), State::Restarting);
         }
-        for (number, task) in &status.tasks {
-            if request.covers_task(task.state) {
-                self.mark_task(name, *number);
-            }
-        }
     }
 
-    /// A planned restart's time has come; it is done only if the failure is still there.
-    pub(super) fn restart_due(&mut self, name: &str, task: Option<usize>) {
-        let Some(slot) = self.slots.get_mut(name) else { return };
-        match task {
-            None if slot.failed.is_some() => {
-                self.view.events.add(name, "restart", None, "automatic restart after a failure");
-                let started = self.entry(name).is_some_and(|entry| entry.target == TargetState::Started);
-                if let Some(slot) = self.slots.get_mut(name).filter(|_| started) {
-                    slot.restart = true;
-                    self.view.statuses.change(StatusKey::Connector(name.to_owned()), State::Restarting);
-                }
-            }
-            Some(number) if slot.tasks.get(&number).is_some_and(|task| task.failed) => {
-                self.view.events.add(name, "restart", Some(number), "automatic restart after a failure");
-                self.mark_task(name, number);
-            }
-            _ => {}
-        }
-    }
-
-    fn mark_task(&mut self, name: &str, number: usize) {
-        let Some(task) = self.slots.get_mut(name).and_then(|slot| slot.tasks.get_mut(&number)) else { return };
+    fn mark_task(&self, name: &str, slot: &mut Slot, number: usize) {
+        let Some(task) = slot.tasks.get_mut(&number) else { return };
         task.restart = true;
         self.view.statuses.change(StatusKey::Task(name.to_owned(), number), State::Restarting);
     }
+}
+
+/// Kafka Connect's message for restart requests, which differs from that for pause and resume by its colon.
+fn unknown_connector(name: &str) -> HerderError {
+    HerderError::NotFound(format!("Unknown connector: {name}"))
 }

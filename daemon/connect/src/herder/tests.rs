@@ -1,10 +1,9 @@
-//! The herder on a log in memory: what it writes, what it starts, and what a restart finds.
+//! Tests of the herder on an in-memory log: what it writes, what it starts, and what survives a restart.
 
 use super::*;
 use crate::{
-    group::{Placement, Plan},
     store::{OwnerCheck, State, StatusKey, WriteLease},
-    testing::{FakeWorker, MOST_HANGING, MemoryBus, eventually, herder_with, herder_with_workload, options},
+    testing::{FakeWorker, MAX_HANGING, MemoryBus, eventually, herder_with, herder_with_workload, options},
     validate::RawConfig,
     worker::RestartPolicy,
 };
@@ -46,7 +45,7 @@ async fn start() -> (Arc<MemoryBus>, HerderHandle, Arc<FakeWorker>) {
 }
 
 #[tokio::test]
-async fn nothing_is_made_before_it_is_needed() {
+async fn creates_no_topic_before_it_is_needed() {
     let (bus, handle, _) = start().await;
     assert!(handle.view().names().is_empty());
     assert!(bus.topics().is_empty());
@@ -93,22 +92,22 @@ async fn two_workers_run_their_shares_and_hand_them_over() {
     runs(&first, "c", 2).await;
     assert_eq!(second_worker.take_log(), ["start c", "start c-0"]);
 
-    // The owner corrects what the former owner writes late.
+    // The owner corrects a late write of the previous owner.
     first.view().statuses.put(StatusKey::Task("c".into(), 0), State::Failed, None, None);
     first.view().statuses.flush().await;
     assert_eq!(task_states(&second, "c"), [State::Running; 2]);
     runs(&first, "c", 2).await;
 }
 
-/// `MemoryBus` has no transactions, as a cluster that refuses them.
+/// `MemoryBus` has no transactions, like a cluster that rejects them.
 #[tokio::test]
 async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
     let (bus, is_member) = (MemoryBus::new(), Arc::new(AtomicBool::new(true)));
     let member = || {
         let is_member = Arc::clone(&is_member);
         let check: OwnerCheck = Arc::new(move || {
-            let answer = if is_member.load(Ordering::Acquire) { Ok(()) } else { Err(BusError::Revoked) };
-            Box::pin(async move { answer })
+            let response = if is_member.load(Ordering::Acquire) { Ok(()) } else { Err(BusError::Revoked) };
+            Box::pin(async move { response })
         });
         let lease = Some(WriteLease::begin(bus.clone(), "id".to_owned(), check));
         Workload::Member(Arc::new(Assignment { lease, ..workload(&[0, 1]).assignment().unwrap().clone() }))
@@ -128,7 +127,7 @@ async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
     let before = written().await;
 
     is_member.store(false, Ordering::Release);
-    worker.divide_into(2);
+    worker.reconfigure_to(2);
     eventually(|| state(&handle, "c") == Some(State::Failed)).await;
     assert_eq!(commit(2).await, Err(BusError::Revoked));
     handle.assign(Workload::Waiting).await;
@@ -152,14 +151,14 @@ async fn no_exactly_once_task_starts_while_the_former_ones_are_not_fenced() {
     runs(&handle, "c", 2).await;
     assert_eq!(bus.records(CONFIGS).pop(), Some(("tasks-fencing-c".into(), Some(r#"{"task-count":2}"#.into()))));
     worker.take_log();
-    worker.divide_into(1);
+    worker.reconfigure_to(1);
     eventually(|| task_states(&handle, "c") == [State::Failed]).await;
     assert_eq!(worker.take_log(), ["stop c-0", "stop c-1"]);
     handle.delete("c").await.unwrap();
 }
 
 #[tokio::test]
-async fn an_invalid_or_known_connector_is_refused_and_nothing_written() {
+async fn rejects_an_invalid_or_existing_connector_without_writing() {
     let (bus, handle, _) = start().await;
     let error = handle.create("c", &config("c", &[("batch.size", "0"), ("tasks.max", "x")]), None).await.unwrap_err();
     let text = error.to_string();
@@ -184,7 +183,7 @@ async fn an_update_restarts_the_connector_and_its_changed_tasks_only() {
     eventually(|| worker.log().len() == 4).await;
     assert_eq!(worker.take_log(), ["stop c", "start c", "stop c-1", "start c-1"]);
     runs(&handle, "c", 3).await;
-    // The same again changes nothing, and fewer tasks leave no status behind.
+    // An identical configuration changes nothing, and removed tasks leave no status behind.
     handle.put_config("c", &config("c", &[("task.count", "3"), ("task.1", "new")])).await.unwrap();
     assert!(worker.log().is_empty());
     handle.put_config("c", &config("c", &[("task.count", "1")])).await.unwrap();
@@ -192,26 +191,26 @@ async fn an_update_restarts_the_connector_and_its_changed_tasks_only() {
 }
 
 #[tokio::test]
-async fn a_connector_that_asks_has_its_work_divided_anew_without_a_restart() {
+async fn reconfigures_tasks_on_request_without_a_restart() {
     let (_, handle, worker) = start().await;
     handle.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     worker.take_log();
-    worker.divide_into(3);
+    worker.reconfigure_to(3);
     runs(&handle, "c", 3).await;
     assert_eq!(worker.take_log(), ["start c-1", "start c-2"], "the connector and what is unchanged go on");
-    worker.divide_into(3);
-    worker.divide_into(0);
+    worker.reconfigure_to(3);
+    worker.reconfigure_to(0);
     eventually(|| task_states(&handle, "c").is_empty()).await;
     assert_eq!(state(&handle, "c"), Some(State::Running));
-    worker.divide_into(9);
+    worker.reconfigure_to(9);
     eventually(|| state(&handle, "c") == Some(State::Failed)).await;
     assert!(handle.view().status("c").unwrap().connector.trace.unwrap().contains("greater than 4"));
-    worker.divide_into(2);
+    worker.reconfigure_to(2);
     runs(&handle, "c", 2).await;
-    // A stopped connector's last words count for nothing.
+    // A request from a stopped connector is ignored.
     handle.stop("c").await.unwrap();
-    worker.divide_into(1);
+    worker.reconfigure_to(1);
     handle.ping().await.unwrap();
     assert!(task_states(&handle, "c").is_empty());
 }
@@ -351,7 +350,7 @@ async fn too_many_tasks_fail_the_connector_unless_that_is_not_enforced() {
 }
 
 #[tokio::test]
-async fn a_failed_task_restarts_alone_or_with_the_failed() {
+async fn a_failed_task_restarts_individually_or_with_only_failed() {
     let (bus, handle, worker) = start().await;
     handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&handle, "c", 2).await;
@@ -378,7 +377,7 @@ async fn a_failed_task_restarts_alone_or_with_the_failed() {
 }
 
 #[tokio::test]
-async fn passing_failures_restart_by_themselves_and_others_do_not() {
+async fn only_transient_failures_restart_automatically() {
     let bus = MemoryBus::new();
     let retry = RestartPolicy::Retry { initial: Duration::from_millis(1), max: Duration::from_millis(5) };
     let (handle, worker) = herder_with(&bus, WorkerOptions { restart: retry, ..options() }).await;
@@ -392,7 +391,7 @@ async fn passing_failures_restart_by_themselves_and_others_do_not() {
 }
 
 #[tokio::test]
-async fn a_raised_error_fails_only_its_own_instance_and_meets_the_restart_policy() {
+async fn a_raised_error_fails_only_its_own_instance_and_follows_the_restart_policy() {
     use levada_connector_api::ConnectorError;
     let bus = MemoryBus::new();
     let retry = RestartPolicy::Retry { initial: Duration::from_millis(1), max: Duration::from_millis(5) };
@@ -426,8 +425,8 @@ async fn offsets_change_only_while_the_connector_is_stopped() {
     runs(&handle, "c", 1).await;
     let map = |text: &str| serde_json::from_str::<levada_connector_api::OffsetMap>(text).unwrap();
     let change = vec![(map(r#"{"b":1,"a":2}"#), Some(map(r#"{"position":7}"#)))];
-    let refused = handle.alter_offsets("c", change.clone()).await.unwrap_err();
-    assert!(refused.to_string().contains("/connectors/c/stop"), "{refused}");
+    let rejected = handle.alter_offsets("c", change.clone()).await.unwrap_err();
+    assert!(rejected.to_string().contains("/connectors/c/stop"), "{rejected}");
     handle.stop("c").await.unwrap();
     let text = handle.alter_offsets("c", change).await.unwrap();
     assert_eq!(text, "The offsets for this connector have been altered successfully");
@@ -443,7 +442,7 @@ async fn offsets_change_only_while_the_connector_is_stopped() {
 }
 
 #[tokio::test]
-async fn sink_offsets_are_the_groups() {
+async fn sink_offsets_are_those_of_the_consumer_group() {
     let (bus, handle, _) = start().await;
     let mut sink = config("s", &[("topics", "t")]);
     sink.insert("connector.class".into(), Some("FakeSink".into()));
@@ -461,15 +460,15 @@ async fn sink_offsets_are_the_groups() {
 }
 
 #[tokio::test]
-async fn a_log_that_refuses_is_an_error_and_statuses_follow_later() {
+async fn a_rejected_write_is_an_error_and_statuses_are_written_later() {
     let (bus, handle, worker) = start().await;
     handle.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
-    bus.refuse_writes(true);
+    bus.reject_writes(true);
     assert!(matches!(handle.pause("c").await, Err(HerderError::Log(_))));
     worker.fail_task("c", 0, "java.Oops: now");
     eventually(|| task_states(&handle, "c") == [State::Failed]).await;
-    bus.refuse_writes(false);
+    bus.reject_writes(false);
     eventually(|| {
         let key = String::from_utf8(StatusKey::Task("c".into(), 0).encode().to_vec()).unwrap();
         let last = bus.records("connect-status").into_iter().rfind(|(k, _)| *k == key);
@@ -490,12 +489,12 @@ async fn a_start_that_panics_is_a_failure_and_the_connector_can_still_be_deleted
 }
 
 #[tokio::test]
-async fn a_check_that_hangs_costs_one_counted_thread_and_past_the_limit_none() {
+async fn a_hanging_validation_abandons_one_thread_up_to_the_limit() {
     let bus = MemoryBus::new();
     let quick = WorkerOptions { call_timeout: Duration::from_millis(20), ..options() };
     let (handle, _) = herder_with(&bus, quick).await;
     let hanging = config("c", &[("file", "hang")]);
-    for _ in 0..MOST_HANGING {
+    for _ in 0..MAX_HANGING {
         let error = handle.validate(&hanging).await.unwrap_err().to_string();
         assert_eq!(error, "validate did not return within plugin.call.timeout.ms=20");
     }
@@ -516,7 +515,7 @@ async fn a_start_that_hangs_is_seen_before_its_deadline() {
 }
 
 #[tokio::test]
-async fn what_is_stopped_and_wanted_again_during_a_start_has_its_tasks() {
+async fn a_connector_stopped_and_resumed_during_a_start_gets_its_tasks() {
     let (bus, handle, worker) = start().await;
     let busy = || handle.view().operation("c").map(|(what, _)| what) == Some("start of its tasks");
 
@@ -544,7 +543,7 @@ async fn what_is_stopped_and_wanted_again_during_a_start_has_its_tasks() {
     runs(&handle, "c", 2).await;
 }
 
-/// Kafka's tools, and people with them, write to the worker's topics too.
+/// Users also write to the worker's topics with Kafka's tools.
 #[tokio::test]
 async fn a_configuration_that_others_write_takes_effect() {
     let (bus, handle, _) = start().await;

@@ -1,18 +1,14 @@
-//! What anyone may read of the herder's state without asking it.
+//! The herder's state, readable without a request to the herder.
 
 use super::{
-    error::HerderError,
-    events::EventLog,
-    model::{ConnectorDescription, ConnectorStatus},
-    positions::SinkPositions,
+    error::HerderError, events::EventLog, model::ConnectorDescription, plan::TaskSet, positions::SinkPositions,
     workload::Workload,
 };
 use crate::{
-    group::TaskSet,
     health::{self, Health},
     plugin::{Placement, Plugin, Registry},
     sink_task::SinkTaskOptions,
-    store::{ConfigState, ConfigVersion, StatusStore, TargetState},
+    store::{ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState},
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
@@ -35,9 +31,9 @@ pub struct View {
     pub(super) workload: watch::Sender<Workload>,
     /// Signals each change of `config`.
     pub(super) config_changed: watch::Sender<()>,
-    /// What is being done to connectors, and since when.
+    /// The operation in progress for each connector, and its start time.
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
-    /// Where the groups of sinks were at the last look.
+    /// The consumer group positions of sinks at the last poll.
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
 }
 
@@ -47,7 +43,7 @@ impl View {
         *self.ready.borrow()
     }
 
-    /// Waits until the internal topics have been read: before that, a list of connectors would be a lie.
+    /// Waits until the internal topics have been read. Before that, the list of connectors is incomplete.
     pub async fn wait_ready(&self) {
         let mut ready = self.ready.subscribe();
         // The sender lives as long as this view, so waiting can't fail.
@@ -64,7 +60,7 @@ impl View {
         let _ = self.workload.subscribe().wait_for(condition).await;
     }
 
-    /// Everything that needs a worker.
+    /// All tasks that need a worker. A connector without tasks counts as task 0.
     pub fn configured_tasks(&self) -> TaskSet {
         let state = self.config.read();
         let count = |name| state.connector(name).map_or(0, |entry| entry.tasks.len()).max(1);
@@ -76,7 +72,7 @@ impl View {
         let _ = self.config_changed.subscribe().wait_for(|()| condition(&self.configured_tasks())).await;
     }
 
-    /// What is being done to a connector, and for how long.
+    /// The operation in progress for a connector, and its duration so far.
     pub fn operation(&self, name: &str) -> Option<(&'static str, Duration)> {
         self.operations.read().get(name).map(|(what, since)| (*what, since.elapsed()))
     }
@@ -120,7 +116,7 @@ impl View {
         self.config.read().connector(name).map(|entry| entry.tasks.clone())
     }
 
-    /// A connector's status and its tasks'.
+    /// The status of a connector and its tasks.
     pub fn status(&self, name: &str) -> Option<ConnectorStatus> {
         let kind = self.config.read().config(name).map_or("unknown", |config| self.kind(config));
         self.statuses.read(|all| {
@@ -130,7 +126,7 @@ impl View {
         })
     }
 
-    /// Whether a consumer group is that of a sink that exists.
+    /// Whether a consumer group belongs to an existing sink.
     pub fn owns_group(&self, group: &str) -> bool {
         let state = self.config.read();
         if let Some(name) = group.strip_prefix("connect-")
@@ -150,7 +146,7 @@ impl View {
         self.statuses.read(|all| all.topics(name))
     }
 
-    /// What happened to connectors.
+    /// The recent events of all connectors.
     pub fn events(&self) -> &EventLog {
         &self.events
     }
@@ -174,8 +170,7 @@ impl View {
         self.tasks.read().iter().map(|(id, task)| (id.clone(), Arc::clone(task))).collect()
     }
 
-    /// What the tasks of a connector among `running` say of themselves, and how that makes the connector, whose `status`
-    /// is given.
+    /// The reports of the connector's tasks among `running`, and the health that follows from them and from `status`.
     pub fn health(
         &self,
         name: &str,
@@ -192,7 +187,7 @@ impl View {
         (tasks, health)
     }
 
-    /// Where a sink's group is; `None` for a source, and before the first look.
+    /// A sink's consumer group positions. `None` for a source, and before the first poll.
     pub fn positions(&self, name: &str) -> Option<Arc<SinkPositions>> {
         self.positions.read().get(name).cloned()
     }
@@ -201,6 +196,22 @@ impl View {
     pub(super) fn config_of(&self, name: &str) -> Result<Config, HerderError> {
         let config = self.config.read().config(name).cloned();
         config.ok_or_else(|| HerderError::connector_not_found(name))
+    }
+
+    /// A snapshot of what the config topic holds for a connector.
+    pub(super) fn entry(&self, name: &str) -> Option<ConnectorEntry> {
+        self.config.read().connector(name).cloned()
+    }
+
+    /// The version that statuses carry; empty if the plugin is unknown.
+    pub(super) fn plugin_version(&self, entry: &ConnectorEntry) -> String {
+        let registry = self.registry();
+        let plugin = entry.config.as_ref().and_then(|config| registry.lookup(config));
+        plugin.map(|plugin| plugin.info.version.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn status_keys(&self, matches: impl Fn(&StatusKey) -> bool) -> Vec<StatusKey> {
+        self.statuses.read(|all| all.iter().map(|(key, _)| key).filter(|key| matches(key)).cloned().collect())
     }
 
     pub(super) fn kind(&self, config: &Config) -> &'static str {

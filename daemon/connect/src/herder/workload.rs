@@ -1,9 +1,7 @@
 //! The connectors and tasks that this worker has to run. Pure; `rebalance` acts on a change.
 
-use crate::{
-    group::Plan,
-    store::{StatusKey, WriteLease, WriteRight},
-};
+use super::plan::Plan;
+use crate::store::{StatusKey, WriteLease, WriteMode};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// What this worker has to run.
@@ -18,7 +16,7 @@ pub enum Workload {
     Member(Arc<Assignment>),
 }
 
-/// A plan of the group, and this worker's place in it.
+/// The group's plan, and this worker's identity in it.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
     /// The group's generation.
@@ -27,7 +25,7 @@ pub struct Assignment {
     pub member_id: String,
     /// Where all tasks run.
     pub plan: Plan,
-    /// This worker's membership. `None` while a node that ran alone keeps its tasks and joins.
+    /// This worker's write lease. `None` while a formerly standalone node keeps its tasks and joins.
     pub lease: Option<WriteLease>,
 }
 
@@ -68,11 +66,11 @@ impl Workload {
     }
 
     /// How this worker writes as the owner of tasks.
-    pub(super) fn right(&self) -> WriteRight {
+    pub(super) fn write_mode(&self) -> WriteMode {
         match self {
-            Self::Alone => WriteRight::Plain,
-            Self::Waiting => WriteRight::Missing,
-            Self::Member(assignment) => assignment.lease.clone().map_or(WriteRight::Plain, WriteRight::Fenced),
+            Self::Alone => WriteMode::Plain,
+            Self::Waiting => WriteMode::Missing,
+            Self::Member(assignment) => assignment.lease.clone().map_or(WriteMode::Plain, WriteMode::Fenced),
         }
     }
 
@@ -94,7 +92,7 @@ impl Workload {
         }
     }
 
-    /// Whether this worker does the chores that one worker does for all.
+    /// Whether this worker performs the cleanup for the whole group.
     pub(super) fn is_first(&self) -> bool {
         let is_first =
             |own: &Assignment| own.plan.workers.first().is_some_and(|first| first.member_id == own.member_id);

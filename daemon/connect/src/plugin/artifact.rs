@@ -29,7 +29,7 @@ const JVM_OPTIONS: [&str; 8] = [
     "-XX:MinHeapFreeRatio=20",
     "-Djava.awt.headless=true",
 ];
-/// The optimizing compiler does not pay in a JVM that serves one call.
+/// The optimizing compiler is not worth its cost in a JVM that serves one call.
 const SHORT_LIVED_JVM_OPTION: &str = "-XX:TieredStopAtLevel=1";
 
 /// Where a plugin comes from.
@@ -60,7 +60,7 @@ pub(crate) struct Revision(u64);
 impl Revision {
     pub(super) fn of(files: &[PathBuf]) -> io::Result<Self> {
         files.iter().try_fold(Self::default(), |revision, file| {
-            // Without the device, whose number may change when the machine restarts.
+            // The device number is omitted, because it may change when the machine restarts.
             let FileIdentity { inode, len, changed_ns, .. } = FileIdentity::of(file)?;
             Ok(revision.with((file, inode, len, changed_ns)))
         })
@@ -102,7 +102,7 @@ pub(super) struct Launcher {
 }
 
 impl Artifact {
-    /// For the connector with this configuration.
+    /// The launcher for the connector with this configuration.
     pub(super) fn launcher(self: &Arc<Self>, config: &Config, lifetime: Lifetime) -> Launcher {
         let name = config.get("name").filter(|name| !name.is_empty());
         let memory_bytes = placement::memory_bytes(config).unwrap_or(self.processes.settings.memory_bytes);

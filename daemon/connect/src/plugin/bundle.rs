@@ -13,12 +13,12 @@ pub(super) struct Bundle {
     pub(super) components: Vec<Arc<Component>>,
     /// Classes that cannot be used, each with a reason that names it.
     pub(super) rejected: Vec<(String, String)>,
-    /// Whether it is loaded into the daemon, which is for good.
+    /// Whether it is loaded into the daemon, which cannot be undone.
     pub(super) is_loaded: bool,
 }
 
 impl Bundle {
-    /// From what a process has described.
+    /// Builds a bundle from the description that a plugin process returned.
     pub(super) fn described(artifact: Artifact, description: &Description) -> Self {
         let rejected = description.rejected.iter().map(|it| rejection(&it.class, &it.reason)).collect();
         let artifact = Arc::new(artifact);

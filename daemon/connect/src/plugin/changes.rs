@@ -40,7 +40,7 @@ pub enum ChangeKind {
     Removed,
     /// The new file cannot be used.
     Failed,
-    /// It was replaced or removed, but the daemon has loaded it.
+    /// It was replaced or removed, but the daemon has loaded the old version and needs a restart.
     RestartRequired,
 }
 
@@ -57,7 +57,7 @@ impl ChangeKind {
     }
 }
 
-/// A file that gave no bundle.
+/// A file from which no bundle could be loaded.
 #[derive(Clone, Debug)]
 pub(super) struct Failed {
     pub(super) origin: Origin,
@@ -78,7 +78,7 @@ impl Failed {
     }
 }
 
-/// What a scan made of one file.
+/// The result of scanning one file.
 pub(super) enum Found {
     Bundle(Arc<Bundle>),
     Failed(Failed),

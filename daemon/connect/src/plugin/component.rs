@@ -1,4 +1,4 @@
-//! A transform, predicate or converter class of a library or jar, and the way to its code.
+//! A transform, predicate or converter class of a library or jar, and access to its code.
 
 use super::{
     Origin, Placement,
@@ -20,7 +20,7 @@ pub struct Component {
     pub class: String,
     /// Other names of the same class.
     pub aliases: Vec<String>,
-    /// What it does.
+    /// Whether it is a transform, predicate or converter.
     pub kind: ComponentKind,
     /// Its version.
     pub version: String,

@@ -11,7 +11,7 @@ use levada_connector_api::{
 use levada_plugin_host::Validation;
 use std::{fmt, sync::Arc};
 
-/// Makes connectors of one class.
+/// Creates connectors of one class.
 #[derive(Clone)]
 pub enum Factory {
     /// A source.
@@ -89,7 +89,8 @@ impl Plugin {
         };
         let mut info = self.info.clone();
         let (def, checks) = (&mut info.config_def, artifact.launcher(config, Lifetime::Request));
-        // Only a process can tell whether a library or jar has checks. Kafka Connect's plugins give no advice.
+        // Only a plugin process can determine whether a library or jar has checks. Kafka Connect's plugins return no
+        // warnings.
         let is_known = !self.placement.is_isolated();
         if !is_known || !def.rules.is_empty() {
             let (checks, class) = (checks.clone(), info.class.clone());
@@ -124,8 +125,8 @@ impl Plugin {
         }
     }
 
-    /// Whether `name` means this plugin: full class, simple class, alias, each also without `Connector`. A plugin also has the
-    /// names of one with the same class, so that a restriction holds for both.
+    /// Whether `name` refers to this plugin: its full class, simple class or alias, each with or without `Connector`. A
+    /// plugin also has the names of another with the same class, so that a restriction applies to both.
     pub fn is_called(&self, name: &str) -> bool {
         std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| is_name_of(class, name))
             || self.namesake.as_ref().is_some_and(|other| other.is_called(name))

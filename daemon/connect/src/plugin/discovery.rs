@@ -1,7 +1,7 @@
 //! Finds the libraries of `plugin.path`. Blocks, so not on the async runtime.
 //!
-//! Each file is loaded in a child process of its own first (invariant 9: nothing a plugin contains hurts the
-//! node), a few at a time, each with a limit on its time, output and memory.
+//! Each file is first loaded in its own child process, so that a faulty plugin cannot harm the node (invariant 9). A
+//! few children run at a time, each with limits on time, output and memory.
 
 use super::{
     jars,
@@ -21,16 +21,16 @@ use std::{
     time::Duration,
 };
 
-/// Command of the child.
+/// The subcommand that the child runs.
 pub(crate) const SCAN_COMMAND: &str = "plugin-scan";
-/// Address space of a child: generous for a library, far from a machine's memory.
+/// The address space limit of a child: ample for a library, and well below a machine's memory.
 const SCAN_MEMORY: u64 = 4 << 30;
-/// Children at a time.
+/// The maximum number of concurrent children.
 const SCANS_AT_ONCE: usize = 4;
 /// Bytes that a child may print.
-const MOST_OUTPUT: u64 = 4 << 20;
-/// Files that are looked at.
-const MOST_FILES: usize = 1000;
+const MAX_OUTPUT_BYTES: u64 = 4 << 20;
+/// The maximum number of files that are scanned.
+const MAX_FILES: usize = 1000;
 
 /// How files are scanned.
 #[derive(Clone, Debug)]
@@ -41,12 +41,12 @@ pub struct Scanner {
     pub timeout: Duration,
 }
 
-/// A file of `plugin.path` and what it is.
+/// The scan result for one file of `plugin.path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scanned {
     /// The file, or the directory when that could not be read.
     pub path: PathBuf,
-    /// Its classes, or why it is no connector library.
+    /// Its classes, or why it is not a connector library.
     pub report: Report,
 }
 
@@ -64,17 +64,17 @@ impl Scanner {
         let millis = self.timeout.as_millis();
         let arguments = [SCAN_COMMAND.as_ref(), "--timeout-ms".as_ref(), millis.to_string().as_ref(), file.as_os_str()]
             .map(std::ffi::OsStr::to_owned);
-        let outcome = process::run_bounded(&self.program, arguments, self.timeout, MOST_OUTPUT)
+        let outcome = process::run_bounded(&self.program, arguments, self.timeout, MAX_OUTPUT_BYTES)
             .map_err(|cause| format!("the process that scans it could not be started: {cause}"))?;
         match (outcome.ended, report::read(&outcome.output)) {
-            // A library that crashes when the process ends is as bad as one that crashes before.
+            // A library that crashes at process exit is rejected too.
             (Ended::Exited(0), Some(report)) => report,
             (Ended::Exited(code), _) => Err(format!("it ended the process that loaded it (exit code {code})")),
             (Ended::Signalled(signal), _) => {
                 Err(format!("it crashed the process that loaded it (signal {signal}{})", signal_name(signal)))
             }
             (Ended::TimedOut, _) => Err(format!("loading it did not end within plugin.scan.timeout.ms={millis}")),
-            (Ended::Flooded, _) => Err(format!("it printed more than {MOST_OUTPUT} bytes while it was loaded")),
+            (Ended::Flooded, _) => Err(format!("it printed more than {MAX_OUTPUT_BYTES} bytes while it was loaded")),
         }
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn in_parallel<T: Send + 'static, R: Send + 'static>(
     let helpers: Vec<_> = (1..threads).filter_map(|_| thread::spawn("plugin-scan", work.clone()).ok()).collect();
     work();
     for helper in helpers {
-        // It holds no lock while it does anything that could panic.
+        // A helper holds no lock during anything that could panic.
         let _ = helper.join();
     }
     std::mem::take(&mut *found.lock()).into_values().collect()
@@ -126,15 +126,15 @@ fn libraries(disk: &dyn Disk, directories: &[PathBuf]) -> Vec<Result<PathBuf, (P
             add_directory(disk, &subdirectory, &mut files);
         }
     }
-    if files.len() > MOST_FILES {
-        files.truncate(MOST_FILES);
-        let reason = format!("plugin.path holds more than {MOST_FILES} libraries; the rest were not scanned");
+    if files.len() > MAX_FILES {
+        files.truncate(MAX_FILES);
+        let reason = format!("plugin.path holds more than {MAX_FILES} libraries; the rest were not scanned");
         files.extend(directories.last().map(|last| Err((last.clone(), reason))));
     }
     files
 }
 
-/// Adds what is in a directory, and gives its subdirectories.
+/// Adds the files of a directory, and returns its subdirectories.
 fn add_directory(
     disk: &dyn Disk,
     directory: &Path,
@@ -160,17 +160,17 @@ fn add_directory(
     subdirectories
 }
 
-/// The child's side: bounds itself and answers on what it printed.
+/// The child's side of a scan: limits its own resources and returns the report to print.
 pub fn scan_in_this_process(file: &Path, timeout: Duration) -> String {
-    // The parent kills it at `timeout`; this is for when there is no parent any more. A process that can't bound
-    // itself still answers.
+    // The parent kills the child at `timeout`. This limit applies if the parent has died. The scan proceeds even if the
+    // limit cannot be set.
     if let Err(cause) = process::bound_own_process(SCAN_MEMORY, timeout.saturating_mul(2)) {
         tracing::debug!(%cause, "the scan runs without resource limits");
     }
     report::write(file)
 }
 
-/// Classes for a text: `A, B`.
+/// Formats class names for a message, as `A, B`.
 pub(super) fn names(classes: &[ScannedClass]) -> String {
     if classes.is_empty() {
         return "transforms".to_owned();

@@ -1,7 +1,7 @@
 //! The `dylib` placement: libraries inside the daemon, for operators who trust them. A library is never unloaded.
 
-use super::{Component, Factory, Placement, Plugin, artifact::Artifact, bundle::Bundle};
-use crate::{task::AbandonedThreads, worker::PluginCalls};
+use super::{Component, Factory, Placement, Plugin, PluginCalls, artifact::Artifact, bundle::Bundle};
+use crate::task::AbandonedThreads;
 use levada_connector_api::{
     ConnectorKind,
     abi::host::{LibraryConnector, LibraryError, load, load_transforms},
@@ -12,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-/// A library that hangs while this process loads it, though the scan's process came through.
+/// A library that hangs while this process loads it, although it passed the scan.
 ///
-/// Nothing can continue beside it: the system's loader holds a lock meanwhile that every new thread-local value needs, also
-/// those of the log. So the process restarts without the library.
+/// The process cannot continue: the dynamic loader holds a lock that every new thread-local value needs, including the
+/// logger's. It therefore restarts without the library.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} hangs while it is loaded", .0.display())]
 pub struct Hangs(pub PathBuf);
@@ -26,7 +26,7 @@ pub(super) async fn load_bundle(
     artifact: Artifact,
     timeout: Duration,
 ) -> Result<Result<Bundle, LibraryError>, Hangs> {
-    // No thread of a hanging load is left behind: it ends with the process.
+    // A hung load does not count as an abandoned thread, because the process restarts.
     let calls = PluginCalls::of_scan(Arc::new(AbandonedThreads::new(usize::MAX)), timeout);
     let file = path.to_owned();
     // SAFETY: the operator trusts the libraries of plugin.path (`plugin.placement=dylib`), and a child process

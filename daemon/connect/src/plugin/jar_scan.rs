@@ -83,7 +83,7 @@ pub(super) fn scan(
 }
 
 impl JarScan {
-    /// Gives one note for each entry instead of one for each jar, and keeps what is in use.
+    /// Adds one note for each entry instead of one for each jar, and keeps the bundles that are in use.
     fn skip(
         mut self,
         settings: &PluginSettings,

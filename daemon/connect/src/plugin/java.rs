@@ -8,7 +8,7 @@ use std::{
 };
 
 const HOST_JAR: &str = "levada-java-host.jar";
-/// Where the host is by default, from the directory of the binary.
+/// The default locations of the host, relative to the binary's directory.
 const HOST_DIRECTORIES: [&str; 3] = ["java-host", "../share/levada/java-host", "../java-host"];
 
 /// The worker's `plugin.java.*`.
@@ -47,7 +47,7 @@ pub(super) struct Java {
     pub(super) command: PathBuf,
     pub(super) host_jar: PathBuf,
     pub(super) options: Vec<String>,
-    /// Of the JVM, the host and its libraries: another one may see other classes in the same jars.
+    /// The revision of the JVM, the host and its libraries. Another revision may find other classes in the same jars.
     pub(super) revision: Revision,
 }
 
@@ -79,7 +79,7 @@ impl Java {
     }
 }
 
-/// The directories in which the host is looked for.
+/// The directories that are searched for the host.
 fn host_directories(settings: &JavaSettings, program: &Path) -> Vec<PathBuf> {
     match &settings.host {
         Some(given) => vec![given.clone()],
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_heap_leaves_room_for_the_jvm() {
+    fn the_heap_leaves_memory_for_the_rest_of_the_jvm() {
         assert_eq!([512 << 20, 1 << 30, 8 << 30].map(|bytes| heap_bytes(bytes) >> 20), [256, 512, 7168]);
     }
 }

@@ -35,7 +35,7 @@ pub struct PluginSettings {
     pub processes: ProcessSettings,
     /// `plugin.java.*`.
     pub java: JavaSettings,
-    /// The daemon's binary, near which the Java host is.
+    /// The daemon's binary. The Java host is searched relative to it.
     pub program: PathBuf,
     /// Where the results of scanning jars are kept.
     pub cache_file: PathBuf,
@@ -49,7 +49,7 @@ pub enum LoadError {
     /// See [`Hangs`].
     #[error("{0}, and the process could not restart without it: {1}; take the library out of plugin.path")]
     Hangs(Hangs, #[source] std::io::Error),
-    /// A bug.
+    /// The scan panicked.
     #[error("plugin.path could not be scanned: {0}")]
     Scan(#[from] tokio::task::JoinError),
 }
@@ -57,7 +57,7 @@ pub enum LoadError {
 /// A library after its scan.
 enum Library {
     Done(Found),
-    /// The operator wants it in the daemon.
+    /// The library is to be loaded into the daemon.
     ToLoad(PathBuf, Artifact),
 }
 
@@ -120,7 +120,7 @@ impl Loader {
         }
     }
 
-    /// Gives whatever starts next for a connector a new process.
+    /// Makes the connector's next instance or task start in a new process.
     pub(crate) fn retire_processes(&self, connector: &str) {
         self.processes.retire(connector);
     }
@@ -160,7 +160,7 @@ impl Loader {
                 names(&classes)
             ),
             Placement::Dylib if self.settings.hung.contains(&path) => HUNG.to_owned(),
-            // The system would return the old code for this path.
+            // The dynamic loader would return the old code for this path.
             Placement::Dylib if old.is_some() => "it is loaded already".to_owned(),
             Placement::Dylib => return Library::ToLoad(path, artifact),
             Placement::Process | Placement::Java => {
@@ -192,7 +192,7 @@ impl Loader {
 
     fn assemble(&self, mut bundles: Vec<Arc<Bundle>>, failed: Vec<Failed>, notes: Vec<SkippedFile>) -> Registry {
         let mut registry = self.built_in.clone();
-        // The first hints are shown, and these are about whole directories.
+        // Only the first hints are displayed, so add those about whole directories first.
         for note in notes {
             registry.skip_with_hint(note);
         }
@@ -221,7 +221,7 @@ impl Loader {
 }
 
 impl Registry {
-    /// Logs what came from `plugin.path`, and what could not.
+    /// Logs the plugins that were loaded from `plugin.path`, and those that failed.
     pub fn log(&self) {
         for bundle in self.bundles.iter().filter(|bundle| !bundle.classes().is_empty()) {
             tracing::info!(classes = bundle.classes().join(", "), path = %bundle.path().display(), "plugin");

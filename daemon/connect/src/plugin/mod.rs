@@ -1,11 +1,13 @@
-//! Plugins: what `connector.class` and the keys of transforms and converters can name, where it comes from and where it runs.
+//! Plugins: the classes that `connector.class` and the transform and converter keys can name, their origin and their
+//! placement.
 //!
 //! The [`Loader`] fills a [`Registry`] from the connectors compiled in and from the libraries and jars of `plugin.path`. A registry
 //! never changes: a reload creates another. Creating a connector runs plugin code and may start a process, so call [`Factory`]
-//! through [`crate::worker::PluginCalls`], never on the herder.
+//! through [`PluginCalls`], never on the herder.
 
 mod artifact;
 mod bundle;
+mod calls;
 mod changes;
 mod component;
 mod connector;
@@ -23,6 +25,7 @@ mod report;
 
 pub(crate) use artifact::Lifetime;
 pub use artifact::Origin;
+pub use calls::{Failure, PluginCalls};
 pub use changes::{Change, ChangeKind};
 pub use component::{Code, Component, ComponentKind};
 pub use connector::{Factory, Plugin};

@@ -97,7 +97,7 @@ pub(crate) fn errors(default: Placement, config: &Config) -> Vec<KeyError> {
     errors
 }
 
-/// A warning about a memory limit that limits nothing.
+/// A warning about a memory limit that has no effect.
 pub(crate) fn warning(default: Placement, config: &Config) -> Option<String> {
     (config.contains_key(MEMORY_KEY) && !default.for_connector(config).is_isolated())
         .then(|| format!("{MEMORY_KEY} has no effect on a connector inside the daemon; set {PLACEMENT_KEY}=process"))

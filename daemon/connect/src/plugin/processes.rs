@@ -38,7 +38,7 @@ pub(super) struct Processes {
 struct Shared {
     spec: HostSpec,
     revision: Revision,
-    /// Locked while the process starts, which holds up no other connector (invariant 10).
+    /// Locked while the process starts. That blocks no other connector (invariant 10).
     host: Mutex<Weak<Host>>,
 }
 
@@ -48,7 +48,7 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// The permission to run one validation.
+/// A permit to run one validation.
 pub(super) struct Turn<'a>(&'a Processes);
 
 impl Processes {
@@ -68,7 +68,8 @@ impl Processes {
         Ok(host)
     }
 
-    /// Gives whatever starts next for a connector a new process. The old one ends with the last thing in it.
+    /// Makes the connector's next instance or task start in a new process. The old process exits when its last object
+    /// is dropped.
     pub(super) fn retire(&self, connector: &str) {
         self.shared.lock().retain(|entry| entry.spec.name != connector);
     }

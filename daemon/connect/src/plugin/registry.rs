@@ -1,4 +1,4 @@
-//! All known plugins by their names, and the reason why a name finds none.
+//! Looks up plugins by name, and explains why a name is not found.
 
 use super::{
     Component, ComponentKind, Loader, Origin, Placement, Plugin, artifact::Lifetime, bundle::Bundle, changes::Failed,
@@ -10,12 +10,12 @@ use std::{
     sync::Arc,
 };
 
-/// A file of `plugin.path` that gave no plugin, or one of whose classes cannot be used.
+/// A file of `plugin.path` that provides no plugin, or that has an unusable class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedFile {
     /// The file.
     pub path: PathBuf,
-    /// Why.
+    /// Why it cannot be used.
     pub reason: String,
 }
 
@@ -38,9 +38,9 @@ pub enum NotFound {
     /// No plugin has this name.
     #[error("there is no connector class {class}; install the plugin and run `levada plugins reload`{hints}")]
     Unknown {
-        /// As given.
+        /// The class name as configured.
         class: String,
-        /// What may keep jars from being found, as further sentences.
+        /// Possible reasons why jars were not found, as additional sentences.
         hints: String,
     },
     /// The connector asks for a jar, and only a native plugin has the class.
@@ -49,9 +49,9 @@ pub enum NotFound {
          remove the key to use the native connector{hints}"
     )]
     NoJar {
-        /// As given.
+        /// The class name as configured.
         class: String,
-        /// What may keep jars from being found, as further sentences.
+        /// Possible reasons why jars were not found, as additional sentences.
         hints: String,
     },
     /// A file has the class, but it cannot run.
@@ -59,7 +59,7 @@ pub enum NotFound {
     Unusable {
         /// The library or Java plugin.
         path: PathBuf,
-        /// Why.
+        /// Why it cannot be used.
         reason: String,
     },
 }
@@ -67,7 +67,7 @@ pub enum NotFound {
 /// All plugins of a worker at one time.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
-    /// What a class name means by default.
+    /// The plugin that each class name refers to by default.
     plugins: Vec<Arc<Plugin>>,
     /// The connectors of jars, also those that a native class hides.
     jars: Vec<Arc<Plugin>>,
@@ -76,16 +76,17 @@ pub struct Registry {
     skipped: Vec<SkippedFile>,
     /// Class, file and reason.
     unusable: Vec<(String, PathBuf, String)>,
-    /// What may keep a jar's classes from being found.
+    /// Possible reasons why a jar's classes were not found.
     hints: Vec<String>,
-    /// The files that all this comes from, for the next reload.
+    /// The source files of all plugins, for the next reload.
     pub(super) bundles: Vec<Arc<Bundle>>,
     pub(super) failed: Vec<Failed>,
     pub(super) loader: Option<Arc<Loader>>,
 }
 
 impl Registry {
-    /// Adds a native plugin. One of a class that is there already replaces it, so that a library can supersede a built-in.
+    /// Adds a native plugin. It replaces an existing plugin of the same class, so that a library can supersede a
+    /// built-in.
     pub fn add(&mut self, mut plugin: Plugin) {
         if let Some(index) = self.plugins.iter().position(|known| known.info.class == plugin.info.class) {
             let known = self.plugins.remove(index);
@@ -95,7 +96,7 @@ impl Registry {
         self.list(Arc::new(plugin));
     }
 
-    /// Adds the connector of a jar, after all native ones: those win.
+    /// Adds the connector of a jar. Call it after all native plugins were added, which take precedence.
     fn add_jar(&mut self, mut plugin: Plugin) {
         let native = self.native(&plugin.info.class).cloned();
         plugin.namesake.clone_from(&native);
@@ -151,17 +152,17 @@ impl Registry {
         self.bundles.push(bundle);
     }
 
-    /// Notes a file that gave no plugin.
+    /// Records a file that provides no plugin.
     pub(super) fn skip(&mut self, skipped: SkippedFile) {
         self.skipped.push(skipped);
     }
 
-    /// Notes what to tell a connector that names `class`.
+    /// Records the error for a connector that names `class`.
     pub(super) fn add_unusable(&mut self, class: &str, path: &Path, reason: &str) {
         self.unusable.push((class.to_owned(), path.to_owned(), reason.to_owned()));
     }
 
-    /// Notes a file that gave no plugin, and that may have had any class.
+    /// Records a file that provides no plugin and whose classes are unknown.
     pub(super) fn skip_with_hint(&mut self, skipped: SkippedFile) {
         self.hints.push(format!("{}: {}", skipped.path.display(), skipped.reason));
         self.skip(skipped);
@@ -182,12 +183,12 @@ impl Registry {
         &self.superseded
     }
 
-    /// Files of `plugin.path` that gave no plugin.
+    /// Files of `plugin.path` that provide no plugin.
     pub fn skipped(&self) -> &[SkippedFile] {
         &self.skipped
     }
 
-    /// What loads the next registry; `None` if this one is fixed.
+    /// The loader of the next registry. `None` if this registry cannot be reloaded.
     pub fn loader(&self) -> Option<&Arc<Loader>> {
         self.loader.as_ref()
     }
@@ -265,8 +266,8 @@ impl Registry {
     }
 }
 
-/// An exact class first, then an exact alias, then any other name. A name that several have names none, as in Connect: the three
-/// JDBC sinks have one simple class and different keys.
+/// Matches an exact class first, then an exact alias, then any other name. An ambiguous name matches nothing, as in
+/// Kafka Connect: the three JDBC sinks share a simple class name but have different keys.
 fn named<'a>(plugins: impl Iterator<Item = &'a Arc<Plugin>> + Clone, name: &str) -> Option<&'a Arc<Plugin>> {
     let exact = plugins.clone().find(|plugin| plugin.info.class == name);
     exact
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_several_have_is_none() {
+    fn an_ambiguous_name_matches_nothing() {
         let mut registry = Registry::default();
         for class in ["a.JdbcSinkConnector", "b.JdbcSinkConnector"] {
             registry.add(plugin(class, ConnectorKind::Sink));
@@ -367,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_counts_before_a_simple_class() {
+    fn an_alias_takes_precedence_over_a_simple_class_name() {
         let mut registry = Registry::default();
         for (class, alias) in [("a.S3SourceConnector", "S3Source"), ("b.S3SourceConnector", "levada.OtherS3Source")] {
             let mut listed = plugin(class, ConnectorKind::Source);

@@ -1,7 +1,7 @@
-//! What a library is, told by a child process that loaded it.
+//! The description of a library, as reported by a child process that loaded it.
 //!
-//! `levada plugin-scan FILE` (hidden) is the child: loading runs the library's constructors, which may crash, hang
-//! or end the process. Its answer is one marked line, since a constructor may print as well.
+//! The child is the hidden command `levada plugin-scan FILE`. Loading runs the library's constructors, which may crash,
+//! hang or exit. The report is one marked line, because a constructor may also print.
 
 use levada_connector_api::{
     ConnectorKind,
@@ -10,32 +10,32 @@ use levada_connector_api::{
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// Stands before the answer.
+/// The prefix of the report line.
 const MARK: &str = "levada-plugin-scan ";
 
 /// A connector class of a library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScannedClass {
-    /// Class.
+    /// The class name.
     pub class: String,
     /// `source` or `sink`.
     pub kind: String,
-    /// Version.
+    /// The plugin's version.
     pub version: String,
 }
 
-/// What the child found: the library's classes, or why it is none.
+/// The library's classes, or why it is not a plugin library.
 pub(crate) type Report = Result<Vec<ScannedClass>, String>;
 
-/// Loads a library and says what it is, in the form that [`read`] takes. Only for a process that may die of it.
+/// Loads a library and describes it in the format that [`read`] parses. Call it only in a process that may crash.
 pub(super) fn write(file: &Path) -> String {
-    // SAFETY: nothing vouches for the library; that is why this process does nothing else.
-    let answer = match unsafe { load(file).and_then(|library| load_transforms(file).map(|_| library)) } {
+    // SAFETY: the library is untrusted, which is why this process does nothing else.
+    let report = match unsafe { load(file).and_then(|library| load_transforms(file).map(|_| library)) } {
         Ok(library) => json!({ "connectors": classes(&library) }),
         Err(error) => json!({ "refused": error.to_string() }),
     };
-    // The line before may lack its end.
-    format!("\n{MARK}{answer}\n")
+    // The previous output may not end with a newline.
+    format!("\n{MARK}{report}\n")
 }
 
 fn classes(library: &Library) -> Value {
@@ -52,12 +52,12 @@ fn classes(library: &Library) -> Value {
         .collect()
 }
 
-/// Finds the answer in what a child printed; `None` when there is none.
+/// Finds the report in a child's output, if there is one.
 pub(super) fn read(output: &[u8]) -> Option<Report> {
     let output = String::from_utf8_lossy(output);
     let line = output.lines().rev().find_map(|line| line.strip_prefix(MARK))?;
-    let answer: Value = serde_json::from_str(line).ok()?;
-    if let Some(reason) = answer["refused"].as_str() {
+    let report: Value = serde_json::from_str(line).ok()?;
+    if let Some(reason) = report["refused"].as_str() {
         return Some(Err(reason.to_owned()));
     }
     let text = |value: &Value| value.as_str().map(str::to_owned);
@@ -68,7 +68,7 @@ pub(super) fn read(output: &[u8]) -> Option<Report> {
             version: text(&value["version"])?,
         })
     };
-    answer["connectors"].as_array()?.iter().map(class).collect::<Option<_>>().map(Ok)
+    report["connectors"].as_array()?.iter().map(class).collect::<Option<_>>().map(Ok)
 }
 
 #[cfg(test)]
@@ -76,9 +76,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_is_found_among_what_constructors_print() {
-        let answer = json!({ "connectors": [{ "class": "c", "kind": "sink", "version": "1" }] });
-        let output = format!("hello{MARK}no\nworld\n{MARK}{answer}\nbye");
+    fn finds_the_report_among_the_output_of_constructors() {
+        let report = json!({ "connectors": [{ "class": "c", "kind": "sink", "version": "1" }] });
+        let output = format!("hello{MARK}no\nworld\n{MARK}{report}\nbye");
         let class = ScannedClass { class: "c".into(), kind: "sink".into(), version: "1".into() };
         assert_eq!(read(output.as_bytes()), Some(Ok(vec![class])));
         assert_eq!(read(b"\nlevada-plugin-scan {\"refused\":\"why\"}\n"), Some(Err("why".into())));
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_library_is_told() {
+    fn reports_a_file_that_is_not_a_library() {
         let written = write(Path::new("/dev/null"));
         assert!(matches!(read(written.as_bytes()), Some(Err(reason)) if reason.contains("can't be loaded")));
     }

@@ -3,7 +3,7 @@
 use super::{
     PreviewError,
     error::with_causes,
-    model::{Step, StepOutcome, Trace},
+    model::{StepOutcome, Trace, TransformStep},
     record::Record,
     report::json_size,
 };
@@ -38,7 +38,7 @@ impl<R: Record> Chain<R> {
                     (StepOutcome::Failed, None)
                 }
             };
-            let step = Step {
+            let step = TransformStep {
                 transform: alias.clone(),
                 class: transform.class().to_owned(),
                 outcome,

@@ -1,10 +1,10 @@
-//! Why there is no preview.
+//! The errors that prevent a preview.
 
 use levada_bus::BusError;
 use levada_connector_api::{ConnectorError, ErrorKind};
 use std::error::Error;
 
-/// Causes that a message names; a connector may build an endless chain.
+/// The maximum number of causes in a message. A connector may build an endless chain.
 const MAX_CAUSES: usize = 8;
 
 /// A failure of a whole preview. Errors of single records are part of the [`super::Preview`].

@@ -48,18 +48,18 @@ pub(super) struct JsonHeader {
     pub(super) value: Json,
 }
 
-/// One record's way through the chain.
+/// One record's path through the transform chain.
 #[derive(Debug, Serialize)]
 pub(super) struct Trace {
     pub(super) input: JsonRecord,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<TransformStep>,
     pub(super) output: Option<JsonRecord>,
     pub(super) error: Option<String>,
 }
 
 /// What one transform did.
 #[derive(Debug, Serialize)]
-pub(super) struct Step {
+pub(super) struct TransformStep {
     pub(super) transform: String,
     #[serde(rename = "type")]
     pub(super) class: String,

@@ -81,7 +81,7 @@ impl Node {
         let (policy, providers) = (self.options.policy.offline(), &self.options.providers);
         let validation = validate::validate(&self.plugins, &*self.converters, &policy, providers, &request.config)
             .map_err(|error| PreviewError::Invalid(error.to_string()))?;
-        match validation.refusal() {
+        match validation.rejection() {
             Some(message) => Err(PreviewError::Invalid(message)),
             None => Ok(validation),
         }
@@ -188,7 +188,7 @@ impl Run<'_> {
             }
             Ok(None) => self.report.note(format!("{} cannot preview what it would write", self.class)),
             Err(error) if error.kind == ErrorKind::Config => return Err(error.into()),
-            // The traces are still of use.
+            // The traces are still useful.
             Err(error) => self.report.write(Write {
                 records: indexes,
                 target: String::new(),
@@ -208,7 +208,7 @@ impl Run<'_> {
         let config = options.clients.under(self.config.clone());
         let name = config.get("name").map_or("", String::as_str);
         let task = SinkTaskOptions::from_config(name, &config, options.times, "connector-preview".to_owned());
-        let mut consumer = task.map_err(PreviewError::Invalid)?.consumer;
+        let mut consumer = task.map_err(|error| PreviewError::Invalid(error.to_string()))?.consumer;
         consumer.excluded_topics = options.policy.restrictions.reserved_topics();
         let fetched = block_on(&schemas.runtime, async {
             let bus = bus.for_connector(&config).unwrap_or_else(|| Arc::clone(bus));

@@ -22,7 +22,7 @@ pub(super) fn json_converter(has_envelope: bool) -> JsonConverter {
 
 type Part<'a> = (Option<&'a Arc<Schema>>, &'a Value);
 
-/// What both kinds of records have. Schemas count when two are compared.
+/// The fields that source and sink records share. Comparisons include the schemas.
 #[derive(PartialEq)]
 pub(super) struct Parts<'a> {
     topic: &'a str,

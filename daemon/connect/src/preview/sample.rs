@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::HashMap;
 
-/// Keys whose first topic is that of a sample that names none.
+/// The keys whose first topic is the default for a sample without a topic.
 const TOPIC_KEYS: [&str; 3] = ["topics", "topic", "kafka.topic"];
 
 pub(super) fn source_records(config: &Config, input: &[Json]) -> Result<Vec<SourceRecord>, PreviewError> {

@@ -1,7 +1,7 @@
 //! Isolates previews from the worker: each has a thread with a deadline (invariant 10), and only a few run at once.
 
 use super::{Node, Preview, PreviewError, Request};
-use crate::{herder::VALIDATION_LABEL, worker::PluginCalls};
+use crate::worker::{PluginCalls, VALIDATION_LABEL};
 use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
 use tokio::sync::Semaphore;

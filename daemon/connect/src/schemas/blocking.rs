@@ -17,16 +17,16 @@ struct BlockingRegistry {
 }
 
 impl BlockingRegistry {
-    fn read<T>(&self, answer: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, ConvertError> {
-        block_on(&self.runtime, self.schemas.read(answer)).map_err(failed)
+    fn read<T>(&self, query: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, ConvertError> {
+        block_on(&self.runtime, self.schemas.read(query)).map_err(failed)
     }
 }
 
 fn failed(error: SchemasError) -> ConvertError {
     match error {
-        // Whatever is wrong with the registry, the record is as good as before.
+        // A registry outage says nothing about the record, so the error is retriable.
         SchemasError::Log(_) | SchemasError::Disabled => ConvertError::retriable(error.to_string()),
-        SchemasError::Refused(error) => ConvertError::new(error.to_string()),
+        SchemasError::Rejected(error) => ConvertError::new(error.to_string()),
     }
 }
 
@@ -34,7 +34,7 @@ fn subject_of(name: &str) -> Result<Subject, ConvertError> {
     Subject::parse(name).map_err(|error| ConvertError::new(error.to_string()))
 }
 
-/// A schema with those that it uses.
+/// A schema with the schemas that it references.
 fn known(state: &State, id: i32, version: Option<i32>, content: &Content) -> levada_registry::Result<Known> {
     let references = state.resolve(&content.references)?;
     let references = references.into_iter().map(|(reference, content)| (reference, (*content).clone())).collect();

@@ -1,14 +1,14 @@
-//! Why the registry does not answer with what was asked.
+//! The errors of the built-in schema registry.
 
 use levada_bus::BusError;
 use levada_registry::RegistryError;
 
-/// A refused or failed request.
+/// A rejected or failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SchemasError {
-    /// The request can't be met.
+    /// The registry rejected the request.
     #[error(transparent)]
-    Refused(#[from] RegistryError),
+    Rejected(#[from] RegistryError),
     /// The topic can't be read or written.
     #[error("the topic _schemas could not be used: {0}")]
     Log(#[from] BusError),
@@ -20,10 +20,10 @@ pub enum SchemasError {
 }
 
 impl SchemasError {
-    /// The code in the answer; a hundredth of it is the HTTP status.
+    /// The error code in the response. Divided by 100, it gives the HTTP status.
     pub fn code(&self) -> u32 {
         match self {
-            Self::Refused(error) => error.code(),
+            Self::Rejected(error) => error.code(),
             Self::Log(BusError::Timeout { .. }) => 50002,
             Self::Log(_) => 50001,
             Self::Disabled => 404,

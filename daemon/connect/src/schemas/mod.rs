@@ -1,9 +1,9 @@
-//! The schema registry inside the process: the topic `_schemas` with its replay.
+//! The built-in schema registry: the topic `_schemas` and the state replayed from it.
 //!
-//! Decisions are made by `levada-registry`; this module appends what they come to and reads it back before it answers, so
-//! that an answer is always what a restart would find. Asked by the REST interface and by converters.
+//! `levada-registry` makes the decisions. This module appends the resulting records and reads them back before it
+//! responds, so a response always matches the state after a restart. The REST interface and the converters call it.
 //!
-//! Parsing and comparing schemas can take long. It works on a snapshot, on a blocking thread, and holds up no lookup.
+//! Parsing and comparing schemas can be slow. That work uses a snapshot on a blocking thread, and blocks no lookup.
 
 mod blocking;
 mod error;
@@ -31,7 +31,7 @@ const COMPLETION_POLL: Duration = Duration::from_millis(5);
 /// Threads that parse or compare schemas at the same time.
 const MAX_COMPUTATIONS: usize = 2;
 
-/// See the module's documentation.
+/// The built-in schema registry.
 pub struct SchemaRegistry {
     topic: InternalTopic,
     replay: Mutex<Replay>,
@@ -41,7 +41,7 @@ pub struct SchemaRegistry {
     enabled: bool,
 }
 
-/// How far the topic is read, and what it said up to there.
+/// The read position in the topic, and the state up to it.
 #[derive(Default)]
 struct Replay {
     reader: Option<Box<dyn TopicReader>>,
@@ -59,7 +59,8 @@ impl Replay {
 }
 
 impl SchemaRegistry {
-    /// Over `bus`. The topic is made by the first registration, with this replication factor; -1 is the broker's default.
+    /// Creates a registry on `bus`. The first registration creates the topic with this replication factor; -1 is the
+    /// broker's default.
     pub fn new(bus: Arc<dyn Bus>, replication_factor: i16) -> Self {
         let name = TOPIC.to_owned();
         let spec = TopicSpec { name, partitions: 1, replication_factor, exact_partitions: true };
@@ -72,35 +73,35 @@ impl SchemaRegistry {
         }
     }
 
-    /// `schema.registry.enable`: a registry that is off refuses every request and never touches the topic.
+    /// `schema.registry.enable`: a disabled registry rejects every request and never accesses the topic.
     pub fn enabled(self, enabled: bool) -> Self {
         Self { enabled, ..self }
     }
 
-    /// Answers from all that the topic says now. `answer` must be quick; see [`Self::compute`].
-    pub async fn read<T>(&self, answer: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, SchemasError> {
+    /// Runs a query on the topic's current state. The query must be quick; see [`Self::compute`].
+    pub async fn read<T>(&self, query: impl FnOnce(&State) -> levada_registry::Result<T>) -> Result<T, SchemasError> {
         let mut replay = self.replay.lock().await;
         self.refresh(&mut replay, None).await?;
-        Ok(answer(&replay.state)?)
+        Ok(query(&replay.state)?)
     }
 
     /// As [`Self::read`], for work that parses or compares schemas.
     pub async fn compute<T: Send + 'static>(
         &self,
-        answer: impl FnOnce(&State) -> levada_registry::Result<T> + Send + 'static,
+        query: impl FnOnce(&State) -> levada_registry::Result<T> + Send + 'static,
     ) -> Result<T, SchemasError> {
         let mut replay = self.replay.lock().await;
         self.refresh(&mut replay, None).await?;
         let state = Arc::clone(&replay.state);
         drop(replay);
-        self.on_thread(move || answer(&state)).await
+        self.on_thread(move || query(&state)).await
     }
 
     async fn on_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> levada_registry::Result<T> + Send + 'static,
     ) -> Result<T, SchemasError> {
-        // The thread keeps the permit, because it runs on when a client disconnects.
+        // The thread holds the permit, because it keeps running when a client disconnects.
         let permit = Arc::clone(&self.computations).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -115,7 +116,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// Makes a schema a version of a subject, unless it is one.
+    /// Registers a schema as a version of a subject, unless it already is one.
     pub async fn register(&self, subject: Subject, new: Registration) -> Result<SchemaVersion, SchemasError> {
         self.commit(|state| {
             let (subject, new) = (subject.clone(), new.clone());
@@ -124,7 +125,7 @@ impl SchemaRegistry {
         .await
     }
 
-    /// Makes a change that is quick to decide.
+    /// Commits a change that is quick to decide.
     pub async fn change<T>(
         &self,
         decide: impl Fn(&State) -> levada_registry::Result<Change<T>>,
@@ -132,8 +133,8 @@ impl SchemaRegistry {
         self.commit(|state| std::future::ready(decide(&state).map_err(SchemasError::from))).await
     }
 
-    /// Decides on what the topic says now, and makes the decision true before it is answered. Calls `decide` again when
-    /// another node's change came first: see [`Proposal`].
+    /// Decides on the topic's current state, and commits the decision before returning. Calls `decide` again if another
+    /// node's change came first: see [`Proposal`].
     async fn commit<T, F>(&self, decide: impl Fn(Arc<State>) -> F) -> Result<T, SchemasError>
     where
         F: Future<Output = Result<Change<T>, SchemasError>>,
@@ -149,7 +150,7 @@ impl SchemaRegistry {
                 return Ok(answer);
             }
             let proposal = Proposal { offset, records };
-            // Whoever reads the proposal learns whether it was accepted, so nobody else may read until then.
+            // Only the read that encounters the proposal learns whether it was accepted, so hold the lock until then.
             let mut replay = self.replay.lock().await;
             self.write(vec![proposal.record()]).await?;
             if self.refresh(&mut replay, Some(&proposal)).await? {
@@ -165,7 +166,7 @@ impl SchemaRegistry {
         Err(levada_bus::BusError::Retriable { action, cause }.into())
     }
 
-    /// Reads until no proposal is open. Completes a proposal whose node does not.
+    /// Reads until no proposal is open. Completes a proposal that its own node fails to complete.
     async fn settle(&self, replay: &mut Replay) -> Result<(), SchemasError> {
         self.refresh(replay, None).await?;
         while let Some(open) = replay.open.clone() {
@@ -200,7 +201,7 @@ impl SchemaRegistry {
         }
         let Replay { reader: Some(reader), state, open } = replay else { return Ok(false) };
         let mut accepted = false;
-        // What was read counts even when the reading ends early: the reader will not give it again.
+        // Apply each record at once: if the read ends early, the reader does not return it again.
         let apply = &mut |record: levada_bus::TopicRecord| {
             let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
             Arc::make_mut(state).apply(key, value);
@@ -210,7 +211,7 @@ impl SchemaRegistry {
         let read = reader.read_to_end(apply).await;
         if let Err(error) = read {
             if !error.is_retriable() {
-                // The topic may have been made anew.
+                // The topic may have been recreated.
                 replay.reader = None;
             }
             return Err(error.into());
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_registered_is_there_after_a_restart() {
+    async fn registrations_survive_a_restart() {
         let bus = MemoryBus::new();
         let schemas = SchemaRegistry::new(bus.clone(), 1);
         assert!(schemas.read(|state| state.by_id(1, None)).await.is_err(), "no topic is no schema");
@@ -245,19 +246,19 @@ mod tests {
         assert_eq!(register(&schemas, "b", r#""long""#).await.unwrap().id, 2);
         let again = SchemaRegistry::new(bus.clone(), 1);
         assert_eq!(register(&again, "c", r#""long""#).await.unwrap().id, 2);
-        // The first one sees what the other wrote.
+        // The first registry sees what the other wrote.
         assert_eq!(schemas.read(|state| Ok(state.last_id("."))).await.unwrap(), 2);
         assert_eq!(schemas.read(|state| Ok(state.subjects(false).count())).await.unwrap(), 3);
     }
 
     #[tokio::test]
-    async fn a_registration_whose_answer_was_lost_is_found_by_the_next_try() {
+    async fn a_retry_finds_a_registration_whose_response_was_lost() {
         let bus = MemoryBus::new();
         let schemas = SchemaRegistry::new(bus.clone(), 1);
         register(&schemas, "a", r#""int""#).await.unwrap();
-        bus.lose_answers(true);
+        bus.lose_responses(true);
         assert!(matches!(register(&schemas, "a", r#""long""#).await, Err(SchemasError::Log(_))));
-        bus.lose_answers(false);
+        bus.lose_responses(false);
         let found = register(&schemas, "a", r#""long""#).await.unwrap();
         assert_eq!((found.id, found.version), (2, 2));
         let versions = bus.records(TOPIC).iter().filter(|(key, _)| key.contains("SCHEMA")).count();
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_computation_keeps_its_snapshot_and_holds_up_nothing() {
+    async fn a_long_computation_keeps_its_snapshot_and_blocks_nothing() {
         let schemas = SchemaRegistry::new(MemoryBus::new(), 1);
         register(&schemas, "a", r#""int""#).await.unwrap();
         let ((started, has_started), (finish, may_finish)) =
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_registry_that_is_off_names_the_key_and_makes_no_topic() {
+    async fn a_disabled_registry_names_the_key_and_creates_no_topic() {
         let bus = MemoryBus::new();
         let error = register(&SchemaRegistry::new(bus.clone(), 1).enabled(false), "a", r#""int""#).await.unwrap_err();
         assert!(error.to_string().contains("schema.registry.enable=true") && bus.topics().is_empty());

@@ -1,26 +1,25 @@
-//! How a sink task commits: ask the task what is durable, then commit exactly that by one request.
+//! The offset commit of a sink task: asks the task what is durable, and commits exactly that in one request.
 
 use super::offsets::Offsets;
-use crate::task::{Shared, TaskFailure, TaskMetrics};
+use crate::task::{SharedTaskState, TaskFailure, TaskMetrics};
 use levada_bus::{BusConsumer, BusError};
 use levada_connector_api::{ErrorKind, SinkTask};
 
-/// How a round ended.
+/// The result of a commit round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Round {
     /// Offsets are committed.
     Committed,
-    /// The task wants none to be, it may keep its own.
+    /// The task returned no offsets to commit. It may store its own.
     Nothing,
-    /// They could not be; the next round tries again.
+    /// The commit failed, and the next round retries it.
     Later,
 }
 
-/// One round of `pre_commit`, commit and `committed` (invariant 7). What can't be committed now is
-/// counted, logged and left for the next round; only the task's own final errors and a lost
-/// ownership end the task.
+/// One round of `pre_commit`, commit and `committed` (invariant 7). A failed commit is counted, logged and left for the
+/// next round. Only the task's own fatal errors and a loss of ownership end the task.
 pub(super) fn commit(
-    shared: &Shared,
+    shared: &SharedTaskState,
     offsets: &mut Offsets,
     consumer: &mut dyn BusConsumer,
     task: &mut dyn SinkTask,
@@ -28,12 +27,12 @@ pub(super) fn commit(
 ) -> Result<Round, TaskFailure> {
     let consumed = offsets.consumed();
     let metrics = &shared.metrics;
-    let answer = {
+    let requested = {
         let _call = shared.calling("pre_commit");
         task.pre_commit(&consumed)
     };
-    let answer = match answer {
-        Ok(answer) => answer,
+    let requested = match requested {
+        Ok(requested) => requested,
         Err(error) if error.kind == ErrorKind::Retriable => {
             TaskMetrics::add(&metrics.offset_commit_skip, 1);
             shared.call_failed("pre_commit", &error.to_string());
@@ -43,8 +42,8 @@ pub(super) fn commit(
         Err(error) => return Err(TaskFailure::call("pre_commit", &error)),
     };
     shared.call_succeeded("pre_commit");
-    let (allowed, refused) = offsets.allowed(answer);
-    for (partition, offset, _) in refused {
+    let (allowed, rejected) = offsets.allowed(requested);
+    for (partition, offset, _) in rejected {
         tracing::warn!(
             connector = %shared.id.connector, task = shared.id.task, topic = %partition.topic,
             partition = partition.partition, offset, "the task wants to commit an offset that was never put"
@@ -60,7 +59,7 @@ pub(super) fn commit(
         Ok(()) => {}
         Err(error @ BusError::Revoked) => return Err(TaskFailure::bus("could not commit offsets", &error)),
         Err(error) => {
-            // A lost membership is told by the next poll; everything else may be better later.
+            // The next poll reports a lost membership. Any other error may be transient.
             TaskMetrics::add(&metrics.offset_commit_failure, 1);
             shared.call_failed("offset commit", &error.to_string());
             tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed");

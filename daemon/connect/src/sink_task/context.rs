@@ -1,4 +1,4 @@
-//! What a sink task sees of the runtime.
+//! The runtime's implementation of a sink task's context.
 
 use super::{
     dead_letters::Failed,
@@ -6,7 +6,7 @@ use super::{
     record::SharedDeadLetters,
     requests::{Changes, Requests},
 };
-use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure};
+use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure};
 use bytes::Bytes;
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{
@@ -26,7 +26,7 @@ use std::{
 
 /// The context given to [`levada_connector_api::SinkTask::start`].
 pub(super) struct Context {
-    shared: Arc<Shared>,
+    shared: Arc<SharedTaskState>,
     commit_requested: AtomicBool,
     /// Milliseconds; `u64::MAX` when the task has set none.
     retry_backoff_ms: AtomicU64,
@@ -37,7 +37,7 @@ pub(super) struct Context {
     outputs: Mutex<Outputs>,
 }
 
-/// What a reported record meets.
+/// What is needed to handle the errant records that a task reports.
 pub(super) struct Reports {
     pub(super) errors: ErrorPolicy,
     pub(super) dead_letters: SharedDeadLetters,
@@ -52,7 +52,7 @@ pub(super) struct Reports {
 const SINK_TASK: &str = "org.apache.kafka.connect.sink.SinkTask";
 
 impl Context {
-    pub(super) fn new(shared: Arc<Shared>, reports: Reports) -> Self {
+    pub(super) fn new(shared: Arc<SharedTaskState>, reports: Reports) -> Self {
         let (commit_requested, retry_backoff_ms) = (AtomicBool::new(false), AtomicU64::new(u64::MAX));
         Self {
             shared,
@@ -65,10 +65,9 @@ impl Context {
         }
     }
 
-    /// The record as it was fetched; one that is not kept any more is converted back.
+    /// The record as it was fetched. If it is no longer retained, it is serialized again.
     fn original(&self, partition: &TopicPartition, record: &SinkRecord) -> Result<ConsumedRecord> {
-        let kept =
-            self.reports.dead_letters.lock().as_ref().and_then(|letters| letters.original(partition, record.offset));
+        let kept = self.reports.dead_letters.lock().as_ref().and_then(|queue| queue.original(partition, record.offset));
         if let Some(kept) = kept {
             return Ok(kept);
         }
@@ -100,7 +99,7 @@ impl Context {
         self.requests.lock().has_changes()
     }
 
-    /// Makes a request, and ends the runner's poll if it changes anything.
+    /// Records a request, and interrupts the runner's poll if the request changes anything.
     fn request(&self, request: impl FnOnce(&mut Requests) -> Result<()>) -> Result<()> {
         let result = request(&mut self.requests.lock());
         if self.has_changes() {
@@ -109,17 +108,17 @@ impl Context {
         result
     }
 
-    /// Learns the ids of topics whose partitions came.
+    /// Records the topic ids of newly assigned partitions.
     pub(super) fn learn_topic_ids(&self, ids: impl Iterator<Item = (Arc<str>, String)>) {
         self.topic_ids.lock().extend(ids);
     }
 
-    /// Takes a request for a commit.
+    /// Returns and clears the task's request for a commit.
     pub(super) fn take_commit_request(&self) -> bool {
         self.commit_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// The wait that the task has set for its next retry, once.
+    /// Returns and clears the back-off that the task has set for its next retry.
     pub(super) fn take_retry_backoff(&self) -> Option<Duration> {
         match self.retry_backoff_ms.swap(u64::MAX, Ordering::AcqRel) {
             u64::MAX => None,
@@ -149,11 +148,11 @@ impl SinkTaskContext for Context {
 
     fn report(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
         let (shared, topic) = (&*self.shared, record.original_topic());
-        let place = format!("topic {topic}, partition {}, offset {}", record.partition, record.offset);
-        let failed = FailedRecord { stage: Stage::TaskPut, class: SINK_TASK, place };
+        let position = format!("topic {topic}, partition {}, offset {}", record.partition, record.offset);
+        let failed = FailedRecord { stage: Stage::TaskPut, class: SINK_TASK, position };
         let now = shared.runtime.clock.wall_ms();
         if !self.reports.errors.tolerates(&shared.id, &shared.metrics, &failed, &error, now) {
-            // What is reported is bad for good, whatever the task calls it.
+            // A reported record has failed permanently, even if the task marks the error as retriable.
             let kind = if error.kind == ErrorKind::Retriable { ErrorKind::Data } else { error.kind };
             return Err(ConnectorError { kind, ..error });
         }
@@ -164,18 +163,18 @@ impl SinkTaskContext for Context {
         let original = self.original(&partition, record)?;
         let failed = Failed { stage: Stage::TaskPut, class: SINK_TASK, error: &error };
         match &mut *self.reports.dead_letters.lock() {
-            Some(letters) => letters.report(shared, &partition, &original, &failed).map_err(unreported),
+            Some(queue) => queue.report(shared, &partition, &original, &failed).map_err(unreported),
             None => Ok(()),
         }
     }
 
     fn flush_reports(&self) -> Result<()> {
         let shared = &*self.shared;
-        let mut letters = self.reports.dead_letters.lock();
-        let Some(letters) = &mut *letters else { return Ok(()) };
-        letters.settle(shared, self.reports.timeout).map_err(unreported)?;
-        // A task whose partitions are another's is told that they are settled when they are not.
-        if letters.is_settled() { Ok(()) } else { Err(ConnectorError::cancelled()) }
+        let mut queue = self.reports.dead_letters.lock();
+        let Some(queue) = &mut *queue else { return Ok(()) };
+        queue.settle(shared, self.reports.timeout).map_err(unreported)?;
+        // The wait also returns for a task that has lost its partitions, although its records are unacknowledged.
+        if queue.is_settled() { Ok(()) } else { Err(ConnectorError::cancelled()) }
     }
 
     fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {

@@ -1,11 +1,12 @@
-//! The dead letter queue: a topic for the records that a sink could not handle, as they came, with headers that say why.
+//! The dead letter queue: a topic for the records that a sink could not handle, unchanged, with headers that describe
+//! the error.
 //!
-//! Fed by the conversion of fetched records on the task's thread, and by the task itself through its context from any
-//! thread. No offset is committed before the records handed in up to then are acknowledged (invariant 7); one that the
-//! topic refuses fails the task.
+//! Records come from failed conversions on the task's thread, and from the task's context on any thread. No offset is
+//! committed until all earlier dead letter records are acknowledged (invariant 7). The task fails if the topic rejects
+//! one.
 
 use super::DeadLetterOptions;
-use crate::task::{BUS_RETRY, Shared, Stage, TaskFailure, TaskId, TaskMetrics, exception_class};
+use crate::task::{BUS_RETRY, SharedTaskState, Stage, TaskFailure, TaskId, TaskMetrics, exception_class};
 use bytes::Bytes;
 use levada_bus::{AckReport, BusError, BusProducer, ConsumedRecord, NewTopic, ProducerOptions, ProducerRecord};
 use levada_connector_api::{ConnectorError, RawHeader, TopicPartition};
@@ -22,19 +23,19 @@ use std::{
 /// Bytes of original records that are kept for the task to report.
 const KEPT_BYTES: usize = 16 * 1024 * 1024;
 
-/// What failed where.
+/// An error, and the stage in which it occurred.
 pub(super) struct Failed<'a> {
     pub(super) stage: Stage,
     pub(super) class: &'a str,
     pub(super) error: &'a ConnectorError,
 }
 
-/// Records as they were fetched, by their places, up to [`KEPT_BYTES`].
+/// Fetched records by partition and offset, up to [`KEPT_BYTES`].
 #[derive(Default)]
 struct Originals {
     /// In order of their offsets.
     records: HashMap<TopicPartition, VecDeque<Kept>>,
-    /// Partitions and numbers of the records in order of their coming; those of forgotten records may still be there.
+    /// The partition and sequence number of each record, in arrival order. Entries of removed records may remain.
     order: VecDeque<(TopicPartition, u64)>,
     bytes: usize,
     next: u64,
@@ -47,12 +48,12 @@ struct Kept {
 }
 
 impl Originals {
-    /// Keeps a record; the oldest go when there are too many bytes.
+    /// Retains a record, and evicts the oldest ones above the size limit.
     fn keep(&mut self, partition: &TopicPartition, record: &ConsumedRecord) {
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let bytes = len(&record.key) + len(&record.value) + 64;
         let kept = self.records.entry(partition.clone()).or_default();
-        // A partition may begin again at an earlier offset.
+        // A partition may be rewound to an earlier offset.
         while let Some(last) = kept.pop_back_if(|last| last.record.offset >= record.offset) {
             self.bytes -= last.bytes;
         }
@@ -73,7 +74,7 @@ impl Originals {
         }
     }
 
-    /// Forgets the records of a partition before an offset.
+    /// Removes a partition's records before an offset.
     fn forget(&mut self, partition: &TopicPartition, before: i64) {
         let Some(kept) = self.records.get_mut(partition) else { return };
         let mut last = None;
@@ -107,8 +108,8 @@ pub(super) struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// Opens the queue, making its topic where it is missing; `None` when the task shall stop first.
-    pub(super) fn open(shared: &Shared, options: &DeadLetterOptions) -> Result<Option<Self>, TaskFailure> {
+    /// Opens the queue, and creates its topic if necessary. Returns `None` if the task is asked to stop first.
+    pub(super) fn open(shared: &SharedTaskState, options: &DeadLetterOptions) -> Result<Option<Self>, TaskFailure> {
         let id = &shared.id;
         let client =
             ProducerOptions { client_id: format!("connector-dlq-producer-{id}"), ..ProducerOptions::default() };
@@ -145,15 +146,15 @@ impl DeadLetters {
         self.originals.keep(partition, record);
     }
 
-    /// A kept record by its place.
+    /// The retained record at an offset.
     pub(super) fn original(&self, partition: &TopicPartition, offset: i64) -> Option<ConsumedRecord> {
         self.originals.get(partition, offset)
     }
 
-    /// Hands a record over. Waits while too much is in flight.
+    /// Sends a dead letter record. Blocks while too many bytes are in flight.
     pub(super) fn report(
         &mut self,
-        shared: &Shared,
+        shared: &SharedTaskState,
         partition: &TopicPartition,
         record: &ConsumedRecord,
         failed: &Failed<'_>,
@@ -170,22 +171,22 @@ impl DeadLetters {
             timestamp: Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
             headers: &headers,
         };
-        let refused = |error: &BusError| {
+        let rejected = |error: &BusError| {
             TaskMetrics::add(&shared.metrics.dead_letter_failures, 1);
             TaskFailure::bus("could not produce to the dead letter queue", error)
         };
-        if !self.producer.has_room() {
-            shared.block_on(self.producer.room()).map_err(|error| refused(&error))?;
+        if !self.producer.has_capacity() {
+            shared.block_on(self.producer.wait_for_capacity()).map_err(|error| rejected(&error))?;
         }
         TaskMetrics::add(&shared.metrics.dead_letter_requests, 1);
-        self.producer.append(outgoing).map_err(|error| refused(&error))?;
+        self.producer.append(outgoing).map_err(|error| rejected(&error))?;
         self.reported += 1;
-        self.producer.submit_idle().map_err(|error| refused(&error))
+        self.producer.submit_idle().map_err(|error| rejected(&error))
     }
 
-    /// Waits until everything handed over is acknowledged. Called before each commit, and where a task
-    /// stores its offsets itself.
-    pub(super) fn settle(&mut self, shared: &Shared, timeout: Duration) -> Result<(), TaskFailure> {
+    /// Waits until all sent records are acknowledged. Called before each commit, and before a task stores its own
+    /// offsets.
+    pub(super) fn settle(&mut self, shared: &SharedTaskState, timeout: Duration) -> Result<(), TaskFailure> {
         if self.acknowledged < self.reported {
             let bus = |error: &BusError| TaskFailure::bus("could not produce to the dead letter queue", error);
             self.producer.flush().map_err(|error| bus(&error))?;
@@ -210,19 +211,19 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Whether everything handed over is acknowledged.
+    /// Whether all sent records are acknowledged.
     pub(super) fn is_settled(&self) -> bool {
         self.acknowledged >= self.reported
     }
 
-    /// What is committed will not be reported any more.
+    /// Releases committed records, which the task no longer reports.
     pub(super) fn forget(&mut self, partition: &TopicPartition, committed: i64) {
         self.originals.forget(partition, committed);
     }
 }
 
 async fn ensure(
-    shared: &Shared,
+    shared: &SharedTaskState,
     producer: &mut dyn BusProducer,
     topic: &Arc<str>,
     options: &DeadLetterOptions,
@@ -246,7 +247,7 @@ async fn ensure(
     }
 }
 
-/// Connect's headers, all of them text.
+/// Kafka Connect's error context headers, all with string values.
 fn context(id: &TaskId, partition: &TopicPartition, offset: i64, failed: &Failed<'_>) -> Vec<RawHeader> {
     let (exception, message, trace) = exception(failed.error);
     let header = |name: &str, value: String| RawHeader {
@@ -262,7 +263,7 @@ fn context(id: &TaskId, partition: &TopicPartition, offset: i64, failed: &Failed
         header("stage", failed.stage.name().to_owned()),
         header("class.name", failed.class.to_owned()),
         header("exception.class.name", exception),
-        // Every reader of the topic sees these texts (invariant 12).
+        // Every consumer of the topic sees these values, so mask secrets (invariant 12).
         header("exception.message", secrets::masked(message).into_owned()),
         header("exception.stacktrace", secrets::masked(&trace).into_owned()),
     ]
@@ -280,7 +281,7 @@ fn exception(error: &ConnectorError) -> (String, &str, String) {
     let class = exception_class(error.kind);
     let mut trace = format!("{class}: {error}");
     let mut cause = error.source();
-    // Bounded, since a connector may build a chain that has no end.
+    // Bounded, because a connector may build an endless chain.
     for _ in 0..32 {
         let Some(error) = cause else { break };
         let _ = write!(trace, "\nCaused by: {error}");
@@ -340,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_connects() {
+    fn headers_match_kafka_connect() {
         let error = ConnectorError::data("bad line").caused_by(std::io::Error::other("at byte 3"));
         let failed = Failed { stage: Stage::ValueConverter, class: "x.JsonConverter", error: &error };
         let id = TaskId { connector: "sink".into(), task: 2 };

@@ -1,8 +1,8 @@
 //! Sink tasks: `fetch -> convert -> transforms -> put -> pre_commit -> commit`.
 //!
-//! Called by the herder through [`SinkTaskSpec::spawn`]. One named thread for each task; the task is
-//! a member of the consumer group `connect-NAME`, whose heartbeats go on in the background. An
-//! offset is committed only after the task said it is durable (invariant 7).
+//! The herder starts tasks through [`SinkTaskSpec::spawn`]. Each task has one named thread, and is a member of the
+//! consumer group `connect-NAME`, with heartbeats in the background. An offset is committed only after the task has
+//! reported it as durable (invariant 7).
 
 mod commit;
 mod context;
@@ -23,11 +23,11 @@ use levada_converters::{Converter, HeaderConverter};
 use levada_transforms::Transform;
 use std::sync::Arc;
 
-/// Everything that makes a sink task.
+/// Everything that is needed to start a sink task.
 pub struct SinkTaskSpec {
-    /// Which task.
+    /// The task's id.
     pub id: TaskId,
-    /// The task's configuration, handed to it as it is.
+    /// The task's configuration, which is passed to it unchanged.
     pub config: Config,
     /// What the runner itself reads from the connector's and the worker's configuration.
     pub options: SinkTaskOptions,
@@ -42,8 +42,8 @@ pub struct SinkTaskSpec {
 }
 
 impl SinkTaskSpec {
-    /// Starts the task on a thread of its own. The answer comes at once; whether the task's own
-    /// start works is told to the status listener.
+    /// Starts the task on its own thread and returns immediately. The status listener learns whether the task's start
+    /// succeeded.
     pub fn spawn(
         self,
         runtime: TaskRuntime,

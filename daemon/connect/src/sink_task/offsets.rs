@@ -1,4 +1,4 @@
-//! Where a sink task is in each of its partitions. Pure state.
+//! A sink task's position in each of its partitions. Pure state.
 
 use levada_connector_api::{Committed, TopicPartition};
 
@@ -8,7 +8,7 @@ struct Entry {
     /// Next offset after the last put that succeeded; `None` before the first.
     consumed: Option<i64>,
     committed: Option<i64>,
-    /// Only the beginning is consumed, nothing was put.
+    /// `consumed` is only the starting offset; no record was put yet.
     begun: bool,
     /// Records below `committed` are read again, so reaching it does not mean that the task has made them durable.
     is_rewound: bool,
@@ -21,7 +21,7 @@ pub(super) struct Offsets {
 }
 
 impl Offsets {
-    /// Partitions came.
+    /// Adds assigned partitions.
     pub(super) fn add(&mut self, added: &[Committed]) {
         for added in added {
             self.entries.retain(|entry| entry.partition != added.partition);
@@ -35,7 +35,7 @@ impl Offsets {
         }
     }
 
-    /// Partitions went.
+    /// Removes revoked partitions.
     pub(super) fn remove(&mut self, partitions: &[TopicPartition]) {
         self.entries.retain(|entry| !partitions.contains(&entry.partition));
     }
@@ -64,7 +64,7 @@ impl Offsets {
         self.entries.is_empty()
     }
 
-    /// A partition begins at `first`; true when nothing was consumed or committed of it before.
+    /// Sets a partition's starting offset. Returns true if nothing was consumed or committed in it before.
     pub(super) fn begin(&mut self, partition: &TopicPartition, first: i64) -> bool {
         let entry = self.entries.iter_mut().find(|entry| entry.partition == *partition);
         let Some(entry) = entry.filter(|entry| entry.consumed.is_none() && entry.committed.is_none()) else {
@@ -75,14 +75,14 @@ impl Offsets {
         true
     }
 
-    /// What has begun could not be committed: as if it had not begun.
+    /// Reverts [`Self::begin`] after the starting offsets could not be committed.
     pub(super) fn unbegin(&mut self) {
         for entry in self.entries.iter_mut().filter(|entry| entry.begun && entry.committed.is_none()) {
             (entry.consumed, entry.begun) = (None, false);
         }
     }
 
-    /// What `pre_commit` is asked about.
+    /// The offsets that are passed to `pre_commit`.
     pub(super) fn consumed(&self) -> Vec<(TopicPartition, i64)> {
         self.entries.iter().filter_map(|entry| Some((entry.partition.clone(), entry.consumed?))).collect()
     }
@@ -94,17 +94,16 @@ impl Offsets {
             .any(|entry| entry.consumed.is_some() && (entry.consumed != entry.committed || entry.is_rewound))
     }
 
-    /// Of a task's answer to `pre_commit` what may be committed: owned partitions, no further than
-    /// they were consumed (invariant 7). The second list is what was left out.
+    /// Filters the result of `pre_commit` to what may be committed: owned partitions, up to the consumed offset
+    /// (invariant 7). The second list has the rejected entries.
     #[expect(clippy::type_complexity, reason = "two lists of the same plain triple")]
     pub(super) fn allowed(
         &self,
-        answer: Vec<(TopicPartition, i64, String)>,
+        requested: Vec<(TopicPartition, i64, String)>,
     ) -> (Vec<(TopicPartition, i64, String)>, Vec<(TopicPartition, i64, String)>) {
-        answer.into_iter().partition(|(partition, offset, _)| {
+        requested.into_iter().partition(|(partition, offset, _)| {
             let entry = self.entries.iter().find(|entry| entry.partition == *partition);
-            entry
-                .is_some_and(|entry| entry.consumed.or(entry.committed).is_some_and(|most| (0..=most).contains(offset)))
+            entry.is_some_and(|entry| entry.consumed.or(entry.committed).is_some_and(|max| (0..=max).contains(offset)))
         })
     }
 
@@ -113,7 +112,7 @@ impl Offsets {
         self.entries.iter().filter_map(|entry| Some((&entry.partition, entry.committed?)))
     }
 
-    /// These are committed.
+    /// Records a successful commit.
     pub(super) fn committed(&mut self, offsets: &[(TopicPartition, i64)]) {
         for (partition, offset) in offsets {
             if let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) {
@@ -143,17 +142,17 @@ mod tests {
         let mut offsets = offsets();
         offsets.put(&partition(0), 10);
         let entry = |number, offset| (partition(number), offset, String::new());
-        let answer = vec![entry(0, 10), entry(0, 11), entry(1, 1), entry(2, 0), entry(0, -1)];
-        let (allowed, refused) = offsets.allowed(answer);
+        let requested = vec![entry(0, 10), entry(0, 11), entry(1, 1), entry(2, 0), entry(0, -1)];
+        let (allowed, rejected) = offsets.allowed(requested);
         assert_eq!(allowed, [entry(0, 10)]);
-        assert_eq!(refused.len(), 4);
+        assert_eq!(rejected.len(), 4);
     }
 
     #[test]
     fn an_idle_partition_may_be_committed_where_it_is() {
         let entry = |number, offset| (partition(number), offset, "metadata".to_owned());
-        let (allowed, refused) = offsets().allowed(vec![entry(0, 5), entry(0, 6), entry(1, 0)]);
-        assert_eq!((allowed, refused), (vec![entry(0, 5)], vec![entry(0, 6), entry(1, 0)]));
+        let (allowed, rejected) = offsets().allowed(vec![entry(0, 5), entry(0, 6), entry(1, 0)]);
+        assert_eq!((allowed, rejected), (vec![entry(0, 5)], vec![entry(0, 6), entry(1, 0)]));
     }
 
     #[test]
@@ -178,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_went_are_forgotten() {
+    fn revoked_partitions_are_removed() {
         let mut offsets = offsets();
         offsets.put(&partition(0), 10);
         offsets.remove(&[partition(0)]);

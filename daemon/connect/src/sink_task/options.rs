@@ -1,6 +1,6 @@
 //! What a sink task's runner reads from the connector's and the worker's configuration.
 
-use crate::task::{ErrorPolicy, TaskTimes};
+use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
 use levada_bus::{ConsumerOptions, OffsetReset};
 use levada_connector_api::Config;
 use levada_java::regex::JavaRegex;
@@ -40,7 +40,7 @@ impl DeadLetterOptions {
         let Some(topic) = given("topic.name") else { return Ok(None) };
         let factor = "topic.replication.factor";
         let replication_factor = match given(factor).map(|value| (value, value.parse::<i16>())) {
-            // Connect's own default is 3, which no single node has.
+            // Kafka Connect's default of 3 cannot work on a single node.
             None | Some((_, Ok(-1))) => None,
             Some((_, Ok(number))) if number > 0 => Some(number),
             Some((value, _)) => return Err(format!("{} is \"{value}\"; it must be 1 or more, or -1", key(factor))),
@@ -57,7 +57,12 @@ impl SinkTaskOptions {
     }
 
     /// Reads a validated connector configuration.
-    pub fn from_config(connector: &str, config: &Config, times: TaskTimes, client_id: String) -> Result<Self, String> {
+    pub fn from_config(
+        connector: &str,
+        config: &Config,
+        times: TaskTimes,
+        client_id: String,
+    ) -> Result<Self, OptionsError> {
         let mut options = Self { times, errors: ErrorPolicy::from_config(config)?, ..Self::default() };
         options.consumer.instance_id = instance_id(&client_id);
         options.consumer.client_id = client_id;
@@ -72,17 +77,18 @@ impl SinkTaskOptions {
         Ok(options)
     }
 
-    fn topics(&mut self, config: &Config) -> Result<(), String> {
+    fn topics(&mut self, config: &Config) -> Result<(), OptionsError> {
         let names = config.get("topics").map_or("", String::as_str);
         let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
         self.consumer.topics = names.map(str::to_owned).collect();
         let regex = config.get("topics.regex").map_or("", String::as_str);
         match (self.consumer.topics.is_empty(), regex.is_empty()) {
-            (true, true) => return Err("either topics or topics.regex must be set".to_owned()),
-            (false, false) => return Err("topics and topics.regex exclude each other".to_owned()),
+            (true, true) => return Err("either topics or topics.regex must be set".to_owned().into()),
+            (false, false) => return Err("topics and topics.regex exclude each other".to_owned().into()),
             (false, true) => {}
             (true, false) => {
-                let compiled = JavaRegex::new(regex).map_err(|error| format!("topics.regex: {error}"))?;
+                let compiled = JavaRegex::new(regex)
+                    .map_err(|source| OptionsError::Regex { key: "topics.regex".to_owned(), source })?;
                 self.consumer.topics_regex = Some(compiled);
             }
         }
@@ -113,7 +119,7 @@ impl SinkTaskOptions {
                 };
             }
             "max.poll.records" => consumer.max_poll_records = (number()?.clamp(1, 1_000_000)) as usize,
-            // Keys come in order: what `fetch.max.bytes` has lowered stays below it.
+            // Keys are applied in order, so a cap that `fetch.max.bytes` has set must be preserved.
             "fetch.max.bytes" => consumer.fetch_bytes = consumer.fetch_bytes.min(fetch_bytes(number()?)),
             "max.partition.fetch.bytes" => {
                 let is_capped = consumer.fetch_bytes < ConsumerOptions::default().fetch_bytes;
@@ -129,14 +135,14 @@ impl SinkTaskOptions {
     }
 }
 
-/// What one fetch may bring, within what a task may hold in memory.
+/// Limits the fetch size to what a task may hold in memory.
 fn fetch_bytes(asked: u64) -> usize {
     asked.clamp(1, 64 << 20) as usize
 }
 
-/// The static member that a task is in its group (KIP-345): after a kill -9 it takes its old place at once,
-/// where a dynamic member would wait for the old session to end. Kafka allows in it what a topic name may
-/// hold; other bytes are written as `_XX`. `None`, a dynamic member, when that gets too long.
+/// The task's static member id (KIP-345). After a `kill -9` a static member rejoins at once, whereas a dynamic one
+/// waits for the old session to expire. Kafka allows the characters of topic names; other bytes are written as `_XX`.
+/// Returns `None`, for a dynamic member, if the id is too long.
 fn instance_id(client_id: &str) -> Option<String> {
     let mut id = String::with_capacity(client_id.len());
     for byte in client_id.bytes() {
@@ -154,13 +160,13 @@ fn instance_id(client_id: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn read(entries: &[(&str, &str)]) -> Result<SinkTaskOptions, String> {
+    fn read(entries: &[(&str, &str)]) -> Result<SinkTaskOptions, OptionsError> {
         let config = entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         SinkTaskOptions::from_config("s", &config, TaskTimes::default(), "c".to_owned())
     }
 
     #[test]
-    fn defaults_are_connects() {
+    fn defaults_match_kafka_connect() {
         let options = read(&[("topics", "a, b")]).unwrap();
         assert_eq!(options.consumer.group, "connect-s");
         assert_eq!(options.consumer.topics, ["a", "b"]);
@@ -201,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_are_read() {
+    fn reads_dead_letter_queue_options() {
         assert_eq!(read(&[("topics", "a")]).unwrap().dead_letters, None);
         let options = read(&[("topics", "a"), ("errors.deadletterqueue.topic.name", "d")]).unwrap();
         let expected = DeadLetterOptions { topic: "d".to_owned(), replication_factor: None, headers: false };
@@ -217,9 +223,9 @@ mod tests {
     }
 
     #[test]
-    fn wrong_topics_are_refused() {
+    fn rejects_invalid_topics() {
         assert!(read(&[]).is_err());
         assert!(read(&[("topics", "a"), ("topics.regex", "b")]).is_err());
-        assert!(read(&[("topics.regex", "(")]).unwrap_err().contains("topics.regex"));
+        assert!(read(&[("topics.regex", "(")]).unwrap_err().to_string().contains("topics.regex"));
     }
 }

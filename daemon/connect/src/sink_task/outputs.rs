@@ -1,6 +1,6 @@
 //! Writes the records that a sink task publishes to topics of the worker's cluster.
 
-use crate::task::Shared;
+use crate::task::SharedTaskState;
 use levada_bus::{BusError, BusProducer, NewTopic, ProducerOptions, ProducerRecord};
 use levada_connector_api::{ConnectorError, OutputRecord, OutputTopic};
 use levada_env::time;
@@ -22,7 +22,7 @@ impl Outputs {
     /// Returns once the log has acknowledged all records.
     pub(super) fn publish(
         &mut self,
-        shared: &Shared,
+        shared: &SharedTaskState,
         topic: &OutputTopic,
         records: &[OutputRecord],
         timeout: Duration,
@@ -39,7 +39,12 @@ impl Outputs {
     }
 
     /// After a failure or a timeout the producer is dropped, so that a retry does not wait for its records.
-    async fn write(&mut self, shared: &Shared, topic: &OutputTopic, records: &[OutputRecord]) -> Result<(), BusError> {
+    async fn write(
+        &mut self,
+        shared: &SharedTaskState,
+        topic: &OutputTopic,
+        records: &[OutputRecord],
+    ) -> Result<(), BusError> {
         let mut open = match self.open.take() {
             Some(open) => open,
             None => {
@@ -51,8 +56,8 @@ impl Outputs {
         };
         let name = open.load(shared, topic).await?;
         for record in records {
-            if !open.producer.has_room() {
-                open.producer.room().await?;
+            if !open.producer.has_capacity() {
+                open.producer.wait_for_capacity().await?;
             }
             open.producer.append(ProducerRecord {
                 topic: &name,
@@ -71,7 +76,7 @@ impl Outputs {
 }
 
 impl OpenProducer {
-    async fn load(&mut self, shared: &Shared, topic: &OutputTopic) -> Result<Arc<str>, BusError> {
+    async fn load(&mut self, shared: &SharedTaskState, topic: &OutputTopic) -> Result<Arc<str>, BusError> {
         if let Some(known) = self.topics.iter().find(|known| ***known == *topic.name) {
             return Ok(Arc::clone(known));
         }
@@ -104,7 +109,7 @@ impl OpenProducer {
         Ok(name)
     }
 
-    async fn settle(&mut self, shared: &Shared) -> Result<(), BusError> {
+    async fn settle(&mut self, shared: &SharedTaskState) -> Result<(), BusError> {
         self.producer.flush()?;
         loop {
             let report = self.producer.acks();

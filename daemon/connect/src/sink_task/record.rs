@@ -1,4 +1,4 @@
-//! Fetched records as sink records: converters and transforms. Errors meet `errors.*` here.
+//! Converts and transforms fetched records into sink records, and applies `errors.*` to failures.
 
 mod headers;
 mod staged;
@@ -7,7 +7,7 @@ use super::{
     SinkTaskSpec,
     dead_letters::{DeadLetters, Failed as FailedAt},
 };
-use crate::task::{FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::task::{FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use bytes::Bytes;
 use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
@@ -16,13 +16,13 @@ use levada_converters::{ConvertError, Converter, SchemaAndValue};
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
 
-/// A queue that the task's context shares.
+/// The dead letter queue, shared with the task's context.
 pub(super) type SharedDeadLetters = Arc<Mutex<Option<DeadLetters>>>;
 
-/// Converts the records of one partition into `out`. Records that are dropped or skipped are left out. False when the
-/// task shall stop before all are converted: then none of them may count as consumed.
+/// Converts the records of one partition into `out`, omitting dropped and skipped ones. Returns false if the task is
+/// asked to stop first; then none of the records may count as consumed.
 pub(super) fn convert(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
     dead_letters: &SharedDeadLetters,
     fetched: PartitionRecords,
@@ -38,11 +38,11 @@ pub(super) fn convert(
         // Its bytes are shared, not copied.
         let original = queued.then(|| record.clone());
         if let Some(original) = &original
-            && let Some(letters) = &mut *dead_letters.lock()
+            && let Some(queue) = &mut *dead_letters.lock()
         {
-            letters.keep(&fetched.partition, original);
+            queue.keep(&fetched.partition, original);
         }
-        let place = Place {
+        let position = Place {
             partition: &fetched.partition,
             offset: record.offset,
             timestamp: record.timestamp,
@@ -53,14 +53,14 @@ pub(super) fn convert(
             None => return Ok(false),
             Some(Ok(converted)) => converted,
             Some(Err((stage, class, error))) => {
-                give_up(shared, spec, stage, &class, &place, &error.into())?;
+                give_up(shared, spec, stage, &class, &position, &error.into())?;
                 continue;
             }
         };
         if spec.transforms.is_empty() {
             out.push(converted);
         } else {
-            match transform(shared, spec, converted, &place)? {
+            match transform(shared, spec, converted, &position)? {
                 ControlFlow::Continue(converted) => out.extend(converted),
                 ControlFlow::Break(()) => return Ok(false),
             }
@@ -73,16 +73,16 @@ struct Place<'a> {
     partition: &'a TopicPartition,
     offset: i64,
     timestamp: i64,
-    /// The record as it was fetched, where there is a queue for it.
+    /// The record as it was fetched, if there is a dead letter queue.
     original: Option<&'a ConsumedRecord>,
     dead_letters: &'a SharedDeadLetters,
 }
 
 type Failed = (Stage, String, ConvertError);
 
-/// The value of a key's or value's bytes; `None` when the task shall stop before it can be had.
+/// Deserializes a key or value. Returns `None` if the task is asked to stop first.
 fn value_of(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &SinkTaskSpec,
     (stage, converter): (Stage, &dyn Converter),
     (topic, headers, bytes): (&str, &[RawHeader], Option<Bytes>),
@@ -97,9 +97,9 @@ fn value_of(
     Some(read.map_err(|error| (stage, converter.class().to_owned(), error)))
 }
 
-/// `None` when the task shall stop first.
+/// Returns `None` if the task is asked to stop first.
 fn sink_record(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &SinkTaskSpec,
     partition: &TopicPartition,
     mut record: ConsumedRecord,
@@ -139,12 +139,12 @@ fn with_headers(
     })
 }
 
-/// What the transforms made of a record, if anything; breaks off when the task shall stop.
+/// The transformed record, unless it was dropped. Breaks if the task is asked to stop.
 fn transform(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
     record: SinkRecord,
-    place: &Place<'_>,
+    position: &Place<'_>,
 ) -> Result<ControlFlow<(), Option<SinkRecord>>, TaskFailure> {
     let mut current = record;
     for index in 0..spec.transforms.len() {
@@ -163,7 +163,7 @@ fn transform(
             Tried::Stopping => return Ok(ControlFlow::Break(())),
             Tried::Done(Err(error)) => {
                 let class = transform.class().to_owned();
-                return give_up(shared, spec, Stage::Transformation, &class, place, &error)
+                return give_up(shared, spec, Stage::Transformation, &class, position, &error)
                     .map(|()| ControlFlow::Continue(None));
             }
         }
@@ -171,23 +171,24 @@ fn transform(
     Ok(ControlFlow::Continue(Some(current)))
 }
 
-/// The record is skipped, into the dead letter queue where there is one, or the task ends.
+/// Skips the record and sends it to the dead letter queue if there is one, or fails the task.
 fn give_up(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &SinkTaskSpec,
     stage: Stage,
     class: &str,
-    place: &Place<'_>,
+    position: &Place<'_>,
     error: &ConnectorError,
 ) -> Result<(), TaskFailure> {
-    let TopicPartition { topic, partition } = place.partition;
-    let text = format!("topic {topic}, partition {partition}, offset {}, timestamp {}", place.offset, place.timestamp);
+    let TopicPartition { topic, partition } = position.partition;
+    let text =
+        format!("topic {topic}, partition {partition}, offset {}, timestamp {}", position.offset, position.timestamp);
     let now = shared.runtime.clock.wall_ms();
-    let failed = FailedRecord { stage, class, place: text };
+    let failed = FailedRecord { stage, class, position: text };
     spec.options.errors.give_up(&shared.id, &shared.metrics, failed, error, now)?;
-    match (place.original, &mut *place.dead_letters.lock()) {
-        (Some(original), Some(letters)) => {
-            letters.report(shared, place.partition, original, &FailedAt { stage, class, error })
+    match (position.original, &mut *position.dead_letters.lock()) {
+        (Some(original), Some(queue)) => {
+            queue.report(shared, position.partition, original, &FailedAt { stage, class, error })
         }
         _ => Ok(()),
     }

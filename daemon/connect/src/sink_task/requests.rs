@@ -3,12 +3,12 @@
 use levada_connector_api::{ConnectorError, Result, TopicPartition};
 use std::collections::BTreeSet;
 
-/// See the module's documentation.
+/// The pending seeks and the paused partitions of one task.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     /// `None` before the first assignment. Seeks from `start` wait for that.
     assigned: Option<BTreeSet<TopicPartition>>,
-    /// As in Connect, a pause outlasts a rebalance that gives the partition back.
+    /// As in Kafka Connect, a pause survives a rebalance that reassigns the partition to this task.
     paused: BTreeSet<TopicPartition>,
     seeks: Vec<(TopicPartition, i64)>,
     is_changed: bool,
@@ -16,7 +16,7 @@ pub(super) struct Requests {
 
 /// What the runner must apply.
 pub(super) struct Changes {
-    /// In order.
+    /// In the order of the requests.
     pub(super) seeks: Vec<(TopicPartition, i64)>,
     /// All paused partitions.
     pub(super) paused: BTreeSet<TopicPartition>,

@@ -11,8 +11,8 @@ use super::{
     record::{SharedDeadLetters, convert},
 };
 use crate::task::{
-    BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, Shared, StartError, TargetState,
-    TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
+    BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, SharedTaskState, StartError,
+    TargetState, TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
 };
 use flow_control::IdlePuts;
 use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
@@ -21,13 +21,13 @@ use levada_env::{Instant, memory};
 use parking_lot::Mutex;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-/// How long a poll waits for records while nothing else is to be done; whatever is to be done ends it early.
+/// How long a poll waits for records while the task is idle. Any other work ends it early.
 const IDLE_POLL: Duration = Duration::from_secs(10);
-/// The wait of the first polls without records, so that memory is given back soon.
+/// The timeout of the first empty polls, which is short so that memory is released soon.
 const FIRST_IDLE_POLL: Duration = Duration::from_secs(1);
-/// Polls without records after which memory is given back: at rest, and again later for what other threads have let go
-/// of since.
-const RESTS: [u32; 5] = [2, 5, 6, 7, 11];
+/// The counts of empty polls at which memory is released: once the task is idle, and again later for what other threads
+/// have freed since.
+const RELEASE_AT_IDLE_POLLS: [u32; 5] = [2, 5, 6, 7, 11];
 
 /// Polls without records after which a movable task is suspended.
 const POLLS_BEFORE_SUSPENSION: u32 = 2;
@@ -43,7 +43,11 @@ pub(super) fn spawn(
     start_thread(id, runtime, target, timeout, ThreadKind::Sink, move |shared| run(shared, spec, task))
 }
 
-fn run(shared: &Arc<Shared>, mut spec: SinkTaskSpec, mut task: Box<dyn SinkTask>) -> Result<Next, TaskFailure> {
+fn run(
+    shared: &Arc<SharedTaskState>,
+    mut spec: SinkTaskSpec,
+    mut task: Box<dyn SinkTask>,
+) -> Result<Next, TaskFailure> {
     if !shared.wait_to_begin() {
         return Ok(Next::Ended);
     }
@@ -139,7 +143,7 @@ enum Reason {
 }
 
 struct Runner {
-    shared: Arc<Shared>,
+    shared: Arc<SharedTaskState>,
     spec: SinkTaskSpec,
     task: Overlapped<dyn SinkTask, Put>,
     is_movable: bool,
@@ -150,7 +154,8 @@ struct Runner {
     dead_letters: SharedDeadLetters,
     offsets: Offsets,
     timer: CommitTimer,
-    /// Batches that the task has not taken yet, oldest first: one that is retried, and one that was converted meanwhile.
+    /// Batches that the task has not accepted yet, oldest first: one that is being retried, and one that was converted
+    /// meanwhile.
     waiting: VecDeque<Batch>,
     /// When the first of them is put again.
     retry_at: Option<Instant>,
@@ -163,9 +168,9 @@ struct Runner {
     last_conversion: Duration,
     last_put: Duration,
     paused: bool,
-    /// Set while offsets are committed, and for good where that ended the task.
+    /// Set during an offset commit. It stays set if the commit ended the task.
     committing: bool,
-    /// Polls without records in a row, with nothing left to do.
+    /// Consecutive empty polls with no pending work.
     idle_polls: u32,
 }
 
@@ -182,7 +187,7 @@ impl Runner {
         self.end(result)
     }
 
-    /// Polls without a thread until there is something for the connector to do.
+    /// Polls without a thread until the connector has work.
     async fn suspended(mut self: Box<Self>) -> Body {
         while !self.shared.stopping()
             && self.paused == (self.shared.target() == TargetState::Paused)
@@ -233,7 +238,7 @@ impl Runner {
             }
             self.put_if_idle()?;
             self.note_lag();
-            self.rest(settled);
+            self.release_idle_memory(settled);
             if self.is_movable
                 && self.idle_puts.is_none()
                 && self.idle_polls >= POLLS_BEFORE_SUSPENSION
@@ -256,26 +261,26 @@ impl Runner {
         Ok(())
     }
 
-    /// A task that acts on time gets `pre_commit` also when nothing new was put.
+    /// A task with time-based behavior gets `pre_commit` even if nothing new was put.
     fn needs_pre_commit(&self) -> bool {
         self.offsets.is_dirty() || (self.idle_puts.is_some() && !self.offsets.is_empty())
     }
 
-    /// Lets go of what only busy times need.
-    fn rest(&mut self, settled: bool) {
+    /// Frees batch buffers once the task is idle.
+    fn release_idle_memory(&mut self, settled: bool) {
         if !settled || self.offsets.is_dirty() {
             self.idle_polls = 0;
             return;
         }
         self.idle_polls = self.idle_polls.saturating_add(1);
-        if RESTS.contains(&self.idle_polls) {
+        if RELEASE_AT_IDLE_POLLS.contains(&self.idle_polls) {
             self.spare = Vec::new();
             self.task.release_thread();
             memory::give_back();
         }
     }
 
-    /// Pause and resume. The membership goes on either way.
+    /// Applies pause and resume. The task stays in its group either way.
     fn follow_target(&mut self) -> Result<(), TaskFailure> {
         let paused = self.shared.target() == TargetState::Paused;
         if paused == self.paused {
@@ -294,12 +299,12 @@ impl Runner {
         Ok(())
     }
 
-    /// The next event. While a batch waits for its retry, or the task is paused, nothing is fetched,
-    /// but rebalances are still taken part in.
+    /// The next event. While a batch awaits its retry or the task is paused, nothing is fetched, but the consumer still
+    /// takes part in rebalances.
     fn poll(&mut self) -> Result<ConsumerEvent, TaskFailure> {
         self.consumer.set_paused(self.paused || !self.waiting.is_empty());
         let mut wait = match self.idle_polls {
-            // Only records at hand are worth converting during a put.
+            // During a put, convert only records that are already available.
             _ if self.task.is_pending() => Duration::ZERO,
             _ if self.offsets.is_dirty() => self.spec.options.times.idle_commit_delay,
             0..=4 => FIRST_IDLE_POLL,
@@ -343,7 +348,7 @@ impl Runner {
     }
 
     fn revoked(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<(), TaskFailure> {
-        // A batch that was never taken is fetched again by whoever owns its partitions next.
+        // The next owner of the partitions refetches any batch that was never accepted.
         self.apply_requests()?;
         self.waiting.clear();
         self.held.clear();
@@ -380,7 +385,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Puts the waiting batches whose time has come; true if it tried one. The last one may still be in progress on return.
+    /// Puts the waiting batches that are due, and returns true if it attempted one. The last put may still be in
+    /// progress on return.
     fn put_waiting(&mut self) -> Result<bool, TaskFailure> {
         let mut has_tried = false;
         self.apply_requests()?;
@@ -405,9 +411,9 @@ impl Runner {
         Ok(has_tried)
     }
 
-    /// Commits where the task begins in partitions that have no committed offset, before anything of them is put: a
-    /// sink that keeps state beside its offsets must find that state after a crash before its first regular commit.
-    /// False when that can't be done now.
+    /// Commits the starting offsets of partitions that have no committed offset, before any of their records is put. A
+    /// sink that stores state with its offsets must find that state after a crash that precedes its first regular
+    /// commit. Returns false if the commit is not possible now.
     fn commit_start(&mut self, batch: &Batch) -> Result<bool, TaskFailure> {
         let mut begun = false;
         for (partition, next) in &batch.ends {
@@ -420,7 +426,7 @@ impl Runner {
         if !begun {
             return Ok(true);
         }
-        // A task that wants nothing committed keeps its own offsets.
+        // A task that returns no offsets to commit stores its own.
         let done = self.commit_consumed()? != Round::Later;
         if !done {
             self.offsets.unbegin();
@@ -463,7 +469,7 @@ impl Runner {
         }
     }
 
-    /// As Connect, the same batch is put again for as long as its errors are retriable.
+    /// As in Kafka Connect, the same batch is retried for as long as its errors are retriable.
     fn retry_later(&mut self, mut batch: Batch, error: &ConnectorError) {
         let metrics = &self.shared.metrics;
         TaskMetrics::add(&metrics.record_errors, 1);
@@ -492,9 +498,9 @@ impl Runner {
     fn commit_consumed(&mut self) -> Result<Round, TaskFailure> {
         // A background write may have failed, so what was put may not be durable.
         self.shared.check_raised()?;
-        let (letters, timeout) = (&self.dead_letters, self.spec.options.times.call_timeout);
-        let settle = || match &mut *letters.lock() {
-            Some(letters) => letters.settle(&self.shared, timeout),
+        let (queue, timeout) = (&self.dead_letters, self.spec.options.times.call_timeout);
+        let settle = || match &mut *queue.lock() {
+            Some(queue) => queue.settle(&self.shared, timeout),
             None => Ok(()),
         };
         self.committing = true;
@@ -502,9 +508,9 @@ impl Runner {
         let result = commit(&self.shared, &mut self.offsets, &mut *self.consumer, &mut **self.task.lock(), settle);
         self.committing = result.is_err();
         self.timer.committed(began, Instant::now());
-        if let Some(letters) = &mut *self.dead_letters.lock() {
-            // The batch that comes next may be here already.
-            self.offsets.all_committed().for_each(|(partition, offset)| letters.forget(partition, offset));
+        if let Some(queue) = &mut *self.dead_letters.lock() {
+            // The next batch may already be fetched.
+            self.offsets.all_committed().for_each(|(partition, offset)| queue.forget(partition, offset));
         }
         if !self.offsets.is_dirty() {
             TaskMetrics::set(&self.shared.metrics.sink_record_active_count, 0);
@@ -512,8 +518,8 @@ impl Runner {
         result
     }
 
-    /// After a failure: commits what was put before the batch that failed, as Connect does when it closes partitions, so
-    /// that the next incarnation doesn't write it again. The failure stays the task's own, whatever comes of this.
+    /// After a failure, commits what was put before the failed batch, as Kafka Connect does when it closes partitions,
+    /// so that the next run does not write it again. The task reports the original failure whatever the result.
     fn save(&mut self) {
         // The conversion of the next batch may have failed during a put. If that put fails too, it is not committed.
         let _ = self.await_put();
@@ -548,7 +554,7 @@ impl Runner {
         }
     }
 
-    /// An orderly end: commit, close.
+    /// Shuts down gracefully: commits, then closes.
     fn finish(&mut self) -> Result<(), TaskFailure> {
         self.shared.check_raised()?;
         self.apply_requests()?;

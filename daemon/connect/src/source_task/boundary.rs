@@ -1,7 +1,8 @@
 //! When an exactly-once source task ends its transaction. Pure.
 //!
-//! A transaction ends only directly behind a checkpoint. Otherwise it would hold records that its offsets don't cover, and the task would
-//! send those records again after a restart. The exception is a task whose transactions are on only by default: see [`Transaction::is_overdue`].
+//! A transaction ends only directly after a checkpoint. Otherwise it would contain records that its offsets do not
+//! cover, and the task would resend them after a restart. The exception is a task whose transactions are enabled only
+//! by default: see [`Transaction::is_overdue`].
 
 use levada_connector_api::Config;
 use levada_env::Instant;
@@ -11,7 +12,7 @@ use std::time::Duration;
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a pause waits for a checkpoint, where the task may commit without one.
-const PAUSE_PATIENCE: Duration = Duration::from_secs(1);
+const PAUSE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `transaction.boundary`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +22,8 @@ pub enum TransactionBoundary {
     Poll,
     /// A transaction ends when this time has passed since the last one.
     Interval(Duration),
-    /// A transaction ends at each checkpoint that the connector sets, or where a task that defines its transactions says.
+    /// A transaction ends at each checkpoint that the connector sets, or at the boundaries that the task defines
+    /// explicitly.
     Connector,
 }
 
@@ -44,14 +46,14 @@ impl TransactionBoundary {
     }
 }
 
-/// Where the task is in what its source has given it.
+/// The task's position in its polled records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    /// Behind a checkpoint that is not the last one of its poll.
+pub(super) enum PollPosition {
+    /// After a checkpoint that is not the last one of its poll.
     InsidePoll,
-    /// Behind the last checkpoint of a poll.
+    /// After the last checkpoint of a poll.
     EndOfPoll,
-    /// Behind a poll without records.
+    /// After an empty poll.
     Idle,
 }
 
@@ -67,8 +69,8 @@ pub(super) struct Transaction {
     pub(super) is_covered: bool,
     /// When the transaction got its first record.
     pub(super) opened: Option<Instant>,
-    /// How long records wait for a checkpoint; `None` for as long as it takes.
-    patience: Option<Duration>,
+    /// How long records wait for a checkpoint. `None` means without limit.
+    checkpoint_timeout: Option<Duration>,
     /// Whether records were committed that no committed offset covers. A restart would send them again.
     pub(super) is_ahead_of_offsets: bool,
 }
@@ -77,19 +79,19 @@ impl Transaction {
     /// `timeout` is the transaction timeout of a task that may commit without a checkpoint, and `None` for a strict task.
     pub(super) fn new(boundary: TransactionBoundary, timeout: Option<Duration>, now: Instant) -> Self {
         // The rest of the timeout is for a slow poll and the commit.
-        let patience = timeout.map(|timeout| timeout / 4);
+        let checkpoint_timeout = timeout.map(|timeout| timeout / 4);
         Self {
             boundary,
             is_task_defined: false,
             since: now,
             is_covered: true,
             opened: None,
-            patience,
+            checkpoint_timeout,
             is_ahead_of_offsets: false,
         }
     }
 
-    /// A record has joined the transaction.
+    /// Notes that a record was added to the transaction.
     pub(super) fn appended(&mut self) {
         self.is_covered = false;
         self.opened.get_or_insert_with(Instant::now);
@@ -101,27 +103,30 @@ impl Transaction {
         (self.since, self.is_covered, self.opened) = (now, true, None);
     }
 
-    /// Whether the task commits records that no checkpoint covers. Otherwise the transaction would time out at each try, and readers
-    /// would wait for it. Once the task is ahead of its offsets, further waiting protects nothing.
+    /// Whether the task commits records that no checkpoint covers. Otherwise the transaction would time out on every
+    /// attempt and block readers. Once the task is ahead of its offsets, further waiting protects nothing.
     pub(super) fn is_overdue(&self, is_pausing: bool, now: Instant) -> bool {
-        let (Some(opened), Some(patience), false) = (self.opened, self.patience, self.is_covered) else { return false };
-        let patience = match (self.is_ahead_of_offsets, is_pausing) {
-            (true, _) => BUSY_INTERVAL,
-            (false, true) => PAUSE_PATIENCE,
-            (false, false) => patience,
+        let (Some(opened), Some(checkpoint_timeout), false) = (self.opened, self.checkpoint_timeout, self.is_covered)
+        else {
+            return false;
         };
-        now.saturating_duration_since(opened) >= patience
+        let checkpoint_timeout = match (self.is_ahead_of_offsets, is_pausing) {
+            (true, _) => BUSY_INTERVAL,
+            (false, true) => PAUSE_CHECKPOINT_TIMEOUT,
+            (false, false) => checkpoint_timeout,
+        };
+        now.saturating_duration_since(opened) >= checkpoint_timeout
     }
 
-    /// Whether the task commits at this place.
-    pub(super) fn is_due(&self, place: Place, now: Instant) -> bool {
+    /// Whether the task commits at this position.
+    pub(super) fn is_due(&self, position: PollPosition, now: Instant) -> bool {
         let age = now.saturating_duration_since(self.since);
         self.is_covered
             && !self.is_task_defined
-            && match (self.boundary, place) {
-                (TransactionBoundary::Connector, _) | (TransactionBoundary::Poll, Place::Idle) => true,
-                (_, Place::InsidePoll) => false,
-                (TransactionBoundary::Poll, Place::EndOfPoll) => age >= BUSY_INTERVAL,
+            && match (self.boundary, position) {
+                (TransactionBoundary::Connector, _) | (TransactionBoundary::Poll, PollPosition::Idle) => true,
+                (_, PollPosition::InsidePoll) => false,
+                (TransactionBoundary::Poll, PollPosition::EndOfPoll) => age >= BUSY_INTERVAL,
                 (TransactionBoundary::Interval(interval), _) => age >= interval,
             }
     }
@@ -135,7 +140,8 @@ mod tests {
         let since = Instant::now();
         let transaction = Transaction { is_covered, ..Transaction::new(boundary, None, since) };
         let now = since + Duration::from_millis(age_ms);
-        [Place::InsidePoll, Place::EndOfPoll, Place::Idle].map(|place| transaction.is_due(place, now))
+        [PollPosition::InsidePoll, PollPosition::EndOfPoll, PollPosition::Idle]
+            .map(|position| transaction.is_due(position, now))
     }
 
     #[test]
@@ -164,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn each_boundary_commits_at_its_places_and_never_with_uncovered_records() {
+    fn each_boundary_commits_at_its_positions_and_never_with_uncovered_records() {
         let interval = TransactionBoundary::Interval(Duration::from_secs(1));
         assert_eq!(due(TransactionBoundary::Poll, true, 99), [false, false, true]);
         assert_eq!(due(TransactionBoundary::Poll, true, 100), [false, true, true]);

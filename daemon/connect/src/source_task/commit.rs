@@ -3,16 +3,16 @@
 use super::SourceTaskSpec;
 use crate::{
     submitted_records::{Committable, SubmittedRecords},
-    task::{Shared, TaskFailure, TaskMetrics},
+    task::{SharedTaskState, TaskFailure, TaskMetrics},
 };
 use levada_bus::BusError;
 use levada_connector_api::SourceTask;
 use levada_env::time;
 
-/// Commits what is acknowledged (invariant 7). A failure is counted and logged, and the offsets are
-/// kept for the next time, as Connect does; only a lost ownership ends the task. False after a failure.
+/// Commits the offsets of acknowledged records (invariant 7). As in Kafka Connect, a failure is counted and logged, and
+/// the offsets are kept for the next commit; only a loss of ownership ends the task. Returns false after a failure.
 pub(super) fn commit(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &SourceTaskSpec,
     submitted: &mut SubmittedRecords,
     task: &mut dyn SourceTask,
@@ -37,12 +37,12 @@ pub(super) fn commit(
     TaskMetrics::add(&metrics.offset_commit_failure, 1);
     shared.call_failed("offset commit", &error.to_string());
     tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed and is retried");
-    submitted.give_back(offsets);
+    submitted.restore(offsets);
     Ok(false)
 }
 
 /// Counts a commit that succeeded, and passes its offsets to the task.
-pub(super) fn committed(shared: &Shared, offsets: &[Committable], task: &mut dyn SourceTask) {
+pub(super) fn committed(shared: &SharedTaskState, offsets: &[Committable], task: &mut dyn SourceTask) {
     TaskMetrics::add(&shared.metrics.offset_commit_success, 1);
     shared.call_succeeded("offset commit");
     let _call = shared.calling("committed");

@@ -1,7 +1,7 @@
-//! What a source task sees of the runtime.
+//! The runtime's implementation of a source task's context.
 
 use super::{OffsetStore, record_limit::RecordLimit, signals};
-use crate::task::Shared;
+use crate::task::SharedTaskState;
 use levada_connector_api::{
     Config, ConnectorError, Problem, Progress, Result, SignalCheck, SignalTopic, SourceOffset, SourcePartition,
     SourceTaskContext, TaskSignal,
@@ -16,17 +16,17 @@ use std::{
 
 /// The context given to [`levada_connector_api::SourceTask::start`].
 pub(super) struct Context {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedTaskState>,
     pub(super) offsets: Arc<dyn OffsetStore>,
-    /// Whether the task has taken the waker: then its waits end early when there is reason to.
+    /// Whether the task has taken the waker, which lets the runtime interrupt its waits.
     pub(super) wakes: AtomicBool,
-    /// Whether the task wants to know what is acknowledged.
-    pub(super) tells: AtomicBool,
+    /// Whether the task has asked to be notified of acknowledgements.
+    pub(super) wants_acks: AtomicBool,
     /// Whether the task writes in transactions.
     pub(super) exactly_once: bool,
     /// Whether the task has asked for the metadata of its records.
     pub(super) wants_metadata: AtomicBool,
-    /// Whether the task says where transactions end; `None` unless `transaction.boundary=connector`.
+    /// Whether the task defines its transaction boundaries. `None` unless `transaction.boundary=connector`.
     pub(super) defines_transactions: Option<AtomicBool>,
     pub(super) record_limit: Option<RecordLimit>,
     pub(super) unresolved: Config,
@@ -76,7 +76,7 @@ impl SourceTaskContext for Context {
 
     fn tell_acknowledged(&self) -> bool {
         // An acknowledged record of a transaction may still be aborted, so the task must wait for the commit.
-        self.tells.store(!self.exactly_once, Ordering::Release);
+        self.wants_acks.store(!self.exactly_once, Ordering::Release);
         !self.exactly_once
     }
 

@@ -1,9 +1,8 @@
 //! Source tasks: `poll -> transforms -> convert -> append -> acks in order -> commit offsets`.
 //!
-//! Called by the herder through [`SourceTaskSpec::spawn`]. One named thread for each task; waits
-//! for the log run on the worker's runtime. Offsets are committed only up to the longest
-//! acknowledged prefix of their source partition's records (invariant 7). An exactly-once task commits
-//! records and offsets in one transaction instead.
+//! The herder starts tasks through [`SourceTaskSpec::spawn`]. Each task has one named thread, and waits for the log on
+//! the worker's runtime. Offsets are committed only up to the longest acknowledged prefix of their source partition's
+//! records (invariant 7). An exactly-once task instead commits records and offsets in one transaction.
 
 mod boundary;
 mod commit;
@@ -30,8 +29,8 @@ use std::sync::Arc;
 /// Where source offsets are kept: the worker's offsets topic, whose records have the JSON array
 /// `["NAME",{partition}]` as key. Implemented by the herder's offset store.
 pub trait OffsetStore: Send + Sync {
-    /// An exactly-once task asks this after it has taken its transactional id. [`levada_bus::BusError::Revoked`] if a newer generation of
-    /// tasks or another worker has replaced the task meanwhile (invariant 8).
+    /// An exactly-once task calls this after acquiring its transactional id. Fails with
+    /// [`levada_bus::BusError::Revoked`] if a newer generation or another worker has replaced the task (invariant 8).
     fn admit(&self) -> BoxFuture<'_, levada_bus::Result<()>> {
         Box::pin(async { Ok(()) })
     }
@@ -43,8 +42,8 @@ pub trait OffsetStore: Send + Sync {
         partitions: &'a [SourcePartition],
     ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>>;
 
-    /// Commits offsets; done when the log has acknowledged them. Refuses, before it appends
-    /// anything, when `owner` is revoked (invariant 8).
+    /// Commits offsets, and completes when the log has acknowledged them. If `owner` is revoked, it fails before
+    /// appending anything (invariant 8).
     fn write<'a>(
         &'a self,
         connector: &'a str,
@@ -74,11 +73,11 @@ pub trait OffsetStore: Send + Sync {
     ) -> BoxFuture<'a, levada_bus::Result<(Arc<str>, Vec<levada_bus::WriteRecord>)>>;
 }
 
-/// Everything that makes a source task.
+/// Everything that is needed to start a source task.
 pub struct SourceTaskSpec {
-    /// Which task.
+    /// The task's id.
     pub id: TaskId,
-    /// The task's configuration, handed to it as it is.
+    /// The task's configuration, which is passed to it unchanged.
     pub config: Config,
     /// What the runner itself reads from the connector's and the worker's configuration.
     pub options: SourceTaskOptions,
@@ -95,8 +94,8 @@ pub struct SourceTaskSpec {
 }
 
 impl SourceTaskSpec {
-    /// Starts the task on a thread of its own. The answer comes at once; whether the task's own
-    /// start works is told to the status listener.
+    /// Starts the task on its own thread and returns immediately. The status listener learns whether the task's start
+    /// succeeded.
     pub fn spawn(
         self,
         runtime: TaskRuntime,

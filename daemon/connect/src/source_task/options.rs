@@ -1,7 +1,7 @@
 //! What a source task's runner reads from the connector's and the worker's configuration.
 
 use super::TransactionBoundary;
-use crate::task::{ErrorPolicy, TaskTimes};
+use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::Config;
 use levada_java::regex::JavaRegex;
@@ -18,12 +18,13 @@ pub struct SourceTaskOptions {
     pub producer: ProducerOptions,
     /// Where transactions end, if the producer has a transactional id.
     pub boundary: TransactionBoundary,
-    /// Whether transactions are on only by default. The task then goes on at least once where it would fail or hold its readers back.
+    /// Whether transactions are enabled only by default. The task then falls back to at-least-once where it would
+    /// otherwise fail or block its readers.
     pub may_leave_transactions: bool,
-    /// How missing topics are made; `None` without `topic.creation.*`, or with `topic.creation.enable=false`: then the log's own
-    /// automatic creation decides, and without it the task waits for the topic.
+    /// How missing topics are created. `None` without `topic.creation.*` or with `topic.creation.enable=false`. The
+    /// broker's automatic topic creation then applies, and if that is off the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,
-    /// The worker's own topics, which take no record of a source.
+    /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
     pub ignored: Vec<String>,
@@ -39,7 +40,7 @@ impl SourceTaskOptions {
         times: TaskTimes,
         topic_creation_enabled: bool,
         client_id: String,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, OptionsError> {
         let mut options = Self {
             times,
             errors: ErrorPolicy::from_config(config)?,
@@ -55,7 +56,8 @@ impl SourceTaskOptions {
                 options.producer_override(key, value)?;
             }
         }
-        // As Connect: without rules of the connector's own the log's automatic creation decides, which may be off.
+        // As in Kafka Connect, a connector without rules relies on the broker's automatic topic creation, which may be
+        // off.
         if topic_creation_enabled && config.keys().any(|key| key.starts_with("topic.creation.")) {
             options.topic_creation = Some(TopicCreation::from_config(config)?);
         }
@@ -107,9 +109,9 @@ pub struct TopicCreation {
 /// One group of `topic.creation.groups`, or the default group.
 #[derive(Clone, Debug)]
 pub struct TopicCreationRule {
-    /// Topics it is for; empty matches all.
+    /// The topics that the rule applies to. Empty matches all.
     pub include: Vec<JavaRegex>,
-    /// Topics it is not for.
+    /// The topics that the rule excludes.
     pub exclude: Vec<JavaRegex>,
     /// Partition count; `None` for the log's default.
     pub partitions: Option<i32>,
@@ -121,7 +123,7 @@ pub struct TopicCreationRule {
 
 impl TopicCreation {
     /// Reads `topic.creation.*`.
-    pub fn from_config(config: &Config) -> Result<Self, String> {
+    pub fn from_config(config: &Config) -> Result<Self, OptionsError> {
         let default = TopicCreationRule::from_config(config, "default", None)?;
         let groups = config.get("topic.creation.groups").map_or("", String::as_str);
         let names = groups.split(',').map(str::trim).filter(|name| !name.is_empty() && *name != "default");
@@ -132,7 +134,7 @@ impl TopicCreation {
         Ok(Self { rules })
     }
 
-    /// How `topic` is made.
+    /// The settings with which `topic` is created.
     pub fn topic(&self, topic: &str) -> NewTopic {
         let rule = self.rules.iter().find(|rule| rule.matches(topic));
         NewTopic {
@@ -151,7 +153,7 @@ impl TopicCreationRule {
         (self.include.is_empty() || among(&self.include)) && !among(&self.exclude)
     }
 
-    fn from_config(config: &Config, group: &str, default: Option<&Self>) -> Result<Self, String> {
+    fn from_config(config: &Config, group: &str, default: Option<&Self>) -> Result<Self, OptionsError> {
         let prefix = format!("topic.creation.{group}.");
         let mut rule = Self {
             include: Vec::new(),
@@ -175,15 +177,16 @@ impl TopicCreationRule {
             }
         }
         if default.is_some() && rule.include.is_empty() {
-            return Err(format!("{prefix}include is missing; name the topics that the group is for"));
+            return Err(format!("{prefix}include is missing; name the topics that the group is for").into());
         }
         Ok(rule)
     }
 }
 
 /// Regular expressions that match the whole name, as Java's `matches`.
-fn regexes(key: &str, list: &str) -> Result<Vec<JavaRegex>, String> {
-    let compile = |text: &str| JavaRegex::new(text).map_err(|error| format!("{key}: {error}"));
+fn regexes(key: &str, list: &str) -> Result<Vec<JavaRegex>, OptionsError> {
+    let compile =
+        |text: &str| JavaRegex::new(text).map_err(|source| OptionsError::Regex { key: key.to_owned(), source });
     list.split(',').map(str::trim).filter(|text| !text.is_empty()).map(compile).collect()
 }
 
@@ -195,12 +198,12 @@ mod tests {
         entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    fn read(entries: &[(&str, &str)]) -> Result<SourceTaskOptions, String> {
+    fn read(entries: &[(&str, &str)]) -> Result<SourceTaskOptions, OptionsError> {
         SourceTaskOptions::from_config(&config(entries), TaskTimes::default(), true, "c".to_owned())
     }
 
     #[test]
-    fn the_first_matching_group_makes_the_topic() {
+    fn the_first_matching_group_configures_the_topic() {
         let options = read(&[
             ("topic.creation.groups", "logs, big"),
             ("topic.creation.default.partitions", "3"),
@@ -233,12 +236,12 @@ mod tests {
         assert_eq!(options.producer.batch_bytes, 1000);
         assert_eq!(options.producer.linger, Duration::from_millis(20));
         assert_eq!(options.ignored, ["producer.override.acks", "producer.override.acks.x"]);
-        assert!(read(&[("producer.override.compression.type", "rar")]).unwrap_err().contains("rar"));
-        assert!(read(&[("producer.override.linger.ms", "-1")]).unwrap_err().contains("-1"));
+        assert!(read(&[("producer.override.compression.type", "rar")]).unwrap_err().to_string().contains("rar"));
+        assert!(read(&[("producer.override.linger.ms", "-1")]).unwrap_err().to_string().contains("-1"));
     }
 
     #[test]
     fn a_group_needs_topics() {
-        assert!(read(&[("topic.creation.groups", "g")]).unwrap_err().contains("topic.creation.g.include"));
+        assert!(read(&[("topic.creation.groups", "g")]).unwrap_err().to_string().contains("topic.creation.g.include"));
     }
 }

@@ -1,10 +1,10 @@
-//! One source record on its way: transforms, converters, append. Errors meet `errors.*` here.
+//! Transforms, converts and appends one source record, and applies `errors.*` to failures.
 
 mod headers;
 mod staged;
 
 use super::{SourceTaskSpec, topics};
-use crate::task::{ErrorPolicy, FailedRecord, Shared, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
@@ -13,21 +13,21 @@ use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
 use staged::Prepared;
 use std::{collections::VecDeque, sync::Arc};
 
-/// Bytes of a key that an error's text shows.
+/// The number of key bytes that an error message shows.
 const KEY_SHOWN: usize = 100;
 
-/// What became of a record.
+/// The outcome of sending a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sent {
-    /// It is in the producer's hands, in the batch of this name.
+    /// The producer has added it to the batch with this id.
     Appended(u64),
     /// A transform dropped it, or its error is tolerated.
     Skipped,
-    /// The task shall stop, and the record was not handed over.
+    /// The task was asked to stop, and the record was not sent.
     Stopping,
 }
 
-/// Turns records into bytes; keeps the buffers for it.
+/// Serializes and sends records, reusing its buffers.
 #[derive(Default)]
 pub(super) struct RecordSender {
     key: Vec<u8>,
@@ -44,7 +44,7 @@ impl RecordSender {
     /// `records`, in order.
     pub(super) fn prepare(
         &mut self,
-        shared: &Shared,
+        shared: &SharedTaskState,
         spec: &mut SourceTaskSpec,
         records: &mut Vec<SourceRecord>,
     ) -> Result<(), TaskFailure> {
@@ -52,10 +52,10 @@ impl RecordSender {
         Ok(())
     }
 
-    /// Sends one record. `now` stands in for a missing timestamp.
+    /// Sends one record. `now` replaces a missing timestamp.
     pub(super) fn send(
         &mut self,
-        shared: &Shared,
+        shared: &SharedTaskState,
         spec: &mut SourceTaskSpec,
         producer: &mut dyn BusProducer,
         record: SourceRecord,
@@ -72,7 +72,7 @@ impl RecordSender {
             Some(Prepared::Dropped) => return Ok(Sent::Skipped),
             Some(Prepared::Stopping) => return Ok(Sent::Stopping),
             Some(Prepared::Failed(failure)) => {
-                let (topic, partition) = &failure.place;
+                let (topic, partition) = &failure.position;
                 return give_up(shared, spec, failure.stage, &failure.class, (topic, *partition), &failure.error);
             }
         };
@@ -163,15 +163,15 @@ impl RecordSender {
         Ok(Sent::Appended(batch))
     }
 
-    /// Lets go of buffers.
-    pub(super) fn rest(&mut self) {
+    /// Frees the buffers once the task is idle.
+    pub(super) fn release_idle_memory(&mut self) {
         (self.key, self.value) = (Vec::new(), Vec::new());
         self.headers = Converted::default();
         self.prepared = VecDeque::new();
     }
 
     /// Brings the counters per topic up to date; called after each batch.
-    pub(super) fn count_topics(&mut self, shared: &Shared) {
+    pub(super) fn count_topics(&mut self, shared: &SharedTaskState) {
         if self.active_count == 0 {
             return;
         }
@@ -185,9 +185,9 @@ impl RecordSender {
 /// Bytes, and the header that goes with them.
 type Written<'a> = (Option<&'a [u8]>, Option<RawHeader>);
 
-/// The bytes of a key or value; `None` when the task shall stop before they can be had.
+/// Serializes a key or value. Returns `None` if the task is asked to stop first.
 fn bytes_of<'a>(
-    shared: &Shared,
+    shared: &SharedTaskState,
     errors: &ErrorPolicy,
     converter: &dyn Converter,
     (topic, schema, value): (&str, Option<&Arc<Schema>>, &'a Value),
@@ -195,7 +195,7 @@ fn bytes_of<'a>(
 ) -> Option<Result<Written<'a>, ConvertError>> {
     let mut header = None;
     if converter.may_wait() {
-        // What has to be waited for is waited for here; the conversion itself then finds it.
+        // Wait for external lookups here, so that the conversion itself finds their results.
         let asked = converted(shared, errors, true, || {
             header = converter.header(topic, schema, value)?;
             converter.from_connect(topic, schema, value, scratch).map(drop)
@@ -210,7 +210,7 @@ fn bytes_of<'a>(
     Some(converter.from_connect(topic, schema, value, scratch).map(|bytes| (bytes, header)))
 }
 
-/// The start of a key, to find its row by. A binary key, such as an Avro one, has `\xNN` escapes.
+/// A key's prefix, by which users can find its row. A binary key, such as an Avro one, has `\xNN` escapes.
 fn shown(key: &[u8]) -> String {
     let begin = key.get(..KEY_SHOWN).unwrap_or(key);
     let more = if begin.len() < key.len() { "..." } else { "" };
@@ -222,16 +222,16 @@ fn shown(key: &[u8]) -> String {
     }
 }
 
-/// The transformed record, or what became of it instead.
+/// The transformed record, or the outcome if there is none.
 fn transform(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &mut SourceTaskSpec,
     record: SourceRecord,
 ) -> Result<Result<SourceRecord, Sent>, TaskFailure> {
     let mut current = record;
     for index in 0..spec.transforms.len() {
         let Some(transform) = spec.transforms.get_mut(index) else { break };
-        let place = (Arc::clone(&current.topic), current.partition);
+        let position = (Arc::clone(&current.topic), current.partition);
         let result = {
             let _call = shared.calling("transform");
             if spec.options.errors.retries() {
@@ -246,7 +246,8 @@ fn transform(
             Tried::Stopping => return Ok(Err(Sent::Stopping)),
             Tried::Done(Err(error)) => {
                 let class = transform.class().to_owned();
-                return give_up(shared, spec, Stage::Transformation, &class, (&place.0, place.1), &error).map(Err);
+                return give_up(shared, spec, Stage::Transformation, &class, (&position.0, position.1), &error)
+                    .map(Err);
             }
         }
     }
@@ -254,18 +255,18 @@ fn transform(
 }
 
 fn give_up(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &SourceTaskSpec,
     stage: Stage,
     class: &str,
     (topic, partition): (&str, Option<i32>),
     error: &ConnectorError,
 ) -> Result<Sent, TaskFailure> {
-    let place = match partition {
+    let position = match partition {
         Some(partition) => format!("topic {topic}, partition {partition}"),
         None => format!("topic {topic}"),
     };
-    let failed = FailedRecord { stage, class, place };
+    let failed = FailedRecord { stage, class, position };
     let now = shared.runtime.clock.wall_ms();
     spec.options.errors.give_up(&shared.id, &shared.metrics, failed, error, now)?;
     Ok(Sent::Skipped)
@@ -276,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_shown_by_its_begin_as_text() {
+    fn shows_the_prefix_of_a_key_as_text() {
         assert_eq!(shown(br#"{"id":5}"#), r#"{"id":5}"#);
         assert_eq!(shown(&[b'k'; 101]), format!("{}...", "k".repeat(100)));
         assert_eq!(shown(b"a\nb"), "a b");

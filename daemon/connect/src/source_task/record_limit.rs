@@ -1,7 +1,7 @@
-//! Tells a source task how large a record its topic accepts.
+//! The maximum record size that a source task's topic accepts.
 
 use super::SourceTaskSpec;
-use crate::task::Shared;
+use crate::task::SharedTaskState;
 use levada_bus::{BusError, ProducerOptions};
 use levada_env::time;
 use std::{sync::Arc, time::Duration};
@@ -21,13 +21,13 @@ impl RecordLimit {
         (spec.transforms.is_empty() && !tolerant).then(|| Self { creation: spec.options.topic_creation.clone() })
     }
 
-    /// `None` if the cluster does not tell in time.
-    pub(super) fn get(&self, shared: &Shared, topic: &str) -> Option<usize> {
+    /// `None` if the cluster does not respond in time.
+    pub(super) fn get(&self, shared: &SharedTaskState, topic: &str) -> Option<usize> {
         let lookup = async { time::timeout(TIMEOUT, self.look_up(shared, topic)).await };
         shared.wait_or_stop(lookup)?.ok()?.ok()?
     }
 
-    async fn look_up(&self, shared: &Shared, topic: &str) -> Result<Option<usize>, BusError> {
+    async fn look_up(&self, shared: &SharedTaskState, topic: &str) -> Result<Option<usize>, BusError> {
         let bus = &shared.runtime.bus;
         let mut described = bus.describe_topic(topic, &[KEY]).await?;
         if described.is_none() {

@@ -5,7 +5,7 @@ mod notifications;
 
 use super::{
     SourceTaskSpec,
-    boundary::{Place, Transaction, TransactionBoundary},
+    boundary::{PollPosition, Transaction, TransactionBoundary},
     commit::commit,
     context::Context,
     outcomes::Outcomes,
@@ -15,7 +15,7 @@ use super::{
 use crate::{
     submitted_records::SubmittedRecords,
     task::{
-        Body, CommitTimer, FailedRecord, Guarantee, MIN_OVERLAP, Next, Overlapped, Shared, Stage, StartError,
+        Body, CommitTimer, FailedRecord, Guarantee, MIN_OVERLAP, Next, Overlapped, SharedTaskState, Stage, StartError,
         TargetState, TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
     },
 };
@@ -30,17 +30,17 @@ use std::{
     time::Duration,
 };
 
-/// How long a poll may wait for records while nothing else is to be done: a pause is seen between polls.
+/// How long a poll may wait for records while the task is idle. A pause takes effect between polls.
 const IDLE_POLL: Duration = Duration::from_secs(1);
-/// The same for a task whose waits end early for a pause; below what counts as a call that hangs.
+/// The same for a task whose waits a pause can interrupt. It is below the threshold for a stalled call.
 const LONG_IDLE_POLL: Duration = Duration::from_secs(5);
-/// Polls without records after which memory is given back: at rest, and again later for what other threads have let go
-/// of since.
-const RESTS: [u32; 5] = [2, 5, 6, 7, 11];
+/// The counts of empty polls at which memory is released: once the task is idle, and again later for what other threads
+/// have freed since.
+const RELEASE_AT_IDLE_POLLS: [u32; 5] = [2, 5, 6, 7, 11];
 
 /// Polls without records after which a movable task is offered a suspension.
 const POLLS_BEFORE_SUSPENSION: u32 = 2;
-/// A smaller batch says that the source has little more at hand, so that polling ahead gains nothing.
+/// A smaller batch means that the source has little more available, so polling ahead gains nothing.
 const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
 
 /// A batch, and the ends of transactions that the task has defined in it.
@@ -59,7 +59,11 @@ pub(super) fn spawn(
     start_thread(id, runtime, target, timeout, ThreadKind::Source, move |shared| run(shared, spec, task))
 }
 
-fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceTask>) -> Result<Next, TaskFailure> {
+fn run(
+    shared: &Arc<SharedTaskState>,
+    mut spec: SourceTaskSpec,
+    mut task: Box<dyn SourceTask>,
+) -> Result<Next, TaskFailure> {
     if !shared.wait_to_begin() {
         return Ok(Next::Ended);
     }
@@ -71,7 +75,7 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
         shared: shared.clone(),
         offsets,
         wakes: AtomicBool::new(false),
-        tells: AtomicBool::new(false),
+        wants_acks: AtomicBool::new(false),
         exactly_once,
         wants_metadata: AtomicBool::new(false),
         defines_transactions: (exactly_once && spec.options.boundary == TransactionBoundary::Connector)
@@ -125,13 +129,13 @@ fn run(shared: &Arc<Shared>, mut spec: SourceTaskSpec, mut task: Box<dyn SourceT
 }
 
 struct Runner {
-    shared: Arc<Shared>,
+    shared: Arc<SharedTaskState>,
     spec: SourceTaskSpec,
     task: Overlapped<dyn SourceTask, Polled>,
     is_movable: bool,
     /// The duration of the last poll.
     last_poll: Duration,
-    /// Whether a suspension has ended only because its time was over. The next poll then does not wait.
+    /// Whether a suspension ended only by its timeout. The next poll then does not wait.
     is_due_after_suspension: bool,
     producer: Box<dyn BusProducer>,
     sender: RecordSender,
@@ -143,15 +147,15 @@ struct Runner {
     outcomes: Option<Outcomes>,
     /// When the task was last notified of an offset flush.
     last_flush: Instant,
-    /// Records handed to the producer.
+    /// The number of records passed to the producer.
     appended: u64,
-    /// How many of them are acknowledged or given up.
+    /// How many of them are acknowledged or have failed permanently.
     settled: u64,
     poll_failures: u32,
     context: Arc<Context>,
-    /// Polls without records in a row, with nothing left to do.
+    /// Consecutive empty polls with no pending work.
     idle_polls: u32,
-    /// Whether the log has the warning of a commit without a checkpoint.
+    /// Whether the warning about a commit without a checkpoint was logged.
     has_warned: bool,
 }
 
@@ -178,16 +182,16 @@ impl Runner {
         result.and(finished).map(|()| Next::Ended)
     }
 
-    /// Moves records until the task shall stop, or until it may be suspended for the returned time.
+    /// Processes records until the task is asked to stop, or until it may be suspended for the returned time.
     fn work(&mut self) -> Result<Option<Duration>, TaskFailure> {
         while !self.shared.stopping() {
-            // A transaction must not stay open over a pause, so the task goes on to its next checkpoint first.
+            // A transaction must not stay open during a pause, so the task continues to its next checkpoint first.
             if self.shared.target() == TargetState::Paused && self.is_covered() && !self.task.is_pending() {
                 self.pause()?;
                 continue;
             }
-            if !self.producer.has_room() {
-                match self.shared.wait_or_stop(self.producer.room()) {
+            if !self.producer.has_capacity() {
+                match self.shared.wait_or_stop(self.producer.wait_for_capacity()) {
                     None => break,
                     Some(Err(error)) => return Err(TaskFailure::bus("could not produce", &error)),
                     Some(Ok(())) => {}
@@ -198,7 +202,7 @@ impl Runner {
                 continue;
             }
             let Some((batch, ends)) = self.poll()? else {
-                self.commit_after_poll(Place::Idle)?;
+                self.commit_after_poll(PollPosition::Idle)?;
                 continue;
             };
             let (records, checkpoints) = (batch.records.len(), batch.checkpoints.len());
@@ -213,15 +217,15 @@ impl Runner {
             self.send(batch, ends)?;
             self.submit(records)?;
             self.take_acks()?;
-            self.tell_acknowledged();
+            self.notify_acknowledged();
             self.report_records();
             if self.transaction.is_some() {
-                self.commit_after_poll(if records == 0 { Place::Idle } else { Place::EndOfPoll })?;
+                self.commit_after_poll(if records == 0 { PollPosition::Idle } else { PollPosition::EndOfPoll })?;
             } else {
                 self.commit_if_due()?;
             }
             self.report_empty_flush();
-            self.rest();
+            self.release_idle_memory();
             if self.is_movable
                 && self.idle_polls >= POLLS_BEFORE_SUSPENSION
                 && let Some(duration) = self.task.call("suspend", |task| task.suspend())
@@ -242,33 +246,33 @@ impl Runner {
         }
     }
 
-    /// Submits open batches after a poll that returned so many `records`.
+    /// Submits open batches after a poll that returned this number of `records`.
     fn submit(&mut self, records: usize) -> Result<(), TaskFailure> {
         // The commit sends them in one request with the offsets, which saves a sync of the transaction log.
-        if self.is_boundary(Place::Idle) {
+        if self.is_boundary(PollPosition::Idle) {
             return Ok(());
         }
-        // A source without more records for now: what is open waits for nothing.
+        // The source has no more records for now, so open batches have no reason to linger.
         let submitted = if records == 0 { self.producer.submit_lingered() } else { self.producer.submit_idle() };
         submitted.map_err(|error| TaskFailure::bus("could not produce", &error))
     }
 
-    /// Lets go of what only busy times need.
-    fn rest(&mut self) {
+    /// Frees batch buffers once the task is idle.
+    fn release_idle_memory(&mut self) {
         if !self.is_settled() || self.task.is_pending() {
             self.idle_polls = 0;
             return;
         }
         self.idle_polls = self.idle_polls.saturating_add(1);
-        if RESTS.contains(&self.idle_polls) {
+        if RELEASE_AT_IDLE_POLLS.contains(&self.idle_polls) {
             self.task.release_thread();
             self.producer.release_idle_memory();
-            self.sender.rest();
+            self.sender.release_idle_memory();
             memory::give_back();
         }
     }
 
-    /// Whether all is acknowledged and committed.
+    /// Whether everything is acknowledged and committed.
     fn is_settled(&self) -> bool {
         self.is_idle() && !self.submitted.has_committable() && self.is_covered()
     }
@@ -277,14 +281,14 @@ impl Runner {
         self.appended == self.settled
     }
 
-    /// The next batch; `None` when a retriable failure was waited out.
+    /// The next batch. Returns `None` after the back-off for a retriable failure.
     fn poll(&mut self) -> Result<Option<Batch>, TaskFailure> {
-        // The first polls of a rest are short, so that memory is given back soon.
+        // The first idle polls are short, so that memory is released soon.
         let is_due = std::mem::take(&mut self.is_due_after_suspension);
         let wait = match self.idle_polls {
             _ if is_due => Duration::ZERO,
-            // The commit waits only for records that the source has at hand.
-            _ if self.is_boundary(Place::Idle) => Duration::ZERO,
+            // The commit waits only for records that the source has available.
+            _ if self.is_boundary(PollPosition::Idle) => Duration::ZERO,
             _ if !self.is_settled() => self.busy_wait(),
             0..=4 => IDLE_POLL,
             _ if self.context.wakes.load(Ordering::Acquire) => LONG_IDLE_POLL,
@@ -326,7 +330,7 @@ impl Runner {
         if linger.is_zero() { wait } else { wait.min(linger) }
     }
 
-    /// As Connect, a poll is tried again for as long as its errors are retriable; ours backs off.
+    /// As in Kafka Connect, a poll is retried for as long as its errors are retriable. Levada adds a back-off.
     fn retry_poll(&mut self, error: &ConnectorError) {
         let metrics = &self.shared.metrics;
         TaskMetrics::add(&metrics.record_errors, 1);
@@ -341,8 +345,8 @@ impl Runner {
         self.shared.wait_stop(delay);
     }
 
-    /// Hands a batch to the producer, and its checkpoints to [`SubmittedRecords`] between the records that they stand
-    /// between. Records that were skipped count as acknowledged.
+    /// Passes a batch's records to the producer and its checkpoints to [`SubmittedRecords`], in their original order.
+    /// Skipped records count as acknowledged.
     fn send(&mut self, mut batch: SourceBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
         self.sender.prepare(&self.shared, &mut self.spec, &mut batch.records)?;
         let mut ends = ends.into_iter().peekable();
@@ -352,10 +356,10 @@ impl Runner {
             while let Some(checkpoint) = checkpoints.next_if(|checkpoint| checkpoint.after <= index) {
                 self.checkpoint(checkpoint);
                 match checkpoints.peek() {
-                    // Checkpoints at the same place are committed together.
+                    // Checkpoints at the same position are committed together.
                     Some(next) if next.after <= index => {}
-                    Some(_) => self.commit_at(Place::InsidePoll)?,
-                    None => self.commit_at(Place::EndOfPoll)?,
+                    Some(_) => self.commit_at(PollPosition::InsidePoll)?,
+                    None => self.commit_at(PollPosition::EndOfPoll)?,
                 }
             }
             while let Some(end) = ends.next_if(|end| end.after <= index) {
@@ -372,7 +376,7 @@ impl Runner {
                     }
                 }
                 Sent::Skipped => self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(false)),
-                // The rest of the batch is not handed over, so its checkpoints must not count.
+                // The rest of the batch is not sent, so its checkpoints must not count.
                 Sent::Stopping => return Ok(()),
             }
         }
@@ -409,8 +413,8 @@ impl Runner {
             if self.transaction.is_some() {
                 return Err(self.batch_failed(first));
             }
-            // What is accepted as lost here is told as done by the next report.
-            failures.into_iter().map(|failure| self.refused(failure)).fold(Ok(()), Result::and)?;
+            // Records whose loss is tolerated here appear as done in the next report.
+            failures.into_iter().map(|failure| self.batch_rejected(failure)).fold(Ok(()), Result::and)?;
         }
         self.shared.metrics.source_records_settled(self.settled, Instant::now());
         let active = self.appended.saturating_sub(self.settled);
@@ -419,12 +423,13 @@ impl Runner {
         Ok(())
     }
 
-    /// A batch that the log refused for good: skipped where errors are tolerated. Either way nothing waits for it.
-    fn refused(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
+    /// Handles a batch that the log rejected permanently. It is skipped if errors are tolerated. In both cases nothing
+    /// waits for it any more.
+    fn batch_rejected(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
         self.settled += failure.records as u64;
-        let place = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
+        let position = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
         let error = ConnectorError::data(format!("{} records were rejected by the broker", failure.records));
-        let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", place };
+        let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", position };
         let (shared, now) = (&self.shared, self.shared.runtime.clock.wall_ms());
         let error = error.caused_by(failure.error);
         self.spec.options.errors.give_up(&shared.id, &shared.metrics, failed, &error, now)?;
@@ -432,9 +437,9 @@ impl Runner {
         Ok(())
     }
 
-    /// Tells a task that asked for it which offsets' records are in the log.
-    fn tell_acknowledged(&mut self) {
-        if self.context.tells.load(Ordering::Acquire) && self.submitted.has_committable() {
+    /// Notifies a task that asked for it of the offsets whose records are in the log.
+    fn notify_acknowledged(&mut self) {
+        if self.context.wants_acks.load(Ordering::Acquire) && self.submitted.has_committable() {
             let offsets = self.submitted.committable();
             self.task.call("acknowledged", |task| task.acknowledged(&offsets));
         }
@@ -458,7 +463,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Waits, up to the flush timeout, until everything handed over is acknowledged.
+    /// Waits, up to the flush timeout, until all sent records are acknowledged.
     fn drain(&mut self) -> Result<(), TaskFailure> {
         self.producer.flush().map_err(|error| TaskFailure::bus("could not produce", &error))?;
         let deadline = Instant::now() + self.spec.options.times.offset_flush_timeout;
@@ -469,7 +474,7 @@ impl Runner {
             }
             let progress = self.producer.progress();
             let waited = self.shared.block_on(async { time::timeout_at(deadline, progress).await });
-            // A producer with nothing in flight does not wait, and the timeout would never be looked at.
+            // A producer with nothing in flight returns at once, so the deadline must be checked explicitly.
             if waited.is_err() || Instant::now() >= deadline {
                 tracing::warn!(
                     connector = %self.shared.id.connector, task = self.shared.id.task,
@@ -495,7 +500,7 @@ impl Runner {
         Ok(())
     }
 
-    /// The end, also after a failure: what was acknowledged is true and is committed.
+    /// Shuts down, also after a failure. The offsets of acknowledged records are still valid, and are committed.
     fn finish(&mut self) -> Result<(), TaskFailure> {
         if self.transaction.is_some() {
             return self.end_transaction();

@@ -1,16 +1,16 @@
-//! A topic whose records are signals for a task: read while the task runs, from where the task says.
+//! Reads signals for a running task from a topic, starting at the offsets that the task supplies.
 
-use crate::task::{BUS_RETRY, Shared, SignalError};
+use crate::task::{BUS_RETRY, SharedTaskState, SignalError};
 use levada_bus::{BusAdmin, Result, TopicRecord};
 use levada_connector_api::{SignalTopic, TaskSignal, TopicPartition};
 use levada_env::time;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Longest wait for records at a time.
+/// The timeout of one wait for records.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Hands the topic's records to the task until that ends.
-pub(super) async fn follow(shared: Arc<Shared>, topic: SignalTopic) {
+/// Passes the topic's records to the task until the task ends.
+pub(super) async fn follow(shared: Arc<SharedTaskState>, topic: SignalTopic) {
     let reading = async {
         let mut from: Option<BTreeMap<i32, i64>> = None;
         loop {
@@ -28,22 +28,22 @@ pub(super) async fn follow(shared: Arc<Shared>, topic: SignalTopic) {
     }
 }
 
-/// Reads until an error. `from` is what counts next, once that is known.
-async fn read(shared: &Shared, topic: &SignalTopic, from: &mut Option<BTreeMap<i32, i64>>) -> Result<()> {
+/// Reads until an error occurs. `from` holds the next offset of each partition, once it is known.
+async fn read(shared: &SharedTaskState, topic: &SignalTopic, from: &mut Option<BTreeMap<i32, i64>>) -> Result<()> {
     if from.is_none() {
-        let begin = beginnings(shared.runtime.bus.as_ref(), topic).await?;
+        let begin = start_offsets(shared.runtime.bus.as_ref(), topic).await?;
         for (partition, offset) in &begin {
             let next = Some((*partition, *offset));
-            hand(shared, TaskSignal { id: String::new(), text: String::new(), next }).await;
+            deliver(shared, TaskSignal { id: String::new(), text: String::new(), next }).await;
         }
         *from = Some(begin);
     }
     let Some(from) = from else { return Ok(()) };
     let Some(found) = shared.runtime.bus.describe_topic(&topic.topic, &[]).await? else {
-        // It may come yet.
+        // The topic may be created later.
         return Ok(());
     };
-    begin_anew(shared, topic, from, found.partitions).await?;
+    rewind_recreated(shared, topic, from, found.partitions).await?;
     let mut reader = shared.runtime.bus.reader(&topic.topic).await?;
     loop {
         for record in reader.next(WAIT).await? {
@@ -53,16 +53,16 @@ async fn read(shared: &Shared, topic: &SignalTopic, from: &mut Option<BTreeMap<i
             }
             *next = record.offset + 1;
             if let Some(signal) = signal(topic, record) {
-                hand(shared, signal).await;
+                deliver(shared, signal).await;
             }
         }
         tokio::task::yield_now().await;
     }
 }
 
-/// Where each partition begins to count: where the task says, or at its end. A topic that does not exist yet begins at its
-/// beginning.
-async fn beginnings(bus: &(impl BusAdmin + ?Sized), topic: &SignalTopic) -> Result<BTreeMap<i32, i64>> {
+/// The starting offset of each partition: the task's own, or else the partition's end. A topic that does not exist yet
+/// is read from its beginning.
+async fn start_offsets(bus: &(impl BusAdmin + ?Sized), topic: &SignalTopic) -> Result<BTreeMap<i32, i64>> {
     let mut from: BTreeMap<i32, i64> = topic.from.iter().copied().collect();
     let count = bus.describe_topic(&topic.topic, &[]).await?.map_or(0, |found| found.partitions);
     let unknown: Vec<_> = (0..count).filter(|partition| !from.contains_key(partition)).collect();
@@ -71,9 +71,14 @@ async fn beginnings(bus: &(impl BusAdmin + ?Sized), topic: &SignalTopic) -> Resu
     Ok(from)
 }
 
-/// Partitions that end before the offset that counts next are of another topic than the one that was read: it was deleted
-/// and made anew, or lost its records. What they have counts from their beginning, instead of being passed over in silence.
-async fn begin_anew(shared: &Shared, topic: &SignalTopic, from: &mut BTreeMap<i32, i64>, count: i32) -> Result<()> {
+/// Rewinds partitions that end before the next expected offset, which means that the topic was recreated or lost
+/// records. Their records are read from the beginning instead of being skipped silently.
+async fn rewind_recreated(
+    shared: &SharedTaskState,
+    topic: &SignalTopic,
+    from: &mut BTreeMap<i32, i64>,
+    count: i32,
+) -> Result<()> {
     let known: Vec<_> = from.keys().copied().filter(|partition| *partition < count).collect();
     let ends = ends(shared.runtime.bus.as_ref(), topic, &known).await?;
     let ends: BTreeMap<_, _> = known.into_iter().zip(ends).collect();
@@ -89,7 +94,7 @@ async fn begin_anew(shared: &Shared, topic: &SignalTopic, from: &mut BTreeMap<i3
         );
         *next = 0;
         let next = Some((*partition, 0));
-        hand(shared, TaskSignal { id: String::new(), text: String::new(), next }).await;
+        deliver(shared, TaskSignal { id: String::new(), text: String::new(), next }).await;
     }
     Ok(())
 }
@@ -103,7 +108,7 @@ async fn ends(bus: &(impl BusAdmin + ?Sized), topic: &SignalTopic, partitions: &
     bus.end_offsets(&partitions.iter().map(named).collect::<Vec<_>>()).await
 }
 
-/// A record as a signal, when its key is the task's.
+/// Converts a record to a signal if it has the task's key.
 fn signal(topic: &SignalTopic, record: TopicRecord) -> Option<TaskSignal> {
     if record.key.as_deref() != Some(topic.key.as_bytes()) {
         return None;
@@ -113,8 +118,8 @@ fn signal(topic: &SignalTopic, record: TopicRecord) -> Option<TaskSignal> {
     Some(TaskSignal { id, text, next: Some((record.partition, record.offset + 1)) })
 }
 
-/// Waits until the task has room for it.
-async fn hand(shared: &Shared, signal: TaskSignal) {
+/// Delivers a signal, waiting until the task's queue has capacity.
+async fn deliver(shared: &SharedTaskState, signal: TaskSignal) {
     while shared.inbox.push(signal.clone()) == Err(SignalError::Full) {
         time::sleep(BUS_RETRY).await;
     }

@@ -1,35 +1,35 @@
-//! Missing topics of a source task: made on their first record.
+//! Creates a source task's missing topics when their first record arrives.
 
 use super::SourceTaskOptions;
-use crate::task::{Shared, TaskFailure};
+use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
 use std::{sync::Arc, time::Duration};
 
-/// How long to wait before looking again for a topic that nobody makes, or that could not be made.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// The delay before checking again for a topic that is not created automatically, or whose creation failed.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What is tried again, for the task's health.
-const LOOK_UP: &str = "lookup of a topic";
+/// The name of the retried call in the task's health.
+const LOOKUP: &str = "lookup of a topic";
 
-/// Makes `topic` known to the producer, creating it by the rules of `topic.creation.*`. Waits for as
-/// long as it takes; `false` when the task was asked to stop first.
+/// Loads `topic` into the producer, and creates it by the rules of `topic.creation.*` if necessary. Waits without
+/// limit, and returns `false` if the task is asked to stop first.
 pub(super) fn ensure(
-    shared: &Shared,
+    shared: &SharedTaskState,
     options: &SourceTaskOptions,
     producer: &mut dyn BusProducer,
     topic: &Arc<str>,
 ) -> Result<bool, TaskFailure> {
-    // Without rules of its own the log's automatic creation decides.
+    // Without rules, the broker's automatic topic creation applies.
     let create = options.topic_creation.is_none();
     let retry = |doing: &str, error: &BusError| {
         tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %topic, %error, "could not {doing} yet");
-        shared.call_failed(LOOK_UP, &format!("could not {doing}: {error}"));
+        shared.call_failed(LOOKUP, &format!("could not {doing}: {error}"));
     };
     loop {
         match shared.wait_or_stop(producer.load_topic(topic, create)) {
             None => return Ok(false),
             Some(Ok(Some(_))) => {
-                shared.call_succeeded(LOOK_UP);
+                shared.call_succeeded(LOOKUP);
                 return Ok(true);
             }
             Some(Ok(None)) => {
@@ -50,7 +50,7 @@ pub(super) fn ensure(
                     }
                 } else {
                     shared.call_failed(
-                        LOOK_UP,
+                        LOOKUP,
                         &format!(
                             "topic {topic} does not exist and is not created automatically; create it, or set \
                              topic.creation.default.partitions and topic.creation.default.replication.factor"
@@ -63,7 +63,7 @@ pub(super) fn ensure(
             }
             Some(Err(error)) => return Err(TaskFailure::bus(&format!("could not look topic {topic} up"), &error)),
         }
-        if shared.wait_stop(LOOK_AGAIN) {
+        if shared.wait_stop(RETRY_DELAY) {
             return Ok(false);
         }
     }

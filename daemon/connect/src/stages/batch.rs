@@ -1,41 +1,42 @@
-//! A batch on its way through converters and transforms, one stage at a time.
+//! Runs a batch through converters and transforms, one stage at a time.
 //!
 //! Each stage sees the surviving records once and in order. Failures are retried here, but only collected: the runner applies
 //! `errors.tolerance` to them in record order, as it does without plugins.
 
-use crate::task::{ErrorPolicy, Shared, Stage, TaskFailure, Tolerance, Tried, with_retries};
+use crate::task::{ErrorPolicy, SharedTaskState, Stage, TaskFailure, Tolerance, Tried, with_retries};
 use levada_connector_api::{ConnectorError, Result, abi::stage::Outcome};
 use levada_transforms::{BatchLink, Chained, Transform};
 use std::{slice, sync::Arc};
 
 /// Why a whole batch has no result.
 pub(crate) enum Halt {
-    /// The task shall stop. No record of the batch may count as handled.
+    /// The task was asked to stop. No record of the batch may count as handled.
     Stopping,
     /// A plugin crashed, hung or broke the protocol. That is never a tolerated error.
     Broken(TaskFailure),
 }
 
-/// A record that a stage rejected for good.
+/// A record that a stage rejected permanently.
 pub(crate) struct RecordFailure {
     pub(crate) stage: Stage,
     pub(crate) class: String,
     pub(crate) error: ConnectorError,
     /// The record's topic and partition at that stage.
-    pub(crate) place: (Arc<str>, Option<i32>),
+    pub(crate) position: (Arc<str>, Option<i32>),
 }
 
-/// What became of a record.
+/// The outcome of a record.
 pub(crate) enum Fate<R> {
     Passed(R),
-    /// A transform dropped it. Also the fate of records after a failure that is not tolerated, which ends the task first.
+    /// A transform dropped it. This also marks the records after a failure that is not tolerated, which ends the task
+    /// first.
     Dropped,
     Failed(Box<RecordFailure>),
 }
 
-/// The records that are still on their way, and the fates of the others.
+/// The records that are still being processed, and the outcomes of the others.
 pub(crate) struct StagedBatch<'a, R> {
-    shared: &'a Shared,
+    shared: &'a SharedTaskState,
     errors: ErrorPolicy,
     records: Vec<R>,
     /// The original index of each of `records`.
@@ -45,12 +46,12 @@ pub(crate) struct StagedBatch<'a, R> {
 }
 
 impl<'a, R: Chained> StagedBatch<'a, R> {
-    pub(crate) fn new(shared: &'a Shared, errors: ErrorPolicy, records: Vec<R>) -> Self {
+    pub(crate) fn new(shared: &'a SharedTaskState, errors: ErrorPolicy, records: Vec<R>) -> Self {
         let fates = records.iter().map(|_| Fate::Dropped).collect();
         Self { shared, errors, indexes: (0..records.len()).collect(), records, fates }
     }
 
-    /// One fate for each original record, in order.
+    /// One outcome for each original record, in order.
     pub(crate) fn finish(mut self) -> Vec<Fate<R>> {
         for (record, index) in self.records.into_iter().zip(self.indexes) {
             self.fates[index] = Fate::Passed(record);
@@ -91,7 +92,7 @@ impl<'a, R: Chained> StagedBatch<'a, R> {
         self.records.reserve(records.len());
         self.indexes.reserve(records.len());
         for (record, index) in records.into_iter().zip(indexes) {
-            let place = (Arc::clone(record.topic()), record.partition());
+            let position = (Arc::clone(record.topic()), record.partition());
             match apply(record)? {
                 Ok(Some(record)) => {
                     self.records.push(record);
@@ -99,7 +100,7 @@ impl<'a, R: Chained> StagedBatch<'a, R> {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    let failure = RecordFailure { stage, class: class.to_owned(), error, place };
+                    let failure = RecordFailure { stage, class: class.to_owned(), error, position };
                     self.fates[index] = Fate::Failed(Box::new(failure));
                     if self.errors.tolerance == Tolerance::None {
                         break;

@@ -89,7 +89,8 @@ pub(crate) fn converter_kind(part: RecordPart) -> StageKind {
     if part == RecordPart::Headers { StageKind::HeaderConverter } else { StageKind::Converter }
 }
 
-/// Whether the daemon has a transform, predicate or converter of this name. It wins over those of libraries and jars.
+/// Whether the daemon has a transform, predicate or converter of this name. It takes precedence over those of libraries
+/// and jars.
 pub fn is_built_in(kind: StageKind, name: &str) -> bool {
     match kind {
         StageKind::Transformation => levada_transforms::find(name).is_some(),

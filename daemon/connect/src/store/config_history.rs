@@ -1,7 +1,7 @@
 //! The earlier configurations of a connector. Pure.
 //!
-//! Compaction keeps one record per connector, so they travel in that record, as the member `history` beside `properties`. Kafka Connect
-//! and earlier releases ignore the member, and drop it when they write the connector.
+//! Compaction keeps one record per connector, so the history is stored in that record, as the member `history` beside
+//! `properties`. Kafka Connect and earlier releases ignore the member, and drop it when they write the connector.
 
 use super::record;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What the config topic says: pure replay of its records.
+//! The state of the config topic, as a pure replay of its records.
 //!
 //! Task configs take effect only with the commit that follows them, so that a reader never acts on half of a change.
 
@@ -9,17 +9,17 @@ use super::{
 use levada_connector_api::Config;
 use std::collections::{BTreeMap, HashMap};
 
-/// One connector as the topic has it.
+/// One connector's state in the topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConnectorEntry {
-    /// Its configuration; `None` when only tasks or a target state are known (the connector is deleted or not yet
-    /// made), and then it is not listed.
+    /// Its configuration. `None` if only tasks or a target state are known, because the connector was deleted or is not
+    /// yet created. Such a connector is not listed.
     pub config: Option<Config>,
     /// Committed task configurations.
     pub tasks: Vec<Config>,
-    /// Whether it shall run.
+    /// The requested state.
     pub target: TargetState,
-    /// Names the last commit of task configurations within this replay.
+    /// Identifies the last commit of task configurations within this replay.
     pub generation: u64,
     /// Whether no task count record has followed that commit: tasks of an earlier generation may still be able to write.
     pub is_fencing_due: bool,
@@ -30,28 +30,28 @@ pub(crate) struct ConnectorEntry {
 /// What a record changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigChange {
-    /// A connector is new or has another configuration.
+    /// A connector was created or its configuration changed.
     Connector(String),
-    /// A connector is gone.
+    /// A connector was deleted.
     Removed(String),
     /// A connector's task set was committed, or its former tasks were fenced.
     Tasks(String),
     /// A connector's target state was written.
     Target(String),
-    /// A restart was asked for.
+    /// A restart was requested.
     Restart {
-        /// Connector.
+        /// The connector's name.
         connector: String,
-        /// Tasks too.
+        /// Whether tasks restart too.
         include_tasks: bool,
-        /// Only what has failed.
+        /// Whether only failed instances and tasks restart.
         only_failed: bool,
     },
     /// A log level was set for all workers.
     Logger(String, String),
 }
 
-/// The replay.
+/// The replayed state of the config topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigState {
     connectors: BTreeMap<String, ConnectorEntry>,
@@ -144,7 +144,7 @@ impl ConfigState {
         removed.config.is_some().then_some(ConfigChange::Removed(name))
     }
 
-    /// A count that does not fit the tasks was meant for an earlier commit, and lets no task start.
+    /// A count that does not match the tasks belongs to an earlier commit, and lets no task start.
     fn count_tasks(&mut self, name: String, count: usize) -> Option<ConfigChange> {
         self.task_counts.insert(name.clone(), count);
         let entry = self.connectors.get_mut(&name).filter(|entry| entry.tasks.len() == count)?;
@@ -152,8 +152,8 @@ impl ConfigState {
         entry.config.is_some().then_some(ConfigChange::Tasks(name))
     }
 
-    /// Makes the task configs before this commit the effective ones. Configs of an unchanged task need not be
-    /// written again; a set with a hole is left as it was (compaction or a crash tore it), and the connector's next
+    /// Activates the task configurations that precede this commit. Those of unchanged tasks need not have been
+    /// rewritten. If one is missing, because of compaction or a crash, the previous set stays, and the connector's next
     /// start recomputes it.
     fn commit(&mut self, name: String, count: usize) -> Option<ConfigChange> {
         let entry = self.connectors.entry(name.clone()).or_default();
@@ -200,7 +200,7 @@ mod tests {
         assert!(state.connector("c").unwrap().tasks.is_empty());
         assert_eq!(put(&mut state, &commit, &record::commit(1)), Some(ConfigChange::Tasks("c".into())));
         assert_eq!(state.connector("c").unwrap().tasks, [config(&[("t", "0")])]);
-        // A commit whose tasks are not all there keeps the former set, and one of a huge count costs nothing.
+        // An incomplete commit keeps the previous set, and a huge count allocates nothing.
         assert_eq!(put(&mut state, &commit, &record::commit(2)), None);
         assert_eq!(put(&mut state, &commit, br#"{"tasks":9007199254740993}"#), None);
         assert_eq!(state.connector("c").unwrap().tasks.len(), 1);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn records_in_no_known_form_change_nothing() {
+    fn ignores_records_of_unknown_format() {
         let mut state = ConfigState::default();
         assert_eq!(state.apply(b"connector-x", Some(b"no json")), None);
         assert_eq!(state.apply(b"session-key", Some(b"{}")), None);

@@ -1,14 +1,14 @@
-//! The config topic: the only truth about connectors.
+//! The config topic, which is the source of truth for connectors.
 //!
-//! Owned by the herder. Every change is appended first and takes effect when it is read back, so that what runs is
-//! always what a restart would find.
+//! The herder owns it. Every change is appended first and takes effect when it is read back, so what runs always
+//! matches the state after a restart.
 
 use super::{
     config_history,
     config_state::{ConfigChange, ConfigState},
     record::{self, ConfigKey, TargetState},
     topic::InternalTopic,
-    write_lease::WriteRight,
+    write_lease::WriteMode,
 };
 use bytes::Bytes;
 use levada_bus::{TopicReader, TopicRecord, WriteRecord};
@@ -16,25 +16,25 @@ use levada_connector_api::Config;
 use parking_lot::RwLock;
 use std::sync::Arc;
 
-/// The config topic with its replay.
+/// Writes and replays the config topic.
 pub(crate) struct ConfigStore {
     topic: InternalTopic,
     reader: Option<Box<dyn TopicReader>>,
     state: Arc<RwLock<ConfigState>>,
-    /// Changes that took effect in `state` but that no answer has told yet, since the call failed.
-    untold: Vec<ConfigChange>,
+    /// Changes that were applied to `state` but not yet returned, because their call failed.
+    unreported: Vec<ConfigChange>,
     /// Records that were read and not applied yet. They are kept here so that a refresh may be dropped at any time.
     unapplied: Vec<TopicRecord>,
 }
 
 impl ConfigStore {
-    /// Over `topic`, replaying into `state`, which others only read.
+    /// A store that replays `topic` into `state`, which others only read.
     pub(crate) fn new(topic: InternalTopic, state: Arc<RwLock<ConfigState>>) -> Self {
-        Self { topic, reader: None, state, untold: Vec::new(), unapplied: Vec::new() }
+        Self { topic, reader: None, state, unreported: Vec::new(), unapplied: Vec::new() }
     }
 
-    /// Reads what the topic holds that has not been read yet. What a failed call has read is told by the next one, or
-    /// by [`ConfigStore::take_untold`].
+    /// Reads the topic's new records. Changes that a failed call has read are returned by the next call, or by
+    /// [`ConfigStore::take_unreported_changes`].
     pub(crate) async fn refresh(&mut self) -> levada_bus::Result<Vec<ConfigChange>> {
         if self.reader.is_none() {
             self.reader = self.topic.reader().await?;
@@ -42,22 +42,22 @@ impl ConfigStore {
         let Some(reader) = &mut self.reader else { return Ok(Vec::new()) };
         let outcome = reader.read_to_end(&mut |record| self.unapplied.push(record)).await;
         let records = std::mem::take(&mut self.unapplied);
-        // What was read counts even when the reading ended early: the reader will not give it again.
+        // Apply the records even if the read ended early, because the reader does not return them again.
         let mut state = self.state.write();
         let changes = records.iter().filter_map(|record| {
             state.apply_at(record.timestamp, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
         });
-        self.untold.extend(changes);
+        self.unreported.extend(changes);
         drop(state);
-        outcome.map(|()| self.take_untold())
+        outcome.map(|()| self.take_unreported_changes())
     }
 
-    /// What failed calls have read: it is true already and has to be acted on.
-    pub(crate) fn take_untold(&mut self) -> Vec<ConfigChange> {
-        std::mem::take(&mut self.untold)
+    /// Changes that failed calls have read. They are already in effect, and the caller must act on them.
+    pub(crate) fn take_unreported_changes(&mut self) -> Vec<ConfigChange> {
+        std::mem::take(&mut self.unreported)
     }
 
-    /// Writes a connector's configuration, its target state before it where one is given.
+    /// Writes a connector's configuration, preceded by its target state if one is given.
     pub(crate) async fn put_connector(
         &mut self,
         name: &str,
@@ -70,8 +70,8 @@ impl ConfigStore {
         self.append(target.into_iter().chain([config])).await
     }
 
-    /// Writes tombstones for a connector and its tasks. What task numbers it had before it had fewer stays in the topic,
-    /// as with Connect: without the connector's own record nobody looks at it.
+    /// Writes tombstones for a connector and its tasks. As in Kafka Connect, the records of task numbers above the
+    /// current count stay in the topic. They are ignored without the connector's record.
     pub(crate) async fn remove_connector(&mut self, name: &str) -> levada_bus::Result<Vec<ConfigChange>> {
         let tasks = self.state.read().connector(name).map_or(0, |entry| entry.tasks.len());
         let mut keys = vec![ConfigKey::Connector(name.to_owned()), ConfigKey::TargetState(name.to_owned())];
@@ -87,14 +87,14 @@ impl ConfigStore {
         &mut self,
         name: &str,
         tasks: &[Config],
-        right: &WriteRight,
+        write_mode: &WriteMode,
     ) -> levada_bus::Result<Vec<ConfigChange>> {
         let configs = tasks
             .iter()
             .enumerate()
             .map(|(number, config)| (ConfigKey::Task(name.to_owned(), number), Some(record::properties(config))));
         let commit = (ConfigKey::Commit(name.to_owned()), Some(record::commit(tasks.len())));
-        self.append_as(right, configs.chain([commit])).await
+        self.append_as(write_mode, configs.chain([commit])).await
     }
 
     /// Writes that the connector's former tasks are fenced, and how many tasks may start.
@@ -102,9 +102,9 @@ impl ConfigStore {
         &mut self,
         name: &str,
         tasks: usize,
-        right: &WriteRight,
+        write_mode: &WriteMode,
     ) -> levada_bus::Result<Vec<ConfigChange>> {
-        self.append_as(right, [(ConfigKey::TaskCount(name.to_owned()), Some(record::task_count(tasks)))]).await
+        self.append_as(write_mode, [(ConfigKey::TaskCount(name.to_owned()), Some(record::task_count(tasks)))]).await
     }
 
     /// Writes a target state.
@@ -127,30 +127,31 @@ impl ConfigStore {
         self.append([(ConfigKey::Restart(name.to_owned()), Some(value))]).await
     }
 
-    /// Appends what a user has asked for, which any worker may do.
+    /// Appends a user's request. Any worker may do that.
     async fn append(
         &mut self,
         records: impl IntoIterator<Item = (ConfigKey, Option<Bytes>)> + Send,
     ) -> levada_bus::Result<Vec<ConfigChange>> {
-        self.append_as(&WriteRight::Plain, records).await
+        self.append_as(&WriteMode::Plain, records).await
     }
 
-    /// Appends and reads back. The reader is made before the first append, so that a topic which is made by it is
-    /// read from its start.
+    /// Appends records and reads them back. The reader starts at the beginning of the topic, even if this append
+    /// created it.
     async fn append_as(
         &mut self,
-        right: &WriteRight,
+        write_mode: &WriteMode,
         records: impl IntoIterator<Item = (ConfigKey, Option<Bytes>)> + Send,
     ) -> levada_bus::Result<Vec<ConfigChange>> {
         let records = records
             .into_iter()
             .map(|(key, value)| WriteRecord { partition: Some(0), key: key.encode(), value })
             .collect();
-        let written = self.topic.write_as(right, records, None).await;
+        let written = self.topic.write_as(write_mode, records, None).await;
         let changes = self.refresh().await;
         if let Err(error) = written {
-            // It may have been appended all the same; then it is in effect, and the caller learns of both.
-            self.untold.extend(changes.unwrap_or_default());
+            // The append may still have succeeded. Its changes are then in effect, and are reported separately from the
+            // error.
+            self.unreported.extend(changes.unwrap_or_default());
             return Err(error);
         }
         changes
@@ -178,20 +179,20 @@ mod tests {
     async fn a_write_that_failed_after_its_append_takes_effect() {
         let bus = MemoryBus::new();
         let mut store = with_connector(&bus).await;
-        bus.lose_answers(true);
+        bus.lose_responses(true);
         store.put_target("c", TargetState::Paused).await.unwrap_err();
         assert_eq!(store.state.read().connector("c").unwrap().target, TargetState::Paused);
-        assert_eq!(store.take_untold(), [ConfigChange::Target("c".into())]);
+        assert_eq!(store.take_unreported_changes(), [ConfigChange::Target("c".into())]);
     }
 
     #[tokio::test]
-    async fn changes_of_a_read_that_failed_are_told_by_the_next() {
+    async fn the_next_read_returns_the_changes_of_a_failed_read() {
         let bus = MemoryBus::new();
         let mut store = with_connector(&bus).await;
         bus.cut_reads(true);
         store.put_target("c", TargetState::Paused).await.unwrap_err();
         bus.cut_reads(false);
         assert_eq!(store.refresh().await.unwrap(), [ConfigChange::Target("c".into())]);
-        assert!(store.take_untold().is_empty());
+        assert!(store.take_unreported_changes().is_empty());
     }
 }

@@ -1,11 +1,13 @@
-//! The writer of a [`super::WriteLease`]: it gathers the writes that wait into one transaction of the worker's transactional id.
+//! The writer of a [`super::WriteLease`]. It batches pending writes into one transaction of the worker's transactional
+//! id.
 //!
-//! A transaction has three steps: append, ask the group's coordinator whether the worker is still a member, commit. The group gives a
-//! worker's tasks away only after it has dropped the worker. So whatever commits is in the log before all that a later owner writes, and
-//! the later owner waits for it when it reads to the end (invariant 8). This holds wherever the process is frozen.
+//! A transaction has three steps: append, confirm the worker's membership with the group coordinator, and commit. The
+//! group reassigns a worker's tasks only after removing the worker. Anything that commits therefore precedes all writes
+//! of a later owner, and that owner waits for it when it reads to the end (invariant 8). This holds at whichever step
+//! the process freezes.
 //!
-//! Where the cluster gives the worker no transactions, the writer warns and asks the coordinator before a plain write. A process that is
-//! frozen between the two can then write late.
+//! If the cluster does not allow the worker transactions, the writer warns, and confirms the membership before a plain
+//! write. A process that freezes between the two can then write late.
 
 use super::write_lease::Membership;
 use levada_bus::{Bus, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, WriteRecord};
@@ -16,23 +18,24 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-/// Most requests in one transaction.
+/// The maximum number of requests in one transaction.
 const ROUND: usize = 256;
 /// Bytes of a batch. The records are small and spread over many partitions.
 const BATCH_BYTES: usize = 16 * 1024;
 /// Readers of the worker's topics wait this long for a transaction whose worker has died, unless another worker fences it.
 pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the first try of a transaction. A partition's leader waits longer for a coordinator that is frozen; a new producer finds its successor.
+/// The timeout of a transaction's first attempt. A partition leader would wait longer for a frozen coordinator, whereas
+/// a new producer finds its successor.
 const FIRST_TRY: Duration = Duration::from_secs(3);
-/// How long writes wait for the first producer, before they go on without it.
+/// How long writes wait for the first producer before they proceed without it.
 const FIRST_PRODUCER: Duration = Duration::from_secs(5);
-/// How long a write is tried, and the pause between two tries.
+/// How long a write is retried, and the delay between attempts.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(200);
 /// Longest wait for an abort. The next producer aborts too.
 const ABORT: Duration = Duration::from_secs(1);
 
-/// Records for one topic, and where the answer goes.
+/// Records for one topic, and the channel for the result.
 pub(super) struct Request {
     pub topic: Arc<str>,
     pub records: Vec<WriteRecord>,
@@ -47,17 +50,18 @@ impl Request {
     }
 }
 
-/// Whether the cluster gives the worker transactions.
+/// Whether the cluster allows the worker transactions.
 enum Mode {
     /// Nothing was written yet.
     Unknown,
-    /// The first producer is on its way. A cluster that can't make `__transaction_state` says "try again" for ever.
+    /// The first producer is being opened. A cluster that cannot create `__transaction_state` returns retriable errors
+    /// indefinitely.
     Opening(JoinHandle<levada_bus::Result<Box<dyn BusProducer>>>),
     Transactional,
     Plain,
 }
 
-/// See the module's documentation.
+/// Performs the writes of one lease.
 pub(super) struct FencedWriter {
     bus: Arc<dyn Bus>,
     options: ProducerOptions,
@@ -79,7 +83,7 @@ impl FencedWriter {
         Self { bus, options, membership, mode: Mode::Unknown, producer: None }
     }
 
-    /// Answers requests until the last sender is dropped.
+    /// Serves requests until the last sender is dropped.
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         let mut round = Vec::new();
         while requests.recv_many(&mut round, ROUND).await > 0 {
@@ -133,13 +137,14 @@ impl FencedWriter {
         );
     }
 
-    /// Answers the requests. Gives them back if the log refused one of them for good: each must then be written alone.
+    /// Writes and completes the requests. If the log rejected one permanently, returns them all, and each must then be
+    /// written separately.
     async fn write(&mut self, mut round: Vec<Request>) -> Vec<Request> {
         let (give_up, token) = (Instant::now() + DELIVERY_TIMEOUT, self.membership.token.clone());
-        let mut patience = FIRST_TRY;
+        let mut timeout = FIRST_TRY;
         loop {
             let revoked = round.extract_if(.., |request| token.is_revoked() || request.is_revoked()).collect();
-            answer(revoked, &Err(BusError::Revoked));
+            complete(revoked, &Err(BusError::Revoked));
             if round.is_empty() {
                 return round;
             }
@@ -147,12 +152,12 @@ impl FencedWriter {
                 self.write_plainly(round).await;
                 return Vec::new();
             }
-            let result = match self.attempt(&round, patience).await {
+            let result = match self.attempt(&round, timeout).await {
                 Err(error) if error == BusError::Revoked || !matches!(self.mode, Mode::Transactional) => continue,
                 Err(error) if error.is_retriable() && Instant::now() < give_up => {
                     tracing::debug!(%error, "retrying a transaction of the worker");
                     if matches!(error, BusError::Timeout { .. }) {
-                        patience = TRANSACTION_TIMEOUT;
+                        timeout = TRANSACTION_TIMEOUT;
                     }
                     time::sleep(RETRY).await;
                     continue;
@@ -160,15 +165,15 @@ impl FencedWriter {
                 Err(error) if !error.is_retriable() && round.len() > 1 => return round,
                 result => result,
             };
-            answer(round, &result);
+            complete(round, &result);
             return Vec::new();
         }
     }
 
     async fn write_plainly(&mut self, round: Vec<Request>) {
-        // Only a clear no stops the write: without transactions, a coordinator that is away proves nothing.
+        // Only an explicit revocation stops the write: without transactions, an unreachable coordinator proves nothing.
         if self.membership.confirm().await == Err(BusError::Revoked) {
-            return answer(round, &Err(BusError::Revoked));
+            return complete(round, &Err(BusError::Revoked));
         }
         let mut writes = JoinSet::new();
         for Request { topic, records, owner, done } in round {
@@ -179,19 +184,20 @@ impl FencedWriter {
     }
 
     /// One transaction. A failure leaves no producer.
-    async fn attempt(&mut self, round: &[Request], patience: Duration) -> levada_bus::Result<()> {
+    async fn attempt(&mut self, round: &[Request], timeout: Duration) -> levada_bus::Result<()> {
         let token = self.membership.token.clone();
-        let late = || Err(BusError::Timeout { action: "the transaction".to_owned(), after: patience });
+        let late = || Err(BusError::Timeout { action: "the transaction".to_owned(), after: timeout });
         let result = tokio::select! {
             biased;
-            result = time::timeout(patience, self.transact(round)) => result.unwrap_or_else(|_| late()),
+            result = time::timeout(timeout, self.transact(round)) => result.unwrap_or_else(|_| late()),
             () = token.revoked() => Err(BusError::Revoked),
         };
         if let Some(mut producer) = self.producer.take_if(|_| result.is_err()) {
             let _ = time::timeout(ABORT, producer.abort_transaction()).await;
         }
         match result {
-            // The transaction timed out, or the others fenced an earlier lease late. A member takes its id back.
+            // The transaction timed out, or another worker fenced an earlier lease late. A current member reacquires
+            // its id.
             Err(BusError::Fenced { cause }) => Err(BusError::Retriable { action: "the transaction".to_owned(), cause }),
             result => result,
         }
@@ -201,7 +207,7 @@ impl FencedWriter {
         if self.producer.is_none() {
             self.membership.confirm().await?;
             let opened = self.bus.producer(self.options.clone(), self.membership.token.clone()).await;
-            if let Err(error @ BusError::Refused { .. }) = &opened {
+            if let Err(error @ BusError::Rejected { .. }) = &opened {
                 self.give_up_transactions(error);
             }
             self.producer = Some(opened?);
@@ -219,7 +225,7 @@ impl FencedWriter {
     }
 }
 
-fn answer(round: Vec<Request>, result: &levada_bus::Result<()>) {
+fn complete(round: Vec<Request>, result: &levada_bus::Result<()>) {
     for request in round {
         let _ = request.done.send(result.clone());
     }

@@ -1,7 +1,7 @@
 //! The worker's internal topics: connector configs, source offsets, statuses.
 //!
-//! The topics are the only truth; what is in memory is a replay of them. They are made on first use, compacted, and
-//! hold records in Kafka Connect's own forms.
+//! The topics are the source of truth, and the state in memory is a replay of them. They are created on first use, are
+//! compacted, and hold records in Kafka Connect's formats.
 
 mod config_history;
 mod config_state;
@@ -20,8 +20,8 @@ pub(crate) use config_store::ConfigStore;
 pub use offset_store::OffsetStore;
 pub use record::TargetState;
 pub(crate) use status_state::StatusKey;
-pub use status_state::{State, Status};
+pub use status_state::{ConnectorStatus, State, Status};
 pub(crate) use status_store::StatusStore;
 pub(crate) use topic::InternalTopic;
 pub use topic::TopicSpec;
-pub(crate) use write_lease::{OwnerCheck, WriteLease, WriteRight, fence_producer};
+pub(crate) use write_lease::{OwnerCheck, WriteLease, WriteMode, fence_producer};

@@ -1,11 +1,10 @@
-//! The offsets topic: where source connectors are in what they read.
+//! The offsets topic, which stores the positions of source connectors.
 //!
-//! The state in memory is a replay of the topic by the bytes of its keys, as compaction sees them, and goes on before each
-//! look-up: what others write to the topic, such as a reset by hand, counts from the next start of a task. Source
-//! partitions are compared as parsed objects: where one was stored under several orders of its fields, the newest record
-//! counts.
+//! The state in memory is a replay keyed by the raw key bytes, as in compaction. It catches up before each lookup, so
+//! other writes to the topic, such as a manual reset, apply from a task's next start. Source partitions are compared as
+//! parsed objects: if one was stored with several field orders, the newest record wins.
 
-use super::{record, topic::InternalTopic, write_lease::WriteRight};
+use super::{record, topic::InternalTopic, write_lease::WriteMode};
 use bytes::Bytes;
 use levada_bus::{OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
@@ -13,18 +12,18 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc};
 
-/// The offsets topic with its replay.
+/// Writes and replays the offsets topic.
 pub struct OffsetStore {
     topic: Arc<InternalTopic>,
     replay: tokio::sync::Mutex<Replay>,
-    /// For the commits of tasks.
-    right: Mutex<WriteRight>,
-    /// One writer or reader per connector at a time: a former incarnation's write is either done before the next
-    /// incarnation reads, or refused (invariant 8).
+    /// How the commits of tasks are written.
+    write_mode: Mutex<WriteMode>,
+    /// Allows one writer or reader per connector at a time. A write of a task's previous run either completes before
+    /// the next run reads, or is rejected (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
-/// How far the topic is read, and what it said up to there.
+/// The read position in the topic, and the state up to it.
 #[derive(Default)]
 struct Replay {
     reader: Option<Box<dyn TopicReader>>,
@@ -33,7 +32,7 @@ struct Replay {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By connector and by the partition's canonical text: all forms it is stored in.
+    /// All stored encodings of each partition, by connector and by the partition's canonical JSON.
     connectors: HashMap<String, HashMap<String, Vec<Entry>>>,
     next: u64,
 }
@@ -46,24 +45,24 @@ struct Entry {
     offset: SourceOffset,
     /// The record's timestamp, then the order of reading.
     written: (i64, u64),
-    /// Order of first appearance, so that answers are stable.
+    /// The order of first appearance, which keeps responses stable.
     since: u64,
 }
 
 impl OffsetStore {
-    /// Over `topic`.
+    /// A store on `topic`.
     pub fn new(topic: InternalTopic) -> Self {
         Self {
             topic: Arc::new(topic),
             replay: tokio::sync::Mutex::default(),
-            right: Mutex::default(),
+            write_mode: Mutex::default(),
             turns: Mutex::default(),
         }
     }
 
     /// Sets how tasks commit from now on.
-    pub(crate) fn set_right(&self, right: WriteRight) {
-        *self.right.lock() = right;
+    pub(crate) fn set_write_mode(&self, write_mode: WriteMode) {
+        *self.write_mode.lock() = write_mode;
     }
 
     /// All offsets of a connector.
@@ -91,31 +90,32 @@ impl OffsetStore {
         Ok(partitions.iter().map(find).collect())
     }
 
-    /// Sets (`Some`) or removes (`None`) offsets; done when the log has acknowledged them. With an owner that is
-    /// revoked nothing is written. A caller that stops waiting (invariant 7: a commit has a deadline) takes nothing
-    /// back: once begun, the write keeps the connector's turn until it is answered, so that whoever looks next sees it.
+    /// Sets (`Some`) or removes (`None`) offsets, and completes when the log has acknowledged them. A revoked owner
+    /// writes nothing. If the caller stops waiting (invariant 7: a commit has a timeout), the write continues and holds
+    /// the connector's lock until it completes, so the next reader sees it.
     pub async fn put(
         &self,
         connector: &str,
         offsets: &[(SourcePartition, Option<SourceOffset>)],
         owner: Option<&OwnerToken>,
     ) -> levada_bus::Result<()> {
-        // Any worker may write what a user asks for.
-        let right = if owner.is_some() { self.right.lock().clone() } else { WriteRight::Plain };
+        // Any worker may write a user's request.
+        let write_mode = if owner.is_some() { self.write_mode.lock().clone() } else { WriteMode::Plain };
         let turn = self.turn(connector).lock_owned().await;
         let (records, former) = self.records(connector, offsets).await?;
         let (topic, owner) = (Arc::clone(&self.topic), owner.cloned());
         let write = tokio::spawn(async move {
             let _turn = turn;
-            topic.write_as(&right, records, owner.as_ref()).await?;
-            // Only now: a crash in between must leave one of the forms.
-            if former.is_empty() { Ok(()) } else { topic.write_as(&right, former, owner.as_ref()).await }
+            topic.write_as(&write_mode, records, owner.as_ref()).await?;
+            // Delete the other encodings last, so that a crash in between leaves at least one.
+            if former.is_empty() { Ok(()) } else { topic.write_as(&write_mode, former, owner.as_ref()).await }
         });
-        // It only fails to be joined when the runtime ends.
+        // The join fails only when the runtime shuts down.
         write.await.unwrap_or(Err(levada_bus::BusError::Closed))
     }
 
-    /// The topic's name and the records that set these offsets, for a task that writes them in its own transaction. Makes the topic.
+    /// The topic's name and the records that set these offsets, for a task that writes them in its own transaction.
+    /// Creates the topic if necessary.
     pub(crate) async fn transaction_records(
         &self,
         connector: &str,
@@ -129,7 +129,8 @@ impl OffsetStore {
         Ok((self.topic.name().into(), records))
     }
 
-    /// The records to write, and the tombstones of other forms of their keys, which would survive compaction beside them.
+    /// The records to write, and tombstones for other encodings of their keys, which would otherwise survive
+    /// compaction.
     async fn records(
         &self,
         connector: &str,
@@ -152,7 +153,7 @@ impl OffsetStore {
         Ok((records, former))
     }
 
-    /// Reads the topic to its end and gives what it says.
+    /// Reads the topic to its end and returns the state.
     async fn read_on(&self) -> levada_bus::Result<tokio::sync::MappedMutexGuard<'_, State>> {
         let mut replay = self.replay.lock().await;
         self.read(&mut replay).await?;
@@ -165,10 +166,10 @@ impl OffsetStore {
             replay.reader = self.topic.reader().await?;
         }
         let Replay { reader: Some(reader), state } = replay else { return Ok(()) };
-        // What was read counts even when the reading ends early: the reader will not give it again.
+        // Apply each record at once: if the read ends early, the reader does not return it again.
         let read = reader.read_to_end(&mut |record| state.apply(&record)).await;
         if read.as_ref().is_err_and(|error| !error.is_retriable()) {
-            // The topic may have been made anew.
+            // The topic may have been recreated.
             replay.reader = None;
         }
         read
@@ -179,7 +180,7 @@ impl OffsetStore {
     }
 }
 
-/// The form of a partition that counts.
+/// The encoding of a partition that was written last.
 fn newest(forms: &[Entry]) -> Option<&Entry> {
     forms.iter().max_by_key(|entry| entry.written)
 }
@@ -195,7 +196,7 @@ impl State {
                 self.next += 1;
                 let since = forms.iter().map(|form| form.since).min().unwrap_or(self.next);
                 forms.retain(|form| form.key != *key);
-                // A copy: the record's bytes are a part of a large fetch.
+                // Copy the key, so that it does not retain the buffer of a large fetch.
                 let key = Bytes::copy_from_slice(key);
                 forms.push(Entry { key, partition, offset, written: (record.timestamp, self.next), since });
             }
@@ -205,7 +206,7 @@ impl State {
     }
 }
 
-/// A partition with its fields sorted at every level: equal objects give equal texts.
+/// A partition as JSON with its fields sorted at every level, so equal objects yield equal strings.
 fn canonical(partition: &OffsetMap) -> String {
     fn sorted(value: &Value) -> Value {
         match value {
@@ -249,7 +250,7 @@ mod tests {
         TopicRecord { partition, offset: 0, timestamp, key: Some(bytes(key)), value: value.map(bytes) }
     }
 
-    /// The forms of a key lie in different partitions of the topic, which are read in no order.
+    /// The encodings of a key are in different partitions of the topic, which are read in any order.
     #[test]
     fn a_partition_stored_under_two_orders_of_its_fields_survives_a_replay_in_any_order() {
         let (old, new) = (r#"["c",{"a":1,"b":2}]"#, r#"["c",{"b":2,"a":1}]"#);
@@ -266,7 +267,7 @@ mod tests {
             let forms = &state.connectors["c"][&canonical(&parsed(r#"{"a":1,"b":2}"#))];
             assert_eq!(newest(forms).unwrap().offset, parsed(r#"{"p":2}"#), "{order:?}");
         }
-        // A crash has left both forms: the newer record counts, whichever is read last.
+        // A crash has left both encodings. The newer record wins, whichever is read last.
         for order in [[0, 2], [2, 0]] {
             let mut state = State::default();
             for at in order {
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_others_write_counts_at_the_next_look() {
+    async fn the_next_lookup_sees_external_writes() {
         let bus = MemoryBus::new();
         let store = store(&bus);
         let partition = parsed(r#"{"a":1,"b":2}"#);
@@ -291,7 +292,7 @@ mod tests {
         };
         by_hand(r#"["c",{"b":2,"a":1}]"#, Some(r#"{"p":1}"#)).await;
         assert_eq!(store.get("c", slice::from_ref(&partition)).await.unwrap(), [Some(object("p", 1))]);
-        // A removal takes all forms with it.
+        // A removal deletes all encodings.
         store.put("c", &[(partition.clone(), None)], None).await.unwrap();
         assert_eq!(store.all("c").await.unwrap(), []);
         by_hand(r#"["c",{"a":1,"b":2}]"#, Some(r#"{"p":7}"#)).await;
@@ -300,12 +301,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_nobody_waits_for_any_more_still_counts() {
+    async fn a_cancelled_write_still_takes_effect() {
         let bus = MemoryBus::new();
         let name = "connect-offsets".to_owned();
         let store = store(&bus);
         let offsets = [(object("file", 1), Some(object("position", 5)))];
-        let held = bus.hold_answers().await;
+        let held = bus.hold_responses().await;
         let appended = async {
             while bus.records(&name).is_empty() {
                 tokio::task::yield_now().await;

@@ -1,22 +1,22 @@
-//! Records of the three internal topics, in Kafka Connect's own forms.
+//! The records of the three internal topics, in Kafka Connect's formats.
 //!
-//! Keys are plain texts (offsets: a JSON array), values are JSON without a schema. What is written here can be read by
-//! Connect's tools and the other way round. Anything that has another form is skipped by the readers, never fatal
-//! (invariant 9): the topics can be written to by any client.
+//! Keys are plain strings, except that offset keys are JSON arrays. Values are JSON without a schema. The records are
+//! interchangeable with those of Kafka Connect's tools. Any client can write to the topics, so readers skip malformed
+//! records and never fail on them (invariant 9).
 
 use bytes::Bytes;
 use levada_connector_api::{Config, OffsetMap};
 use serde_json::{Map, Value, json};
 
-/// Whether a connector shall run, as kept in the config topic.
+/// A connector's requested state, as stored in the config topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TargetState {
-    /// Moves records.
+    /// Running.
     #[default]
     Started,
-    /// Keeps its resources and moves nothing.
+    /// Keeps its resources but processes no records.
     Paused,
-    /// Holds nothing; its offsets may be changed.
+    /// Holds no resources. Its offsets may be changed.
     Stopped,
 }
 
@@ -55,7 +55,7 @@ pub(crate) enum ConfigKey {
 }
 
 impl ConfigKey {
-    /// Reads a key; `None` for one that is not ours to act on (session keys, unknown ones).
+    /// Parses a key. Returns `None` for session keys and unknown keys, which this worker ignores.
     pub(crate) fn parse(key: &[u8]) -> Option<Self> {
         let key = std::str::from_utf8(key).ok()?;
         let rest = |prefix: &str| key.strip_prefix(prefix).filter(|rest| !rest.is_empty()).map(str::to_owned);
@@ -115,18 +115,18 @@ pub(crate) fn parse_commit(value: &[u8]) -> Option<usize> {
     value.get("tasks")?.as_u64()?.try_into().ok()
 }
 
-/// `{"task-count":N}`: all earlier tasks are fenced, and so many may start.
+/// `{"task-count":N}`: all earlier tasks are fenced, and N tasks may start.
 pub(crate) fn task_count(tasks: usize) -> Bytes {
     to_bytes(&json!({ "task-count": tasks }))
 }
 
-/// Reads `{"task-count":N}`. A count that no connector can have is no count (invariant 9).
+/// Parses `{"task-count":N}`, and rejects a count that no connector can have (invariant 9).
 pub(crate) fn parse_task_count(value: &[u8]) -> Option<usize> {
     let value: Value = serde_json::from_slice(value).ok()?;
     u16::try_from(value.get("task-count")?.as_u64()?).ok().map(usize::from)
 }
 
-/// The value of a target state; workers from before STOPPED read it as PAUSED.
+/// The value of a target state. Workers that predate STOPPED read it as PAUSED.
 pub(crate) fn target_state(state: TargetState) -> Bytes {
     let old = if state == TargetState::Stopped { TargetState::Paused } else { state };
     to_bytes(&json!({ "state": old.name(), "state.v2": state.name() }))
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_values_are_nothing() {
+    fn malformed_values_parse_to_none() {
         assert_eq!(parse_properties(b"{"), None);
         assert_eq!(parse_properties(br#"{"properties":{"a":1}}"#), None);
         assert_eq!(parse_commit(br#"{"tasks":-1}"#), None);

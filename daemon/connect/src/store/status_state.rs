@@ -1,4 +1,4 @@
-//! What the status topic says, and the forms of its records.
+//! The state of the status topic, and the formats of its records.
 
 use super::record::to_bytes;
 use bytes::Bytes;
@@ -12,13 +12,13 @@ pub enum State {
     Unassigned,
     /// Running.
     Running,
-    /// Resources kept, no records moved.
+    /// Keeps its resources but processes no records.
     Paused,
     /// Shut down; connectors only.
     Stopped,
     /// Ended by an error.
     Failed,
-    /// A restart was asked for and is not finished.
+    /// A restart was requested and has not finished.
     Restarting,
 }
 
@@ -46,9 +46,9 @@ impl State {
 /// The status of a connector or task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// State.
+    /// The current state.
     pub state: State,
-    /// What happened, when it failed.
+    /// The error's trace, if it has failed.
     pub trace: Option<String>,
     /// `host:port` of the worker that wrote it.
     pub worker_id: String,
@@ -58,7 +58,20 @@ pub struct Status {
     pub version: Option<String>,
 }
 
-/// Whose status.
+/// The status of a connector and its tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectorStatus {
+    /// The connector's name.
+    pub name: String,
+    /// The status of the connector instance.
+    pub connector: Status,
+    /// The status of each task, by task number.
+    pub tasks: Vec<(usize, Status)>,
+    /// `source`, `sink` or `unknown`.
+    pub kind: &'static str,
+}
+
+/// A key of the status topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StatusKey {
     /// `status-connector-NAME`.
@@ -67,9 +80,9 @@ pub enum StatusKey {
     Task(String, usize),
     /// `status-topic-TOPIC:connector-NAME`: the connector uses the topic.
     Topic {
-        /// Connector.
+        /// The connector's name.
         connector: String,
-        /// Topic.
+        /// The topic's name.
         topic: String,
     },
 }
@@ -107,14 +120,14 @@ impl StatusKey {
     }
 }
 
-/// What stands under a key.
+/// A value of the status topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatusValue {
     /// A connector's or task's status.
     Status(Status),
-    /// A topic in use: the task that met it first, and when.
+    /// A topic in use, with the task that first used it and the time.
     Topic {
-        /// Task.
+        /// The task's number.
         task: usize,
         /// Milliseconds since the epoch.
         discovered: i64,
@@ -143,7 +156,7 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
     })
 }
 
-/// Reads a value; `None` when it has no form we know.
+/// Parses a value. Returns `None` for an unknown format.
 pub(super) fn parse(key: &StatusKey, value: &[u8]) -> Option<StatusValue> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
@@ -164,7 +177,7 @@ pub(super) fn parse(key: &StatusKey, value: &[u8]) -> Option<StatusValue> {
     }))
 }
 
-/// The replay: everything that is not deleted.
+/// The replayed state of the status topic.
 #[derive(Clone, Debug, Default)]
 pub struct StatusState {
     entries: BTreeMap<StatusKey, StatusValue>,
@@ -238,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn records_have_connects_form() {
+    fn records_match_kafka_connects_format() {
         let key = StatusKey::Task("my-c".into(), 10);
         assert_eq!(key.encode(), "status-task-my-c-10");
         let value = status(State::Running);

@@ -1,15 +1,16 @@
-//! The status topic: what connectors and tasks are doing, for this worker and whoever reads the topic.
+//! The status topic, which publishes the states of connectors and tasks.
 //!
-//! A status is in effect in memory at once, and a writer of its own brings it to the topic: only the last value of
-//! each key, so that the backlog is bounded by the number of keys however slow the log is (invariant 9). Task threads
-//! call in here, so nothing blocks.
+//! A status takes effect in memory immediately, and a background writer appends it to the topic. Only the last value of
+//! each key is written, so the backlog is bounded by the number of keys however slow the log is (invariant 9). Task
+//! threads call this, so nothing blocks.
 //!
-//! A worker that is no member of its group writes no status (invariant 8). What it sets meanwhile is forgotten when it joins.
+//! A worker that is not a member of its group writes no status (invariant 8). Statuses that it sets meanwhile are
+//! discarded when it joins.
 
 use super::{
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     topic::InternalTopic,
-    write_lease::WriteRight,
+    write_lease::WriteMode,
 };
 use levada_bus::{TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
@@ -26,16 +27,16 @@ use tokio::sync::Notify;
 /// Statuses in one append.
 const BATCH: usize = 256;
 
-/// Waits between tries to write, the last one repeated.
+/// The delays between write attempts. The last one repeats.
 const BACKOFF: [Duration; 4] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(10)];
 
-/// The status topic with its replay.
+/// Writes and replays the status topic.
 pub struct StatusStore {
     topic: InternalTopic,
     worker_id: String,
     state: RwLock<StatusState>,
-    /// What the topic says, as far as it is read.
+    /// The topic's state up to the read position.
     logged: Mutex<StatusState>,
     generation: AtomicI64,
     backlog: Mutex<Backlog>,
@@ -47,10 +48,10 @@ pub struct StatusStore {
 #[derive(Debug, Default)]
 struct Backlog {
     dirty: BTreeSet<StatusKey>,
-    /// Whether an append of keys that are not dirty any more is under way.
+    /// Whether an append is in progress, whose keys are no longer marked dirty.
     writing: bool,
     /// How they are written.
-    right: WriteRight,
+    write_mode: WriteMode,
 }
 
 impl Backlog {
@@ -78,7 +79,7 @@ impl Backlog {
 }
 
 impl StatusStore {
-    /// Over `topic`; statuses carry `worker_id`.
+    /// A store on `topic`, whose statuses carry `worker_id`.
     pub fn new(topic: InternalTopic, worker_id: String) -> Arc<Self> {
         Arc::new(Self {
             topic,
@@ -92,7 +93,7 @@ impl StatusStore {
         })
     }
 
-    /// Reads the topic. This worker's generation is above all that were.
+    /// Reads the topic, and sets this worker's generation above all earlier ones.
     pub async fn load(&self) -> levada_bus::Result<()> {
         let mut loaded = StatusState::default();
         self.topic
@@ -108,15 +109,15 @@ impl StatusStore {
         Ok(())
     }
 
-    /// Sets how statuses are written from now on. A worker that regains the right goes on from what the topic says.
-    pub(crate) fn set_right(&self, right: WriteRight) {
+    /// Sets how statuses are written from now on. A worker that regains write access resumes from the topic's state.
+    pub(crate) fn set_write_mode(&self, write_mode: WriteMode) {
         let mut all = self.state.write();
         let mut backlog = self.backlog.lock();
-        if backlog.right.has_ended() && !right.has_ended() {
+        if backlog.write_mode.has_ended() && !write_mode.has_ended() {
             all.clone_from(&self.logged.lock());
             backlog.dirty.clear();
         }
-        backlog.right = right;
+        backlog.write_mode = write_mode;
     }
 
     /// Sets the generation that statuses carry to that of the workers' group.
@@ -124,8 +125,8 @@ impl StatusStore {
         self.generation.store(generation, Ordering::Release);
     }
 
-    /// Takes in what other workers write, for ever. For the keys that this worker `owns` its own value stands, and is written
-    /// again: a former owner's late status must not be the last word (invariant 11).
+    /// Applies other workers' writes until it is dropped. For keys that this worker `owns`, it keeps and rewrites its
+    /// own value, so that a previous owner's late status does not remain the latest (invariant 11).
     pub async fn follow(&self, owns: impl Fn(&StatusKey) -> bool + Sync) {
         self.topic.tail(|record| self.take_in(&record, &owns)).await;
     }
@@ -151,9 +152,9 @@ impl StatusStore {
         }
     }
 
-    /// Sees the state.
-    pub fn read<T>(&self, look: impl FnOnce(&StatusState) -> T) -> T {
-        look(&self.state.read())
+    /// Runs a closure on the current state.
+    pub fn read<T>(&self, query: impl FnOnce(&StatusState) -> T) -> T {
+        query(&self.state.read())
     }
 
     /// Sets a connector's or task's state.
@@ -161,14 +162,13 @@ impl StatusStore {
         self.update(key, |_| Some(self.status(state, trace, version)));
     }
 
-    /// As [`StatusStore::put`], unless another worker of a newer generation has written since: its word counts
-    /// (invariant 8).
+    /// As [`StatusStore::put`], unless another worker has since written a status with a newer generation (invariant 8).
     pub(crate) fn put_safe(&self, key: StatusKey, state: State, trace: Option<String>, version: Option<String>) {
         self.update(key, |known| (!self.is_newer(known)).then(|| self.status(state, trace, version)));
     }
 
-    /// A task has ended in order: UNASSIGNED, but one that was stopped to be restarted shows RESTARTING until it runs
-    /// again. As safe as [`StatusStore::put_safe`].
+    /// Marks a gracefully stopped task UNASSIGNED. A task that was stopped for a restart stays RESTARTING until it runs
+    /// again. Checks the generation as [`StatusStore::put_safe`] does.
     pub fn ended(&self, key: StatusKey, version: Option<String>) {
         self.update(key, |known| {
             let restarting = matches!(known, Some(StatusValue::Status(known)) if known.state == State::Restarting);
@@ -176,7 +176,7 @@ impl StatusStore {
         });
     }
 
-    /// Keeps version and trace of a status and changes its state; without effect when there is none.
+    /// Changes the state of an existing status, and keeps its version and trace.
     pub fn change(&self, key: StatusKey, to: State) {
         self.update(key, |known| match known {
             Some(StatusValue::Status(known)) => Some(self.status(to, known.trace.clone(), known.version.clone())),
@@ -184,7 +184,8 @@ impl StatusStore {
         });
     }
 
-    /// As [`StatusStore::change`] for what changes its worker. The trace of a failure stays only while nobody has taken over.
+    /// As [`StatusStore::change`], for a connector or task that moves between workers. A failure's trace is kept only
+    /// until another worker takes over.
     pub(crate) fn take_over(&self, key: StatusKey, to: State) {
         self.update(key, |known| {
             let Some(StatusValue::Status(known)) = known else { return None };
@@ -205,8 +206,7 @@ impl StatusStore {
         self.mark(key);
     }
 
-    /// Sees a key's value and sets it by one step: nobody writes in between, and whoever sees the new value finds it
-    /// in the backlog too.
+    /// Reads and sets a key's value atomically. Any reader that sees the new value also finds it in the backlog.
     fn update(&self, key: StatusKey, decide: impl FnOnce(Option<&StatusValue>) -> Option<StatusValue>) {
         let mut all = self.state.write();
         let Some(value) = decide(all.get(&key)) else { return };
@@ -224,7 +224,7 @@ impl StatusStore {
         })
     }
 
-    /// Whether another worker's newer word stands.
+    /// Whether another worker has written this status with a newer generation.
     fn is_newer(&self, known: Option<&StatusValue>) -> bool {
         let own = self.generation.load(Ordering::Acquire);
         matches!(known, Some(StatusValue::Status(known)) if known.worker_id != self.worker_id && known.generation > own)
@@ -236,14 +236,14 @@ impl StatusStore {
         self.wake.notify_one();
     }
 
-    /// Writes the backlog for ever; the herder runs it as a task of its own and drops it after a last
+    /// Writes the backlog until it is dropped. The herder spawns it, and aborts it after a final
     /// [`StatusStore::flush`].
     pub(crate) async fn run_writer(self: Arc<Self>) {
         let mut failures = 0usize;
         loop {
-            let (keys, right) = {
+            let (keys, write_mode) = {
                 let mut backlog = self.backlog.lock();
-                (backlog.take(), backlog.right.clone())
+                (backlog.take(), backlog.write_mode.clone())
             };
             if keys.is_empty() {
                 self.drained.notify_waiters();
@@ -251,11 +251,11 @@ impl StatusStore {
                 continue;
             }
             let records = self.records(&keys);
-            let outcome = self.topic.write_as(&right, records, None).await;
+            let outcome = self.topic.write_as(&write_mode, records, None).await;
             let error = {
-                // Decided under the lock: statuses of a lease that has ended must not get into the backlog of the next.
+                // Decide under the lock, so that statuses of an ended lease do not enter the backlog of the next.
                 let mut backlog = self.backlog.lock();
-                let error = outcome.err().filter(|_| !right.has_ended());
+                let error = outcome.err().filter(|_| !write_mode.has_ended());
                 backlog.wrote(keys, error.is_none());
                 error
             };
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_written_is_never_taken_for_written() {
+    fn a_failed_write_stays_in_the_backlog() {
         let mut backlog = Backlog::default();
         backlog.dirty.insert(StatusKey::Connector("c".into()));
         let keys = backlog.take();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_ends_for_a_restart_goes_on_showing_it() {
+    fn a_task_stopped_for_a_restart_stays_restarting() {
         let store = store();
         let key = || StatusKey::Task("c".into(), 0);
         let state = || store.read(|all| all.tasks("c").next().map(|(_, status)| status.state));

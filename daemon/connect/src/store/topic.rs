@@ -1,6 +1,6 @@
-//! One internal topic: made on first use with the configs it needs, written with all acknowledgements, read whole.
+//! One internal topic: created on first use with the required configuration, written with `acks=all`, and read in full.
 
-use super::write_lease::WriteRight;
+use super::write_lease::WriteMode;
 use levada_bus::{Bus, BusError, NewTopic, OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
 use std::collections::HashMap;
@@ -12,30 +12,30 @@ use tokio::sync::Notify;
 
 /// Longest wait for records of a topic that is followed. A frozen leader is noticed only after this time.
 const FOLLOW_WAIT: Duration = Duration::from_secs(2);
-/// Wait before a topic that is not there is looked for again.
+/// The delay before checking again for a missing topic.
 const FOLLOW_RETRY: Duration = Duration::from_secs(1);
-/// How often, and at what interval, a topic that was just made is looked for.
+/// How often, and at what interval, to check for a topic that was just created.
 const NEW_TOPIC_TRIES: u32 = 300;
 const NEW_TOPIC_RETRY: Duration = Duration::from_millis(50);
 
-/// Name and shape of an internal topic.
+/// The name and layout of an internal topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicSpec {
-    /// Name.
+    /// The topic's name.
     pub name: String,
-    /// Partition count when it is made.
+    /// The partition count at creation.
     pub partitions: i32,
-    /// Replication factor when it is made; -1 is the broker's default.
+    /// The replication factor at creation; -1 is the broker's default.
     pub replication_factor: i16,
-    /// Whether it works with that partition count only.
+    /// Whether an existing topic must have exactly that partition count.
     pub exact_partitions: bool,
 }
 
-/// An internal topic. Nothing is made before the first write, so that an idle worker leaves no trace.
+/// An internal topic. It is not created before the first write, so an idle worker changes nothing in the cluster.
 pub struct InternalTopic {
     bus: Arc<dyn Bus>,
     spec: TopicSpec,
-    /// Whether the topic is known to exist in the right shape.
+    /// Whether the topic is known to exist with valid settings.
     checked: AtomicBool,
 }
 
@@ -50,32 +50,32 @@ impl InternalTopic {
         &self.spec.name
     }
 
-    /// Whether it exists. One that is not compacted would lose state in silence, so that is an error.
+    /// Whether it exists. A topic without compaction would silently lose state, so that is an error.
     pub async fn exists(&self) -> levada_bus::Result<bool> {
         if self.checked.load(Ordering::Acquire) {
             return Ok(true);
         }
         let name = &self.spec.name;
         let Some(found) = self.bus.describe_topic(name, &["cleanup.policy"]).await? else { return Ok(false) };
-        let refused = |detail: String| BusError::Refused {
+        let rejected = |detail: String| BusError::Rejected {
             action: format!("use of topic {name}"),
             code: "INVALID_CONFIG",
             detail: format!(": {detail}"),
         };
         if self.spec.exact_partitions && found.partitions != self.spec.partitions {
             let text = format!("it needs {} partition(s) and has {}", self.spec.partitions, found.partitions);
-            return Err(refused(text));
+            return Err(rejected(text));
         }
         let policy = found.configs.iter().find(|(key, _)| key == "cleanup.policy").map(|(_, value)| value.as_str());
         if policy.is_some_and(|policy| policy.trim() != "compact") {
             let text = format!("its cleanup.policy is {}, set it to compact", policy.unwrap_or_default());
-            return Err(refused(text));
+            return Err(rejected(text));
         }
         self.checked.store(true, Ordering::Release);
         Ok(true)
     }
 
-    /// Makes the topic unless it is there.
+    /// Creates the topic unless it exists.
     pub(crate) async fn ensure(&self) -> levada_bus::Result<()> {
         if self.exists().await? {
             return Ok(());
@@ -90,7 +90,7 @@ impl InternalTopic {
         if made {
             tracing::info!(topic = self.spec.name, partitions = self.spec.partitions, "internal topic created");
         }
-        // The brokers of a cluster learn of a new topic a moment after its controller has answered.
+        // Brokers learn of a new topic shortly after the controller has responded.
         for _ in 0..NEW_TOPIC_TRIES {
             if self.exists().await? {
                 return Ok(());
@@ -103,23 +103,23 @@ impl InternalTopic {
 
     /// Appends records; done when all are acknowledged.
     pub async fn write(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
-        self.write_as(&WriteRight::Plain, records, None).await
+        self.write_as(&WriteMode::Plain, records, None).await
     }
 
-    /// As [`InternalTopic::write`]; nothing is written once the worker's `right` has ended, or the task's `owner` is revoked (invariant 8).
+    /// As [`InternalTopic::write`]; nothing is written once the worker's `write_mode` has ended, or the task's `owner` is revoked (invariant 8).
     pub async fn write_as(
         &self,
-        right: &WriteRight,
+        write_mode: &WriteMode,
         records: Vec<WriteRecord>,
         owner: Option<&OwnerToken>,
     ) -> levada_bus::Result<()> {
-        if right.has_ended() {
+        if write_mode.has_ended() {
             return Err(BusError::Revoked);
         }
         self.ensure().await?;
-        match right {
-            WriteRight::Fenced(lease) => lease.write(&self.spec.name, records, owner.cloned()).await,
-            WriteRight::Plain | WriteRight::Missing => self.bus.write_as(&self.spec.name, records, owner).await,
+        match write_mode {
+            WriteMode::Fenced(lease) => lease.write(&self.spec.name, records, owner.cloned()).await,
+            WriteMode::Plain | WriteMode::Missing => self.bus.write_as(&self.spec.name, records, owner).await,
         }
     }
 
@@ -131,7 +131,7 @@ impl InternalTopic {
         self.bus.reader(&self.spec.name).await.map(Some)
     }
 
-    /// Reads all there is.
+    /// Reads all records.
     pub async fn load(&self, mut each: impl FnMut(TopicRecord) + Send) -> levada_bus::Result<()> {
         if let Some(mut reader) = self.reader().await? {
             reader.read_to_end(&mut each).await?;
@@ -139,12 +139,13 @@ impl InternalTopic {
         Ok(())
     }
 
-    /// Tells of records that come to the topic, for ever.
+    /// Notifies `written` of new records until it is dropped.
     pub async fn follow(self, written: Arc<Notify>) {
         self.tail(|_| written.notify_one()).await;
     }
 
-    /// Hands out the last record of each key, and then the records that come, for ever. Begins anew after a failure.
+    /// Delivers the last record of each key and then all new records, until it is dropped. Starts again after a
+    /// failure.
     pub(crate) async fn tail(&self, mut each: impl FnMut(TopicRecord) + Send) {
         loop {
             if let Err(error) = self.tail_once(&mut each).await {

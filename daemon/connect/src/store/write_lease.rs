@@ -1,33 +1,33 @@
 //! A worker's lease to write source offsets, statuses and task configurations as the owner of tasks (invariant 8).
 //!
 //! A member of the group holds one [`WriteLease`] from its join until the coordinator drops it. The group member begins and
-//! ends the lease, and the herder passes it to the stores as a [`WriteRight`].
+//! ends the lease, and the herder passes it to the stores as a [`WriteMode`].
 
 use super::fenced_writer::{FencedWriter, Request, TRANSACTION_TIMEOUT};
 use levada_bus::{BoxFuture, Bus, BusError, OwnerToken, ProducerOptions, WriteRecord};
 use std::{fmt, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
 
-/// Writes that may wait for the writer.
+/// The capacity of the writer's queue.
 const QUEUE: usize = 1024;
 
-/// Asks others whether a worker or a task is still the owner that it was; [`BusError::Revoked`] if it is not.
+/// Confirms with the cluster that a worker or task is still the owner. Fails with [`BusError::Revoked`] if it is not.
 pub(crate) type OwnerCheck = Arc<dyn Fn() -> BoxFuture<'static, levada_bus::Result<()>> + Send + Sync>;
 
 /// How a worker writes what only the owner of a task may write.
 #[derive(Clone, Debug, Default)]
-pub enum WriteRight {
+pub enum WriteMode {
     /// Without transactions: there is no other worker.
     #[default]
     Plain,
-    /// Not at all: the worker is no member of its group.
+    /// No writes: the worker is not a member of its group.
     Missing,
     /// In transactions that commit only while the lease lasts.
     Fenced(WriteLease),
 }
 
-impl WriteRight {
-    /// Whether every write is refused.
+impl WriteMode {
+    /// Whether every write is rejected.
     pub(crate) fn has_ended(&self) -> bool {
         match self {
             Self::Plain => false,
@@ -37,10 +37,10 @@ impl WriteRight {
     }
 }
 
-/// Whether the worker is still the member that it was when its lease began.
+/// Tracks whether the group membership with which a lease began is still valid.
 #[derive(Clone)]
 pub(super) struct Membership {
-    /// Revoked once the worker knows that it is not.
+    /// Revoked once the worker knows that the membership has ended.
     pub token: OwnerToken,
     check: OwnerCheck,
 }
@@ -48,11 +48,11 @@ pub(super) struct Membership {
 impl Membership {
     /// Succeeds if the coordinator knows the member at a moment after this call began.
     pub(super) async fn confirm(&self) -> levada_bus::Result<()> {
-        let answer = if self.token.is_revoked() { Err(BusError::Revoked) } else { (self.check)().await };
-        if answer == Err(BusError::Revoked) {
+        let response = if self.token.is_revoked() { Err(BusError::Revoked) } else { (self.check)().await };
+        if response == Err(BusError::Revoked) {
             self.token.revoke();
         }
-        answer
+        response
     }
 }
 
@@ -72,7 +72,7 @@ impl WriteLease {
         Self { membership, queue }
     }
 
-    /// Refuses all writes from now on, also those that wait.
+    /// Rejects all further writes, including queued ones.
     pub fn end(&self) {
         self.membership.token.revoke();
     }
@@ -94,9 +94,9 @@ impl WriteLease {
         records: Vec<WriteRecord>,
         owner: Option<OwnerToken>,
     ) -> levada_bus::Result<()> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         self.queue.send(Request { topic: topic.into(), records, owner, done }).await.map_err(|_| BusError::Closed)?;
-        answer.await.unwrap_or(Err(BusError::Closed))
+        response.await.unwrap_or(Err(BusError::Closed))
     }
 }
 
@@ -106,10 +106,10 @@ impl fmt::Debug for WriteLease {
     }
 }
 
-/// Fences the producer that has `transactional_id`: the log aborts its open transaction and refuses its further ones.
+/// Fences the producer with `transactional_id`: the log aborts its open transaction and rejects further ones.
 pub(crate) async fn fence_producer(bus: &dyn Bus, transactional_id: String) -> levada_bus::Result<()> {
     let (client_id, transactional_id) = ("connect-worker-fencing".to_owned(), Some(transactional_id));
-    // A broker with a low `transaction.max.timeout.ms` would refuse the default.
+    // A broker with a low `transaction.max.timeout.ms` would reject the default.
     let options = ProducerOptions {
         client_id,
         transactional_id,

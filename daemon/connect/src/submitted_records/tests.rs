@@ -1,4 +1,4 @@
-//! What may be committed when, also against a model that remembers every record.
+//! Tests of when offsets become committable, also against a model that tracks every record.
 
 use super::*;
 use levada_env::{Rng, SeededRng};
@@ -45,7 +45,7 @@ fn a_stuck_batch_holds_back_only_the_partitions_with_records_in_it() {
     }
     append(&mut submitted, 4, 1);
     submitted.checkpoint(partition("stuck"), offset(2), Reach::Partition);
-    // All but the first batch is done, and only in the end that one too.
+    // The first batch completes last.
     assert!(!submitted.acknowledged(0, &[2, 1, 3, 4]));
     assert_eq!(submitted.take(), [(partition("free"), offset(3))]);
     assert!(submitted.acknowledged(5, &[0]));
@@ -57,7 +57,7 @@ fn offsets_of_a_partition_become_committable_in_order() {
     let mut submitted = SubmittedRecords::default();
     append(&mut submitted, 0, 1);
     submitted.checkpoint(partition("other"), offset(1), Reach::Partition);
-    // What this one says is true only once all before it is acknowledged, and so is what comes after it.
+    // This checkpoint and all later ones are valid only once everything before it is acknowledged.
     submitted.checkpoint(partition("a"), offset(1), Reach::All);
     append(&mut submitted, 1, 1);
     submitted.checkpoint(partition("a"), offset(2), Reach::Partition);
@@ -68,7 +68,7 @@ fn offsets_of_a_partition_become_committable_in_order() {
 }
 
 #[test]
-fn records_of_nobody_in_particular_hold_back_everyone_behind_them() {
+fn records_without_a_source_partition_block_all_later_checkpoints() {
     let mut submitted = SubmittedRecords::default();
     append(&mut submitted, 0, 1);
     submitted.checkpoint(partition("a"), offset(1), Reach::All);
@@ -89,11 +89,11 @@ fn a_checkpoint_before_any_record_is_committable_at_once() {
 }
 
 #[test]
-fn checkpoints_that_wait_are_thinned_out_and_still_move_on() {
+fn pending_checkpoints_are_merged_and_still_advance() {
     let mut submitted = SubmittedRecords::default();
     append(&mut submitted, 0, 1);
     submitted.checkpoint(partition("stuck"), offset(0), Reach::Partition);
-    let rounds = 4 * MOST_WAITING as u64;
+    let rounds = 4 * MAX_WAITING as u64;
     for at in 1..rounds {
         append(&mut submitted, at, 1);
         submitted.checkpoint(partition("late"), offset(at), Reach::All);
@@ -101,7 +101,7 @@ fn checkpoints_that_wait_are_thinned_out_and_still_move_on() {
         submitted.checkpoint(partition("busy"), offset(at), Reach::Partition);
         submitted.acknowledged(0, &[at]);
     }
-    assert!(submitted.waiting <= MOST_WAITING + 3, "{} wait", submitted.waiting);
+    assert!(submitted.waiting <= MAX_WAITING + 3, "{} wait", submitted.waiting);
     assert!(submitted.shares.len() as u64 <= rounds, "{rounds} batches are in flight");
     let done: Vec<u64> = (1..rounds).map(|at| rounds + at).collect();
     submitted.acknowledged(2 * rounds, &done);
@@ -126,7 +126,7 @@ fn a_run_without_checkpoints_takes_memory_only_for_batches_in_flight() {
 }
 
 #[test]
-fn failed_commits_come_back_unless_newer_ones_came() {
+fn failed_commits_are_restored_unless_superseded() {
     let mut submitted = SubmittedRecords::default();
     append(&mut submitted, 0, 1);
     submitted.checkpoint(partition("a"), offset(1), Reach::All);
@@ -136,18 +136,18 @@ fn failed_commits_come_back_unless_newer_ones_came() {
     append(&mut submitted, 1, 1);
     submitted.checkpoint(partition("a"), offset(2), Reach::All);
     submitted.acknowledged(2, &[1]);
-    submitted.give_back(taken);
+    submitted.restore(taken);
     let mut taken = submitted.take();
     taken.sort_by_key(|(partition, _)| serde_json::to_string(&**partition).unwrap());
     assert_eq!(taken, [(partition("a"), offset(2)), (partition("b"), offset(1))]);
 }
 
-/// Everything that was handed over, remembered plainly.
+/// A naive model that stores every record and checkpoint.
 #[derive(Default)]
 struct Model {
-    /// Each record's batch and, once a checkpoint has said so, its source partition.
+    /// Each record's batch, and its source partition once a checkpoint has assigned one.
     records: Vec<(u64, Option<usize>)>,
-    /// Each checkpoint: how many records stand before it, its partition, its reach.
+    /// For each checkpoint, the number of records before it, its partition, and its reach.
     checkpoints: Vec<(usize, usize, Reach)>,
 }
 
@@ -175,7 +175,7 @@ impl Model {
 }
 
 #[test]
-fn what_is_committable_is_what_a_plain_model_says() {
+fn committable_offsets_match_a_naive_model() {
     for seed in 0..500 {
         let rng = SeededRng::new(seed);
         let (mut submitted, mut model) = (SubmittedRecords::default(), Model::default());
@@ -212,7 +212,8 @@ fn what_is_committable_is_what_a_plain_model_says() {
             for (of, committed) in committed.iter().enumerate() {
                 let allowed = model.committable(of, &done);
                 assert!(*committed <= allowed, "seed {seed}: {committed:?} of {of} is committed, {allowed:?} is true");
-                // Records without an owner count more strictly than in the model, so it may lag; never for what has none.
+                // Records without an owner are treated more strictly than in the model, so the result may lag. Without
+                // such records it must match.
                 if model.records.iter().all(|(_, owner)| owner.is_some()) {
                     assert_eq!(*committed, allowed, "seed {seed}, partition {of}");
                 }

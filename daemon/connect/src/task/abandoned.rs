@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How many threads were left behind in calls that never returned, and how many may be: past the
-/// limit no new task starts, since a hanging connector must not eat the process (invariant 10).
+/// The number of threads abandoned in calls that never returned, and its limit. At the limit no new task starts, so
+/// that a hanging connector cannot exhaust the process (invariant 10).
 #[derive(Debug)]
 pub struct AbandonedThreads {
     count: AtomicUsize,
@@ -11,22 +11,22 @@ pub struct AbandonedThreads {
 }
 
 impl AbandonedThreads {
-    /// None yet, at most `limit`.
+    /// A count of zero, with the given limit.
     pub fn new(limit: usize) -> Self {
         Self { count: AtomicUsize::new(0), limit }
     }
 
-    /// How many there are.
+    /// The number of abandoned threads.
     pub fn count(&self) -> usize {
         self.count.load(Ordering::Acquire)
     }
 
-    /// How many there may be before new tasks are refused.
+    /// The count at which new tasks are rejected.
     pub fn limit(&self) -> usize {
         self.limit
     }
 
-    /// Whether new tasks are refused.
+    /// Whether new tasks are rejected.
     pub(crate) fn exhausted(&self) -> bool {
         self.count() >= self.limit
     }

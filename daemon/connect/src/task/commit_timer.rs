@@ -1,60 +1,60 @@
-//! When a task commits its offsets.
+//! Decides when a task commits its offsets.
 
 use super::TaskTimes;
 use levada_env::Instant;
 use std::time::Duration;
 
-/// Records after which a source commits before its interval is over, so that a crash repeats little of a fast one.
+/// A source commits early after this many records, so that a crash of a fast source causes few duplicates.
 const MANY_RECORDS: u64 = 10_000;
-/// Least time between two such commits.
-const OFTEN: Duration = Duration::from_millis(100);
-/// The same where a commit takes long.
-const SELDOM: Duration = Duration::from_secs(1);
-/// The last commit's time is at most one part in so many of the time before the next, up to [`SELDOM`].
-const REST_FACTOR: u32 = 20;
+/// The minimum time between two early commits.
+const MIN_GAP: Duration = Duration::from_millis(100);
+/// The upper bound of that time when commits are slow.
+const MAX_GAP: Duration = Duration::from_secs(1);
+/// The pause before the next early commit is at least this many times the last commit's duration, up to [`MAX_GAP`].
+const PAUSE_FACTOR: u32 = 20;
 
-/// Decides when to commit. Pure but for the clock it is given.
+/// Decides when to commit. Pure: the caller supplies the time.
 #[derive(Debug)]
 pub(crate) struct CommitTimer {
     times: TaskTimes,
     last: Instant,
-    /// When records last came.
+    /// When records last arrived.
     active: Instant,
-    /// Records since the last commit, where their number counts.
+    /// Records since the last commit that count towards an early commit.
     records: u64,
-    /// Time before the next commit for the number of records.
-    rest: Duration,
+    /// The minimum time before the next early commit.
+    min_gap: Duration,
 }
 
 impl CommitTimer {
     pub(crate) fn new(times: TaskTimes, now: Instant) -> Self {
-        Self { times, last: now, active: now, records: 0, rest: OFTEN }
+        Self { times, last: now, active: now, records: 0, min_gap: MIN_GAP }
     }
 
-    /// Records came.
+    /// Notes that records have arrived.
     pub(crate) fn touch(&mut self, now: Instant) {
         self.active = now;
     }
 
-    /// So many records would come again after a crash.
+    /// Adds records that a crash would duplicate.
     pub(crate) fn count(&mut self, records: u64) {
         self.records += records;
     }
 
-    /// A commit was tried, which began at `began`.
+    /// Notes a commit attempt that started at `began`.
     pub(crate) fn committed(&mut self, began: Instant, now: Instant) {
         (self.last, self.records) = (now, 0);
-        self.rest = (now.saturating_duration_since(began) * REST_FACTOR).clamp(OFTEN, SELDOM);
+        self.min_gap = (now.saturating_duration_since(began) * PAUSE_FACTOR).clamp(MIN_GAP, MAX_GAP);
     }
 
-    /// Every flush interval; several times a second while many records come that [`CommitTimer::count`] tells of; and, when
-    /// all is done (`settled`) and nothing has come for a while, soon.
+    /// A commit is due every flush interval, several times a second while [`CommitTimer::count`] reports many records,
+    /// and soon after the task has become idle with everything `settled`.
     pub(crate) fn is_due(&self, now: Instant, settled: bool) -> bool {
         let idle = settled && now.saturating_duration_since(self.active) >= self.times.idle_commit_delay;
         // An idle task that failed to commit tries again after a delay, not at once.
         let since = now.saturating_duration_since(self.last);
         since >= self.times.offset_flush_interval
-            || (self.records >= MANY_RECORDS && since >= self.rest)
+            || (self.records >= MANY_RECORDS && since >= self.min_gap)
             || (idle && since >= self.times.idle_commit_delay)
     }
 }

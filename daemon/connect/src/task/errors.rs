@@ -1,4 +1,4 @@
-//! The rules of `errors.*`: what is tried again, what is tolerated, what is logged.
+//! The rules of `errors.*`: which errors are retried, tolerated and logged.
 
 use super::{TaskId, TaskMetrics, failure::TaskFailure};
 use levada_backoff::Backoff;
@@ -60,11 +60,11 @@ pub enum Tolerance {
 pub struct ErrorPolicy {
     /// `errors.tolerance`.
     pub tolerance: Tolerance,
-    /// `errors.retry.timeout`; `None` for ever.
+    /// `errors.retry.timeout`; `None` means without limit.
     pub retry_timeout: Option<Duration>,
     /// `errors.retry.delay.max.ms`.
     pub retry_delay_max: Duration,
-    /// The same for what is tried for as long as it fails: when the other side is back, everybody waits for this.
+    /// The maximum delay for operations that are retried without limit. It bounds the time to recover after an outage.
     pub endless_delay_max: Duration,
     /// `errors.log.enable`.
     pub log: bool,
@@ -72,7 +72,7 @@ pub struct ErrorPolicy {
     pub log_records: bool,
 }
 
-/// Shortest wait between two tries: whatever the configuration says, a failing task must not keep a core busy.
+/// The minimum delay between attempts, so that a failing task cannot keep a core busy under any configuration.
 pub(crate) const MIN_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl Default for ErrorPolicy {
@@ -111,30 +111,30 @@ impl ErrorPolicy {
         Ok(policy)
     }
 
-    /// Whether anything is tried again at all.
+    /// Whether retries are enabled.
     pub(crate) fn retries(&self) -> bool {
         self.retry_timeout != Some(Duration::ZERO)
     }
 
-    /// How long to wait before try number `attempt` (from 1), or `None` when `spent` is all the time
-    /// there is. `random` is any number.
+    /// The delay before retry number `attempt` (from 1), or `None` if `spent` has reached the retry timeout. `random`
+    /// supplies the jitter.
     pub(crate) fn retry_delay(&self, attempt: u32, spent: Duration, random: u64) -> Option<Duration> {
         if self.retry_timeout.is_some_and(|timeout| spent >= timeout) {
             return None;
         }
-        let delay = doubled(attempt);
-        let most = self.retry_delay_max.as_millis().max(1) as u64;
-        let delay = if delay > self.retry_delay_max { Duration::from_millis(random % most) } else { delay };
+        let delay = exponential_delay(attempt);
+        let max_ms = self.retry_delay_max.as_millis().max(1) as u64;
+        let delay = if delay > self.retry_delay_max { Duration::from_millis(random % max_ms) } else { delay };
         let delay = delay.max(MIN_RETRY_DELAY);
         Some(self.retry_timeout.map_or(delay, |timeout| delay.min(timeout.saturating_sub(spent))))
     }
 
-    /// How long to wait before try number `attempt` (from 1) of what is tried for as long as it fails.
+    /// The delay before retry number `attempt` (from 1) of an operation that is retried without limit.
     pub(crate) fn endless_delay(&self, attempt: u32) -> Duration {
-        doubled(attempt).min(self.endless_delay_max).max(MIN_RETRY_DELAY)
+        exponential_delay(attempt).min(self.endless_delay_max).max(MIN_RETRY_DELAY)
     }
 
-    /// Decides about a record that failed for good: `Ok` means skip it.
+    /// Handles a record that failed permanently. `Ok` means that it is skipped.
     pub(crate) fn give_up(
         &self,
         task: &TaskId,
@@ -149,7 +149,7 @@ impl ErrorPolicy {
         Err(TaskFailure::tolerance_exceeded(error))
     }
 
-    /// Counts and logs a record that failed for good; whether it may be skipped.
+    /// Counts and logs a record that failed permanently, and returns whether it may be skipped.
     pub(crate) fn tolerates(
         &self,
         task: &TaskId,
@@ -163,10 +163,10 @@ impl ErrorPolicy {
         metrics.last_error_timestamp.store(now_ms, Ordering::Relaxed);
         if self.log {
             TaskMetrics::add(&metrics.errors_logged, 1);
-            let place = if self.log_records { failed.place.as_str() } else { "" };
+            let position = if self.log_records { failed.position.as_str() } else { "" };
             tracing::error!(
                 connector = %task.connector, task = task.task, stage = failed.stage.name(), class = failed.class,
-                record = place, error = %error, "record failed"
+                record = position, error = %error, "record failed"
             );
         }
         let tolerated = match failed.stage {
@@ -188,18 +188,18 @@ impl ErrorPolicy {
 }
 
 /// The delay before the policy's own maximum applies. The cap of 20 doublings only keeps deadlines representable.
-fn doubled(attempt: u32) -> Duration {
+fn exponential_delay(attempt: u32) -> Duration {
     Backoff::new(Duration::from_millis(300), Duration::from_millis(300 << 20)).delay(attempt.saturating_sub(1))
 }
 
-/// What failed, for logs.
+/// A failed record, as described in logs.
 pub(crate) struct FailedRecord<'a> {
-    /// Where.
+    /// The stage that failed.
     pub stage: Stage,
-    /// Class name of what refused it.
+    /// The class that rejected the record.
     pub class: &'a str,
-    /// Topic, partition and offset, or what a source record has of them.
-    pub place: String,
+    /// The topic, partition and offset, as far as a source record has them.
+    pub position: String,
 }
 
 fn number(config: &Config, key: &str) -> Result<Option<i64>, String> {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn no_limit_makes_a_busy_loop() {
+    fn no_setting_causes_a_busy_loop() {
         for limit in ["0", "-5", "1"] {
             let config = Config::from_iter([
                 ("errors.retry.delay.max.ms".to_owned(), limit.to_owned()),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_are_named() {
+    fn errors_name_the_invalid_value() {
         let config = Config::from_iter([("errors.tolerance".to_owned(), "some".to_owned())]);
         assert!(ErrorPolicy::from_config(&config).unwrap_err().contains("\"some\""));
     }

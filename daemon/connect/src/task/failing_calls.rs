@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A call that has failed since its last success and is tried again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailingCall {
-    /// Which one: `put`, `offset commit`.
+    /// The call's name, such as `put` or `offset commit`.
     pub call: &'static str,
     /// Time since its first failure.
     pub since: Duration,
@@ -18,14 +18,14 @@ pub struct FailingCall {
     pub error: String,
 }
 
-/// A call that brings nothing for this long without failing has recovered. A connector that begins anew after each failure
-/// brings nothing for a second or two before it fails again.
+/// A call that returns no records for this long without failing has recovered. A connector that starts over after each
+/// failure returns none for a second or two before it fails again.
 const RECOVERED: Duration = Duration::from_secs(10);
 
 struct Entry {
     call: &'static str,
     since: Instant,
-    /// Since when it has brought nothing without failing.
+    /// Since when it has returned no records without failing.
     idle_since: Option<Instant>,
     tries: u64,
     error: String,
@@ -46,7 +46,7 @@ impl FailingCalls {
         }
     }
 
-    /// `call` went well.
+    /// Notes that `call` succeeded.
     pub(super) fn succeeded(&self, call: &'static str) {
         let mut entries = self.0.lock();
         if !entries.is_empty() {
@@ -54,8 +54,8 @@ impl FailingCalls {
         }
     }
 
-    /// `call` did not fail, and did nothing: whether it has recovered shows when this lasts. True when it has, or
-    /// has not failed.
+    /// Notes that `call` neither failed nor did any work. It has recovered if that lasts. Returns true if it has
+    /// recovered or never failed.
     pub(super) fn idle(&self, call: &'static str) -> bool {
         let mut entries = self.0.lock();
         let Some(at) = entries.iter().position(|entry| entry.call == call) else { return true };
@@ -66,7 +66,7 @@ impl FailingCalls {
         recovered
     }
 
-    /// What fails now.
+    /// The calls that are failing now.
     pub(super) fn list(&self) -> Vec<FailingCall> {
         let call = |entry: &Entry| FailingCall {
             call: entry.call,
@@ -83,17 +83,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_fails_until_it_goes_well() {
+    fn a_call_is_listed_as_failing_until_it_succeeds() {
         let calls = FailingCalls::default();
         calls.failed("put", "a");
         calls.failed("pre_commit", "b");
         calls.failed("put", "c");
-        let told = |calls: &FailingCalls| {
+        let listed = |calls: &FailingCalls| {
             calls.list().into_iter().map(|one| (one.call, one.tries, one.error)).collect::<Vec<_>>()
         };
-        assert_eq!(told(&calls), [("put", 2, "c".to_owned()), ("pre_commit", 1, "b".to_owned())]);
+        assert_eq!(listed(&calls), [("put", 2, "c".to_owned()), ("pre_commit", 1, "b".to_owned())]);
         calls.succeeded("put");
-        assert_eq!(told(&calls), [("pre_commit", 1, "b".to_owned())]);
+        assert_eq!(listed(&calls), [("pre_commit", 1, "b".to_owned())]);
     }
 
     #[test]

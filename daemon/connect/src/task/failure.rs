@@ -1,16 +1,17 @@
-//! Why a task became FAILED, and the trace text that its status carries.
+//! Why a task became FAILED, and the trace that its status carries.
 
 use levada_bus::BusError;
 use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_wire::ErrorCode;
 use std::{any::Any, error::Error, fmt::Write as _};
 
-/// A failure that ends a task. Its text starts with a class name like Connect's, since tools match
-/// on them, and goes on with the chain of causes.
+/// A failure that ends a task. Its trace starts with an exception class as in Kafka Connect, because tools match on
+/// those, followed by the chain of causes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TaskFailure {
     /// The status's trace.
     pub trace: String,
-    /// Set when the task ended because it was asked to; then it is no failure.
+    /// Set if the task ended on request, which is not reported as a failure.
     pub cancelled: bool,
 }
 
@@ -37,7 +38,7 @@ impl TaskFailure {
         Self { cancelled: false, ..Self::call("raise_error", error) }
     }
 
-    /// A sink's `put` failed for good.
+    /// A sink's `put` failed permanently.
     pub(crate) fn put(error: &ConnectorError) -> Self {
         let mut trace = format!("{CONNECT_EXCEPTION}: Exiting WorkerSinkTask due to unrecoverable exception.");
         let _ = write!(trace, "\nCaused by: {}: {error}\n\tat put", exception_class(error.kind));
@@ -63,11 +64,39 @@ impl TaskFailure {
         Self::connect(format!("the task panicked in {}: {text}", call.unwrap_or("the runtime")))
     }
 
-    /// The log refused what the task can't go on without.
+    /// The log rejected a request without which the task cannot continue.
     pub(crate) fn bus(doing: &str, error: &BusError) -> Self {
         let mut failure = Self::connect(format!("{doing}: {error}"));
         failure.cancelled = matches!(error, BusError::Revoked);
         failure
+    }
+}
+
+/// The kinds of error that a trace contains, which decide whether a failure leads to an automatic restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TraceKinds {
+    /// The error or one of its causes is a `RetriableException`.
+    pub is_retriable: bool,
+    /// The error or one of its causes is a `ConfigException`.
+    pub is_config: bool,
+    /// Another consumer joined the group with the task's `group.instance.id`.
+    pub is_fenced_instance: bool,
+}
+
+impl TraceKinds {
+    /// The only place that derives a decision from a trace. The causes of a Java plugin's exception exist only as its
+    /// stack trace, so the exception class at the start of a line or after `Caused by: ` serves as the error code.
+    pub(crate) fn decode(trace: &str) -> Self {
+        let has = |kind| {
+            trace
+                .lines()
+                .any(|line| line.strip_prefix("Caused by: ").unwrap_or(line).starts_with(exception_class(kind)))
+        };
+        Self {
+            is_retriable: has(ErrorKind::Retriable),
+            is_config: has(ErrorKind::Config),
+            is_fenced_instance: trace.contains(ErrorCode::FencedInstanceId.name()),
+        }
     }
 }
 
@@ -81,11 +110,11 @@ pub(crate) fn exception_class(kind: ErrorKind) -> &'static str {
     }
 }
 
-/// Appends the chain of causes. One of a connector's own kind has its class, so that the restart policy finds a passing
-/// one below a final error (see [`ConnectorError::retries_used_up`]).
+/// Appends the chain of causes. Each [`ConnectorError`] in it gets its exception class, so that the restart policy
+/// finds a transient cause below a fatal error (see [`ConnectorError::retries_used_up`]).
 pub(crate) fn push_causes(trace: &mut String, error: &dyn Error) {
     let mut cause = error.source();
-    // Bounded, since a connector may build a chain that has no end.
+    // Bounded, because a connector may build an endless chain.
     for _ in 0..32 {
         let Some(error) = cause else { return };
         trace.push_str("\nCaused by: ");
@@ -106,6 +135,32 @@ pub(crate) fn push_causes(trace: &mut String, error: &dyn Error) {
 mod tests {
     use super::*;
 
+    fn is_retriable(trace: &str) -> bool {
+        TraceKinds::decode(trace).is_retriable
+    }
+
+    #[test]
+    fn only_transient_causes_are_retriable() {
+        assert!(is_retriable("org.apache.kafka.connect.errors.RetriableException: later\n\tat poll"));
+        assert!(is_retriable(
+            "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded in error handler\nCaused by: \
+             org.apache.kafka.connect.errors.RetriableException: later"
+        ));
+        assert!(!is_retriable("org.apache.kafka.common.config.ConfigException: RetriableException"));
+        assert!(TraceKinds::decode("org.apache.kafka.common.config.ConfigException: x").is_config);
+        let other = crate::plugin::Failure::connect("x");
+        assert!(!other.is_retriable() && !TraceKinds::decode(&other.trace).is_config);
+    }
+
+    #[test]
+    fn decodes_a_fenced_group_instance() {
+        let is_fenced = |code: ErrorCode| {
+            let error = BusError::NotMember { subject: "group g".to_owned(), cause: code.name() };
+            TraceKinds::decode(&TaskFailure::bus("poll", &error).trace).is_fenced_instance
+        };
+        assert!(is_fenced(ErrorCode::FencedInstanceId) && !is_fenced(ErrorCode::UnknownMemberId));
+    }
+
     #[test]
     fn trace_holds_the_chain_of_causes() {
         let io = std::io::Error::other("disk on fire");
@@ -117,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn used_up_retries_are_shown_with_the_passing_cause() {
+    fn exhausted_retries_show_the_transient_cause() {
         let used_up =
             ConnectorError::retries_used_up("failed 5 times", ConnectorError::retriable("h:1 does not answer"));
         let failure = TaskFailure::put(&used_up);
@@ -129,9 +184,9 @@ mod tests {
             "{}",
             failure.trace
         );
-        assert!(crate::worker::is_retriable(&failure.trace));
+        assert!(is_retriable(&failure.trace));
         let final_one = ConnectorError::fatal("x").caused_by(ConnectorError::config("RetriableException"));
-        assert!(!crate::worker::is_retriable(&TaskFailure::call("poll", &final_one).trace));
+        assert!(!is_retriable(&TaskFailure::call("poll", &final_one).trace));
     }
 
     #[test]

@@ -1,37 +1,37 @@
-//! The herder's hold on a running task.
+//! The herder's handle to a running task.
 
-use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::Shared};
+use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
 use std::{sync::Arc, time::Duration};
 
-/// Whether a started task moves records.
+/// Whether a started task runs or is paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TargetState {
-    /// It does.
+    /// It processes records.
     #[default]
     Started,
-    /// It keeps its resources and moves nothing.
+    /// It keeps its resources but processes no records.
     Paused,
 }
 
-/// Why a task was not even started.
+/// Why a task could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Too many threads hang in connector code (invariant 10).
     #[error("{count} task threads hang in connector calls (limit {limit}); restart the worker to free them")]
     TooManyAbandoned {
-        /// How many hang.
+        /// The number of abandoned threads.
         count: usize,
-        /// How many may.
+        /// The configured limit.
         limit: usize,
     },
-    /// The operating system gave no thread.
+    /// The operating system could not start a thread.
     #[error("could not start a thread for task {task}: {cause}")]
     Thread {
-        /// Task.
+        /// The task's id.
         task: TaskId,
-        /// Cause.
+        /// The operating system's error.
         cause: std::io::Error,
     },
 }
@@ -39,23 +39,23 @@ pub enum StartError {
 /// How a stop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopOutcome {
-    /// The task ended by itself within the time (or had ended before).
+    /// The task stopped within the timeout, or had already ended.
     Stopped,
-    /// It did not; its handles are revoked and its thread is left behind.
+    /// The task did not stop in time. Its handles are revoked and its thread is abandoned.
     Abandoned,
 }
 
-/// What a crash does to the records of a source task.
+/// The delivery guarantee of a source task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
-    /// The last records can come again.
+    /// A crash can duplicate the last records.
     AtLeastOnce,
     /// Readers of committed records get each one once.
     ExactlyOnce,
 }
 
 impl Guarantee {
-    /// Name for people and machines.
+    /// The name in REST responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::AtLeastOnce => "at_least_once",
@@ -73,54 +73,54 @@ pub struct TaskHealth {
     pub call: Option<(&'static str, Duration)>,
     /// Source: bytes not yet acknowledged.
     pub in_flight_bytes: u64,
-    /// Source: what holds now; `None` until the task has its producer.
+    /// Source: the current guarantee. `None` until the task has its producer.
     pub guarantee: Option<Guarantee>,
     /// Sink: records between the position and the end of its partitions. What is read may be uncommitted for long.
     pub unread: Option<u64>,
     /// Sink: the partitions that it has, or had when it failed.
     pub partitions: Vec<TopicPartition>,
-    /// Whether it has ended; then the rest tells how it was.
+    /// Whether it has ended. The other fields then describe its last state.
     pub ended: bool,
-    /// Whether the task's thread was left behind.
+    /// Whether the task's thread was abandoned.
     pub abandoned: bool,
     /// Calls that fail and are tried again.
     pub failing: Vec<FailingCall>,
-    /// Records that failed and were passed over.
+    /// Records that failed and were skipped.
     pub failed_records: Option<FailedRecords>,
     /// Sink: records that were deleted before it read them.
     pub lost: Vec<LostRecords>,
-    /// What the task reports of itself.
+    /// The problems that the task reports.
     pub problems: Vec<Problem>,
 }
 
 /// A running task. Clones share it; dropping all of them does not stop it.
 #[derive(Clone)]
 pub struct TaskHandle {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedTaskState>,
 }
 
 impl TaskHandle {
-    /// Which task.
+    /// The task's id.
     pub fn id(&self) -> &TaskId {
         &self.shared.id
     }
 
-    /// Moves records again.
+    /// Resumes a paused task.
     pub fn resume(&self) {
         self.shared.set_target(TargetState::Started);
     }
 
-    /// Stops moving records and keeps resources and group membership.
+    /// Pauses the task, which keeps its resources and group membership.
     pub fn pause(&self) {
         self.shared.set_target(TargetState::Paused);
     }
 
-    /// Whether the task was told to stop.
+    /// Whether the task was asked to stop.
     pub(crate) fn is_stopping(&self) -> bool {
         self.shared.stopping()
     }
 
-    /// Tells the task to stop without waiting, so that many tasks can stop together.
+    /// Asks the task to stop without waiting, so that many tasks can stop concurrently.
     pub(crate) fn request_stop(&self) {
         self.shared.request_stop();
     }
@@ -136,12 +136,12 @@ impl TaskHandle {
         &self.shared.metrics
     }
 
-    /// How far the task said it has come, and when it said so (milliseconds since the epoch).
+    /// The progress that the task last reported, and the time of that report in milliseconds since the epoch.
     pub fn progress(&self) -> Option<(i64, Progress)> {
         self.shared.progress()
     }
 
-    /// Asks something of the task, which does it when it comes to it.
+    /// Queues a signal, which the task handles asynchronously.
     pub fn signal(&self, signal: TaskSignal) -> Result<(), SignalError> {
         self.shared.signal_task(signal)
     }

@@ -1,11 +1,12 @@
 //! Turns transparent huge pages off once the process runs many tasks.
 //!
-//! The allocator gives each thread pages of its own, and a task at rest uses little of them. A huge page makes the unused parts resident too:
-//! 1,000 idle tasks take three times the memory. The allocator does not ask for huge pages, but a kernel with the setting `always` uses them anyway.
+//! The allocator gives each thread its own pages, and an idle task uses little of them. A huge page makes the unused
+//! parts resident too: 1,000 idle tasks take three times the memory. The allocator does not request huge pages, but a
+//! kernel with the setting `always` uses them anyway.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Task threads from which on memory counts more than page faults.
+/// The number of task threads at which memory matters more than page faults.
 const MANY: usize = 64;
 
 static THREADS: AtomicUsize = AtomicUsize::new(0);
@@ -36,7 +37,7 @@ fn turn_off() {
         fn prctl(option: c_int, ...) -> c_int;
     }
     let (on, unused): (c_ulong, c_ulong) = (1, 0);
-    // SAFETY: this option takes four numbers and no pointer. A refusal only costs memory.
+    // SAFETY: this option takes four integers and no pointer. A failure only costs memory.
     unsafe { prctl(PR_SET_THP_DISABLE, on, unused, unused, unused) };
 }
 

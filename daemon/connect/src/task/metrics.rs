@@ -62,7 +62,7 @@ pub struct TaskMetrics {
     pub last_error_timestamp: AtomicI64,
     /// Source: from poll to acknowledgement. Sink: from a record's timestamp to the end of its put. One observation per batch.
     pub(crate) latency: LatencyHistogram,
-    /// How the latest records fared.
+    /// The outcomes of the latest records.
     pub(super) recent: RecentRecords,
     topics: Mutex<HashMap<String, u64>>,
     /// Source: the number of each unacknowledged batch's first record, and when the batch was polled.
@@ -89,7 +89,7 @@ impl TaskMetrics {
         true
     }
 
-    /// A batch of so many records is done with; those that failed and were passed over are among them.
+    /// Notes a completed batch of this many records, including those that failed and were skipped.
     pub(crate) fn handled(&self, records: u64) {
         self.recent.handled(records);
     }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn first_records_of_a_topic_are_told() {
+    fn reports_the_first_records_of_a_topic() {
         let metrics = TaskMetrics::default();
         assert!(metrics.count_topic("a", 2));
         assert!(!metrics.count_topic("a", 3));

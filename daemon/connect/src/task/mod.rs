@@ -16,6 +16,7 @@ mod failure;
 mod handle;
 mod huge_pages;
 mod metrics;
+mod options_error;
 mod overlap;
 mod problems;
 mod recent_records;
@@ -31,38 +32,39 @@ pub(crate) use commit_timer::CommitTimer;
 pub(crate) use errors::{ErrorPolicy, Stage, Tolerance};
 pub(crate) use errors::{FailedRecord, MIN_RETRY_DELAY};
 pub(crate) use failing_calls::FailingCall;
-pub(crate) use failure::{TaskFailure, exception_class, push_causes};
+pub(crate) use failure::{TaskFailure, TraceKinds, exception_class, push_causes};
 pub(crate) use handle::{Guarantee, StopOutcome, TaskHealth};
 pub use handle::{StartError, TargetState, TaskHandle};
 pub(crate) use metrics::TaskMetrics;
+pub use options_error::OptionsError;
 pub(crate) use overlap::{MIN_OVERLAP, Overlapped};
 pub(crate) use recent_records::FailedRecords;
 pub(crate) use retry::{Tried, converted, with_retries};
 pub use signals::SignalError;
 pub(crate) use startup::BUS_RETRY;
 pub use status::{TaskId, TaskStatus, TaskStatusListener};
-pub(crate) use supervisor::{Shared, ThreadKind, start_thread};
+pub(crate) use supervisor::{SharedTaskState, ThreadKind, start_thread};
 pub(crate) use thread::{Body, Next};
 
 use levada_bus::Bus;
 use std::{sync::Arc, time::Duration};
 
-/// What every task runner needs of the worker.
+/// The worker's services that every task runner needs.
 #[derive(Clone)]
 pub struct TaskRuntime {
     /// The log.
     pub bus: Arc<dyn Bus>,
-    /// Where waits and supervisors run.
+    /// The runtime for waits and supervisors.
     pub tokio: tokio::runtime::Handle,
-    /// Time.
+    /// The wall clock.
     pub clock: Arc<dyn levada_env::Clock>,
-    /// Threads that hang in connector code, and how many may.
+    /// The count and limit of threads that hang in connector code.
     pub abandoned: Arc<AbandonedThreads>,
-    /// Told of every change of a task's state.
+    /// Notified of every change of a task's state.
     pub listener: Arc<dyn TaskStatusListener>,
 }
 
-/// Worker keys that both kinds of tasks obey.
+/// Worker keys that apply to both kinds of task.
 #[derive(Clone, Copy, Debug)]
 pub struct TaskTimes {
     /// `offset.flush.interval.ms`.

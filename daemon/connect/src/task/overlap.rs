@@ -2,7 +2,7 @@
 //!
 //! Calls never overlap each other: every access to the connector first waits for the call in progress.
 
-use super::Shared;
+use super::SharedTaskState;
 use levada_env::crash::ThreadLabel;
 use parking_lot::{Mutex, MutexGuard};
 use std::{
@@ -27,7 +27,7 @@ struct Helper<R> {
 
 /// A connector's task `T`, whose background calls return `R`.
 pub(crate) struct Overlapped<T: ?Sized, R> {
-    shared: Arc<Shared>,
+    shared: Arc<SharedTaskState>,
     task: Arc<Mutex<Box<T>>>,
     helper: Option<Helper<R>>,
     is_running: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Overlapped<T: ?Sized, R> {
 }
 
 impl<T: ?Sized + Send + 'static, R: Send + 'static> Overlapped<T, R> {
-    pub(crate) fn new(shared: Arc<Shared>, task: Box<T>) -> Self {
+    pub(crate) fn new(shared: Arc<SharedTaskState>, task: Box<T>) -> Self {
         Self { shared, task: Arc::new(Mutex::new(task)), helper: None, is_running: false, result: None }
     }
 
@@ -114,7 +114,7 @@ impl<T: ?Sized, R> Drop for Overlapped<T, R> {
 }
 
 impl<R: Send + 'static> Helper<R> {
-    fn start(shared: &Shared) -> Option<Self> {
+    fn start(shared: &SharedTaskState) -> Option<Self> {
         let ((jobs, queued), (done, results)) = (mpsc::channel::<Job<R>>(), mpsc::channel());
         let connector = shared.id.connector.clone();
         let thread = levada_env::thread::spawn(&shared.thread_name, move || {

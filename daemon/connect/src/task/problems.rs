@@ -1,25 +1,25 @@
-//! What keeps a task from its work although none of its calls fails: what it reported last.
+//! The problems that a task last reported. They hinder its work although no call fails.
 
 use levada_connector_api::Problem;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
 
-/// The problems of one task. They stand until the task replaces them.
+/// The problems of one task. They remain until the task replaces them.
 #[derive(Debug, Default)]
 pub(super) struct Problems(Mutex<Vec<Problem>>);
 
 impl Problems {
-    /// Takes the task's word. The herder's watch logs what is new.
+    /// Replaces the problems with the task's latest report. The health monitor logs new ones.
     pub(super) fn replace(&self, problems: Vec<Problem>) {
         let mut problems = Problem::bounded(problems);
         for problem in &mut problems {
-            // People see them as they are (invariant 12).
+            // These are shown to users verbatim, so mask secrets (invariant 12).
             problem.text = secrets::masked(&problem.text).into_owned();
         }
         *self.0.lock() = problems;
     }
 
-    /// What stands now.
+    /// The current problems.
     pub(super) fn list(&self) -> Vec<Problem> {
         self.0.lock().clone()
     }
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_word_stands_and_hides_secrets() {
+    fn keeps_the_latest_report_and_hides_secrets() {
         let problems = Problems::default();
         secrets::add("problem-pass-word", true);
         problems.replace(vec![Problem::stalled("no answer to problem-pass-word for 3 s")]);

@@ -1,26 +1,26 @@
-//! How the latest records of a task fared, where failed ones are tolerated: a connector that skips all it reads is not
-//! healthy (invariant 11).
+//! The outcomes of a task's latest records when failures are tolerated. A connector that skips everything it reads is
+//! not healthy (invariant 11).
 
 use super::Stage;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
 
-/// Records that are looked back at: few, so that a connector whose cause is mended is soon healthy again.
-const LATEST: u64 = u32::BITS as u64;
+/// The window size in records. It is small, so that a connector is healthy again soon after a fix.
+const WINDOW: u64 = u32::BITS as u64;
 
-/// Failures that are no accident any more.
-const LEAST: u32 = 3;
+/// The minimum number of failures that indicates a systematic problem.
+const MIN_FAILURES: u32 = 3;
 
-/// What is known of records that failed and were passed over.
+/// A summary of the records that failed and were skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedRecords {
     /// How many since the task's start.
     pub total: u64,
     /// Whether most of the latest records failed.
-    pub most: bool,
+    pub is_majority: bool,
     /// Where the last one failed.
     pub stage: Stage,
-    /// How.
+    /// The last error's message.
     pub error: String,
 }
 
@@ -30,9 +30,9 @@ pub(super) struct RecentRecords(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// A bit for each of the latest records, the last one lowest; set where it failed.
+    /// One bit for each of the latest records, set if it failed. The lowest bit is the newest record.
     failed: u32,
-    /// How many records that are.
+    /// The number of records in the window.
     seen: u64,
     /// Failures in the batch that is being handled.
     of_batch: u64,
@@ -41,7 +41,7 @@ struct State {
 }
 
 impl RecentRecords {
-    /// A record failed and is passed over.
+    /// Notes that a record failed and is skipped.
     pub(super) fn failed(&self, stage: Stage, error: &str) {
         let mut state = self.0.lock();
         state.of_batch += 1;
@@ -49,28 +49,28 @@ impl RecentRecords {
         state.last = Some((stage, secrets::masked(error).into_owned()));
     }
 
-    /// A batch of so many records is done, those that failed among them.
+    /// Notes a completed batch of this many records, including those that failed.
     pub(super) fn handled(&self, records: u64) {
         if records == 0 {
             return;
         }
         let mut state = self.0.lock();
         let failed = std::mem::take(&mut state.of_batch).min(records);
-        // Of a large batch the same share counts.
+        // A batch that exceeds the window is scaled down with the same failure ratio.
         let (failed, records) =
-            if records > LATEST { ((failed * LATEST).div_ceil(records), LATEST) } else { (failed, records) };
-        state.seen = (state.seen + records).min(LATEST);
-        let shift = |bits: u32, by: u64| if by >= LATEST { 0 } else { bits << by };
+            if records > WINDOW { ((failed * WINDOW).div_ceil(records), WINDOW) } else { (failed, records) };
+        state.seen = (state.seen + records).min(WINDOW);
+        let shift = |bits: u32, by: u64| if by >= WINDOW { 0 } else { bits << by };
         state.failed = shift(state.failed, records) | !shift(u32::MAX, failed);
     }
 
-    /// What is known; `None` while nothing has failed.
-    pub(super) fn look(&self) -> Option<FailedRecords> {
+    /// The summary, or `None` if nothing has failed.
+    pub(super) fn summary(&self) -> Option<FailedRecords> {
         let state = self.0.lock();
         let (stage, error) = state.last.clone()?;
         let count = state.failed.count_ones();
-        let most = count >= LEAST && u64::from(count) * 2 > state.seen;
-        Some(FailedRecords { total: state.total, most, stage, error })
+        let is_majority = count >= MIN_FAILURES && u64::from(count) * 2 > state.seen;
+        Some(FailedRecords { total: state.total, is_majority, stage, error })
     }
 }
 
@@ -78,26 +78,26 @@ impl RecentRecords {
 mod tests {
     use super::*;
 
-    fn most(batches: &[(u64, u64)]) -> bool {
+    fn is_majority(batches: &[(u64, u64)]) -> bool {
         let recent = RecentRecords::default();
         for (failed, records) in batches {
             (0..*failed).for_each(|_| recent.failed(Stage::TaskPut, "bad"));
             recent.handled(*records);
         }
-        recent.look().is_some_and(|found| found.most)
+        recent.summary().is_some_and(|found| found.is_majority)
     }
 
     #[test]
-    fn only_what_fails_for_the_most_part_is_told() {
-        assert!(most(&[(600, 600)]) && most(&[(1, 1), (1, 1), (1, 1)]) && most(&[(301, 500)]));
-        assert!(!most(&[(1, 1)]) && !most(&[(2, 2)]), "a bad record may come first");
-        assert!(!most(&[(200, 500)]) && !most(&[(10, 1000), (3, 3)]));
+    fn flags_failures_only_when_most_records_fail() {
+        assert!(is_majority(&[(600, 600)]) && is_majority(&[(1, 1), (1, 1), (1, 1)]) && is_majority(&[(301, 500)]));
+        assert!(!is_majority(&[(1, 1)]) && !is_majority(&[(2, 2)]), "a bad record may come first");
+        assert!(!is_majority(&[(200, 500)]) && !is_majority(&[(10, 1000), (3, 3)]));
     }
 
     #[test]
-    fn good_records_mend_it_soon() {
-        assert!(most(&[(600, 600), (0, 15)]));
-        assert!(!most(&[(600, 600), (0, 16)]));
-        assert!(!most(&[(600, 600), (0, 5000)]));
+    fn recovers_soon_after_successful_records() {
+        assert!(is_majority(&[(600, 600), (0, 15)]));
+        assert!(!is_majority(&[(600, 600), (0, 16)]));
+        assert!(!is_majority(&[(600, 600), (0, 5000)]));
     }
 }

@@ -1,33 +1,37 @@
-//! Trying a failed operation on a record again, by `errors.retry.*`.
+//! Retries a failed operation on a record according to `errors.retry.*`.
 
-use super::{ErrorPolicy, Shared, TaskMetrics};
+use super::{ErrorPolicy, SharedTaskState, TaskMetrics};
 use levada_connector_api::{ErrorKind, Result};
 use levada_converters::ConvertError;
 use levada_env::{Instant, time::Duration};
 
-/// How the tries ended.
+/// The outcome of the attempts.
 #[derive(Debug)]
 pub(crate) enum Tried<T> {
-    /// With what the last one gave.
+    /// The result of the last attempt.
     Done(Result<T>),
-    /// The task shall stop while there is still time for tries: nothing is known of the record, so that it must be
+    /// The task was asked to stop before the retries were exhausted. The record's outcome is unknown, so it must be
     /// neither skipped nor counted as failed.
     Stopping,
 }
 
-/// Runs `operation` until it works, fails for good, or its time is spent. A task that shall stop
-/// does not wait any longer.
-pub(crate) fn with_retries<T>(shared: &Shared, policy: &ErrorPolicy, operation: impl FnMut() -> Result<T>) -> Tried<T> {
+/// Runs `operation` until it succeeds, fails permanently or reaches the retry timeout. A stop request ends the wait.
+pub(crate) fn with_retries<T>(
+    shared: &SharedTaskState,
+    policy: &ErrorPolicy,
+    operation: impl FnMut() -> Result<T>,
+) -> Tried<T> {
     retry(policy, operation, |delay| {
         TaskMetrics::add(&shared.metrics.retries, 1);
         shared.wait_stop(delay)
     })
 }
 
-/// Runs a conversion until it works or fails for good; `None` when the task shall stop first. What a conversion needs from
-/// outside may be away for hours: the record then waits, whatever `errors.*` says, and health shows why.
+/// Runs a conversion until it succeeds or fails permanently. Returns `None` if the task is asked to stop first. An
+/// external dependency may be unavailable for hours. The record then waits regardless of `errors.*`, and the health
+/// shows why.
 pub(crate) fn converted<T>(
-    shared: &Shared,
+    shared: &SharedTaskState,
     policy: &ErrorPolicy,
     watched: bool,
     mut operation: impl FnMut() -> Result<T, ConvertError>,
@@ -61,7 +65,7 @@ pub(crate) fn converted<T>(
     }
 }
 
-/// The loop itself; `stops` waits and says whether the task shall stop.
+/// The retry loop. `stops` waits, and returns whether the task was asked to stop.
 fn retry<T>(
     policy: &ErrorPolicy,
     mut operation: impl FnMut() -> Result<T>,
@@ -75,7 +79,7 @@ fn retry<T>(
             result => return Tried::Done(result),
         };
         attempt += 1;
-        // The clock's digits are random enough to keep tasks from trying in step.
+        // The elapsed nanoseconds are random enough to keep tasks from retrying in lockstep.
         let random = started.elapsed().as_nanos() as u64;
         let Some(delay) = policy.retry_delay(attempt, started.elapsed(), random) else {
             return Tried::Done(Err(error));
@@ -92,7 +96,7 @@ mod tests {
     use levada_connector_api::ConnectorError;
 
     #[test]
-    fn a_stop_between_tries_is_no_failure_of_the_record() {
+    fn a_stop_between_attempts_does_not_fail_the_record() {
         let policy = ErrorPolicy { retry_timeout: None, ..ErrorPolicy::default() };
         let failing = || Err::<(), _>(ConnectorError::retriable("not yet"));
         assert!(matches!(retry(&policy, failing, |_| true), Tried::Stopping));

@@ -1,25 +1,25 @@
-//! Signals on their way to a running task: from the REST interface and from a topic, bounded in bytes.
+//! The queue of signals for a running task, from the REST interface and from a topic. It is bounded in bytes.
 
 use levada_connector_api::{SignalCheck, TaskSignal};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Bytes of signals that may wait for a task; one always fits.
-const MOST_BYTES: usize = 1 << 20;
+/// The capacity of a task's queue in bytes. A single signal always fits.
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 
 /// Why a task can't be signalled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignalError {
-    /// It is a sink, or a source that knows no signals.
+    /// The task is a sink, or a source that does not support signals.
     #[error("its connector takes no signals")]
     NotTaken,
-    /// It does not move records.
+    /// The task is not running.
     #[error("it is not running")]
     NotRunning,
-    /// It has not taken those before.
+    /// The task has not consumed the earlier signals.
     #[error("it has not taken the signals before this one yet")]
     Full,
-    /// Its connector can't follow this one.
+    /// The connector rejected this signal.
     #[error("{0}")]
     Refused(String),
 }
@@ -38,25 +38,25 @@ struct State {
 }
 
 impl Signals {
-    /// The task takes them from now on.
+    /// Notes that the task accepts signals.
     pub(crate) fn accept(&self) {
         self.0.lock().accepted = true;
     }
 
-    /// The task says by this what it can't follow.
+    /// Sets the function with which the task validates signals.
     pub(crate) fn set_check(&self, check: SignalCheck) {
         self.0.lock().check = Some(check);
     }
 
-    /// The task's start is over: if it does not take them by now, it never will.
+    /// Notes that the task has started. If it does not accept signals by now, it never will.
     pub(crate) fn started(&self) {
         self.0.lock().started = true;
     }
 
-    /// Adds one that somebody waits for the answer to: what the connector can't follow is refused.
+    /// Queues a signal whose sender awaits a response. Rejects it if the connector's check fails.
     pub(crate) fn push_checked(&self, signal: TaskSignal) -> Result<(), SignalError> {
         let check = self.0.lock().taking()?.check.clone();
-        // A connector's code: without the lock, and its panic is nobody else's (invariant 10).
+        // This is connector code, so run it without the lock and contain its panic (invariant 10).
         let checked = check.map(|check| catch_unwind(AssertUnwindSafe(|| check(&signal))));
         if let Some(Ok(Err(error))) = checked {
             return Err(SignalError::Refused(error.to_string()));
@@ -64,12 +64,12 @@ impl Signals {
         self.push(signal)
     }
 
-    /// Adds one, which may be nothing but a position; of what it can't follow the connector tells by itself.
+    /// Queues a signal, which may carry only a position, without a check. The connector reports invalid ones itself.
     pub(crate) fn push(&self, signal: TaskSignal) -> Result<(), SignalError> {
         let mut state = self.0.lock();
         let state = state.taking()?;
         let bytes = signal.id.len() + signal.text.len() + 64;
-        if !state.waiting.is_empty() && state.bytes + bytes > MOST_BYTES {
+        if !state.waiting.is_empty() && state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(SignalError::Full);
         }
         state.bytes += bytes;
@@ -77,7 +77,7 @@ impl Signals {
         Ok(())
     }
 
-    /// Takes all.
+    /// Takes all queued signals.
     pub(crate) fn take(&self) -> Vec<TaskSignal> {
         let mut state = self.0.lock();
         state.bytes = 0;
@@ -86,7 +86,7 @@ impl Signals {
 }
 
 impl State {
-    /// Itself, when its task takes signals.
+    /// Fails unless the task accepts signals.
     fn taking(&mut self) -> Result<&mut Self, SignalError> {
         match (self.accepted, self.started) {
             (true, _) => Ok(self),
@@ -101,14 +101,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signals_wait_within_their_bytes_for_a_task_that_takes_them() {
+    fn queues_signals_up_to_the_byte_limit_for_a_task_that_accepts_them() {
         let signals = Signals::default();
         let signal = |bytes| TaskSignal { id: "1".to_owned(), text: "x".repeat(bytes), next: None };
         assert_eq!(signals.push(signal(1)), Err(SignalError::NotRunning));
         signals.started();
         assert_eq!(signals.push(signal(1)), Err(SignalError::NotTaken));
         signals.accept();
-        assert_eq!(signals.push(signal(2 * MOST_BYTES)), Ok(()));
+        assert_eq!(signals.push(signal(2 * MAX_QUEUED_BYTES)), Ok(()));
         assert_eq!(signals.push(signal(1)), Err(SignalError::Full));
         assert_eq!(signals.take().len(), 1);
         assert_eq!(signals.push(signal(1)), Ok(()));

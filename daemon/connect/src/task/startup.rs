@@ -1,6 +1,6 @@
 //! The start of every task: a paused one waits, then it connects to the log.
 
-use super::{Shared, TargetState, TaskFailure, TaskStatus};
+use super::{SharedTaskState, TargetState, TaskFailure, TaskStatus};
 use levada_bus::{BoxFuture, Result as BusResult};
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ pub(crate) const BUS_RETRY: Duration = Duration::from_millis(500);
 /// The name of that wait in the task's health.
 const OPENING: &str = "connection to the log";
 
-impl Shared {
-    /// As Connect, a paused task is not even started. False when the task was asked to stop first.
+impl SharedTaskState {
+    /// As in Kafka Connect, a paused task is not started until it resumes. Returns false if the task is asked to stop
+    /// first.
     pub(crate) fn wait_to_begin(&self) -> bool {
         if self.target() == TargetState::Paused && !self.stopping() {
             self.report(TaskStatus::Paused);
@@ -30,7 +31,7 @@ impl Shared {
         self.wait_for_bus(what, open).map_err(|error| TaskFailure::bus(&format!("could not start the {what}"), &error))
     }
 
-    /// [`Shared::open_bus`] for a caller that looks at the log's refusal.
+    /// As [`SharedTaskState::open_bus`], for a caller that inspects the log's error.
     pub(crate) fn wait_for_bus<'a, T>(
         &'a self,
         what: &str,
@@ -46,9 +47,9 @@ impl Shared {
                         return Ok(None);
                     }
                 }
-                Some(answer) => {
+                Some(result) => {
                     self.call_succeeded(OPENING);
-                    return answer.map(Some);
+                    return result.map(Some);
                 }
             }
         }

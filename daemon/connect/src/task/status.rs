@@ -20,20 +20,20 @@ impl fmt::Display for TaskId {
 /// A task's state, as it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskStatus {
-    /// Started and moving records.
+    /// Started and processing records.
     Running,
-    /// Started, by its target state not moving records.
+    /// Started, but paused by its target state.
     Paused,
     /// Ended by an error.
     Failed {
         /// Message and chain of causes, several lines; never a secret (invariant 12).
         trace: String,
     },
-    /// Ended in order, because it was stopped.
+    /// Stopped gracefully on request.
     Unassigned,
 }
 
-/// Learns of a task's changes. Called from task threads and supervisors: must not block.
+/// Receives a task's state changes. Task threads and supervisors call it, so it must not block.
 ///
 /// Each incarnation of a task reports in order, and nothing after `Failed` or `Unassigned`, nor
 /// after it was abandoned (invariant 8).

@@ -1,4 +1,4 @@
-//! The state a task's thread shares with the world outside, and the watch from outside.
+//! The state that a task's thread shares with other threads, and the supervisor that watches it.
 //!
 //! Invariant 10: a call past its deadline makes the task FAILED, its handles revoked, its thread
 //! abandoned and counted. Invariant 8: nothing is reported for an incarnation after its end.
@@ -36,14 +36,14 @@ enum End {
 struct Signals {
     stop: bool,
     target: TargetState,
-    /// The task's own [`Shared::nudge`], until a wait has seen it.
+    /// The task's own [`SharedTaskState::nudge`], until a wait has seen it.
     nudged: bool,
     /// The error that the task raised, if that is why it stops.
     raised: Option<TaskFailure>,
 }
 
 /// Shared between a task's thread, its supervisor and its handles.
-pub(crate) struct Shared {
+pub(crate) struct SharedTaskState {
     pub(crate) id: TaskId,
     pub(super) thread_name: String,
     pub(crate) metrics: Arc<TaskMetrics>,
@@ -59,9 +59,9 @@ pub(crate) struct Shared {
     partitions: Mutex<Vec<TopicPartition>>,
     lost: Mutex<Vec<LostRecords>>,
     failing: FailingCalls,
-    told: Mutex<Option<(i64, Progress)>>,
+    reported_progress: Mutex<Option<(i64, Progress)>>,
     problems: Problems,
-    /// What the task is asked from outside.
+    /// Signals for the task.
     pub(crate) inbox: TaskSignals,
     signals: Mutex<Signals>,
     signalled: Condvar,
@@ -75,7 +75,7 @@ pub(crate) struct Shared {
     thread_done: AtomicBool,
 }
 
-impl Shared {
+impl SharedTaskState {
     fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, kind: ThreadKind) -> Self {
         Self {
             thread_name: match kind {
@@ -95,7 +95,7 @@ impl Shared {
             partitions: Mutex::default(),
             lost: Mutex::default(),
             failing: FailingCalls::default(),
-            told: Mutex::new(None),
+            reported_progress: Mutex::new(None),
             problems: Problems::default(),
             inbox: TaskSignals::default(),
             signals: Mutex::new(Signals { target, ..Signals::default() }),
@@ -109,12 +109,12 @@ impl Shared {
         }
     }
 
-    /// Whether the task shall stop.
+    /// Whether the task was asked to stop.
     pub(crate) fn stopping(&self) -> bool {
         self.signals.lock().stop
     }
 
-    /// What the task shall do while it isn't stopped.
+    /// The task's target state while it is not stopping.
     pub(crate) fn target(&self) -> TargetState {
         self.signals.lock().target
     }
@@ -162,7 +162,7 @@ impl Shared {
         *self.bus_waker.lock() = Some(waker);
     }
 
-    /// Blocks up to `timeout`; true, and early, once the task shall stop.
+    /// Blocks for up to `timeout`. Returns true as soon as the task is asked to stop.
     pub(crate) fn wait_stop(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout.min(Duration::from_secs(3600));
         let mut signals = self.signals.lock();
@@ -176,7 +176,7 @@ impl Shared {
         true
     }
 
-    /// As [`Shared::wait_stop`], but early too when the task nudges itself, or shall pause or go on.
+    /// As [`SharedTaskState::wait_stop`], but also returns early when the task wakes itself, or is paused or resumed.
     pub(crate) fn wait_nudged(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout.min(Duration::from_secs(3600));
         let mut signals = self.signals.lock();
@@ -191,7 +191,7 @@ impl Shared {
         signals.stop
     }
 
-    /// Ends a running [`Shared::wait_nudged`], or the next one.
+    /// Ends a running [`SharedTaskState::wait_nudged`], or the next one.
     pub(crate) fn nudge(&self) {
         self.signals.lock().nudged = true;
         self.signalled.notify_all();
@@ -242,7 +242,7 @@ impl Shared {
         block_on(&self.runtime.tokio, future)
     }
 
-    /// Marks a call into the connector for the watch.
+    /// Marks a call into the connector for the supervisor.
     pub(crate) fn calling(&self, call: &'static str) -> CallGuard<'_> {
         self.call.begin(call)
     }
@@ -257,12 +257,12 @@ impl Shared {
         self.set_work(&self.in_flight_bytes, bytes as u64);
     }
 
-    /// Notes what a crash would do to a source's records now.
+    /// Notes a source's current delivery guarantee.
     pub(crate) fn set_guarantee(&self, guarantee: Guarantee) {
         *self.guarantee.lock() = Some(guarantee);
     }
 
-    /// Notes how many records are behind the position.
+    /// Notes how many records follow the consumer's position.
     pub(crate) fn set_unread(&self, records: u64) {
         self.set_work(&self.unread, records);
     }
@@ -273,12 +273,12 @@ impl Shared {
         *self.partitions.lock() = partitions;
     }
 
-    /// Notes records that were deleted before the task read them; they are told until it ends.
+    /// Notes records that were deleted before the task read them. They are reported until the task ends.
     pub(crate) fn add_lost(&self, lost: Vec<LostRecords>) {
         for lost in lost {
             TaskMetrics::add(&self.metrics.sink_record_lost, u64::try_from(lost.to - lost.from).unwrap_or(0));
             let mut known = self.lost.lock();
-            // The next range of the same partition; what is between was read.
+            // Merge with the partition's earlier range, although the records in between were read.
             match known.iter_mut().find(|known| known.partition == lost.partition) {
                 Some(known) => known.to = lost.to,
                 None => known.push(lost),
@@ -286,14 +286,14 @@ impl Shared {
         }
     }
 
-    /// Work that comes after a rest waits from now on, not since the last work was done.
+    /// When work arrives after an idle period, the time without progress starts now.
     fn set_work(&self, place: &AtomicU64, amount: u64) {
         if place.swap(amount, Ordering::Relaxed) == 0 && amount > 0 {
             self.progressed();
         }
     }
 
-    /// Notes that records moved.
+    /// Notes that records were processed.
     pub(crate) fn progressed(&self) {
         self.progress_micros.store(self.started.elapsed().as_micros() as u64, Ordering::Relaxed);
     }
@@ -303,28 +303,28 @@ impl Shared {
         self.failing.failed(call, error);
     }
 
-    /// Notes that a call went well.
+    /// Notes that a call succeeded.
     pub(crate) fn call_succeeded(&self, call: &'static str) {
         self.failing.succeeded(call);
     }
 
-    /// Notes that a call did not fail, and brought nothing. False while an earlier failure may come back.
+    /// Notes that a call returned no records without failing. Returns false while an earlier failure may recur.
     pub(crate) fn call_idle(&self, call: &'static str) -> bool {
         self.failing.idle(call)
     }
 
-    /// Notes how far the task says it has come.
+    /// Stores the progress that the task reports.
     pub(crate) fn set_progress(&self, progress: Progress) {
         let now = self.runtime.clock.wall_ms();
-        *self.told.lock() = Some((now, progress.bounded()));
+        *self.reported_progress.lock() = Some((now, progress.bounded()));
     }
 
-    /// Takes what the task says keeps it from its work (invariant 11).
+    /// Stores the problems that the task reports (invariant 11).
     pub(crate) fn set_problems(&self, problems: Vec<Problem>) {
         self.problems.replace(problems);
     }
 
-    /// Asks something of the task.
+    /// Queues a signal for the task.
     pub(super) fn signal_task(&self, signal: TaskSignal) -> Result<(), SignalError> {
         // Only sinks have a lag.
         if self.has_lag {
@@ -339,7 +339,7 @@ impl Shared {
     }
 
     pub(super) fn progress(&self) -> Option<(i64, Progress)> {
-        self.told.lock().clone()
+        self.reported_progress.lock().clone()
     }
 
     /// Reports a state of the live incarnation.
@@ -350,7 +350,7 @@ impl Shared {
         }
     }
 
-    /// Tells of a first record from or to `topic`, as [`Shared::report`].
+    /// Reports the first record from or to `topic`, as [`SharedTaskState::report`] does for states.
     pub(crate) fn topic_active(&self, topic: &str) {
         let end = self.end.lock();
         if end.is_none() {
@@ -440,7 +440,7 @@ impl Shared {
             ended: self.is_ended(),
             abandoned: *self.end.lock() == Some(End::Abandoned),
             failing: self.failing.list(),
-            failed_records: self.metrics.recent.look(),
+            failed_records: self.metrics.recent.summary(),
             lost: self.lost.lock().clone(),
             problems: self.problems.list(),
         }
@@ -449,7 +449,7 @@ impl Shared {
     /// Watches the task's calls until it ends.
     async fn supervise(self: Arc<Self>, timeout: Duration) {
         loop {
-            // A call that begins after this look has all of its time before the next one.
+            // A call that begins after this check cannot time out before the next one.
             let age = self.call.current().map_or(Duration::ZERO, |(_, age)| age);
             let next = timeout.saturating_sub(age).max(Duration::from_millis(1));
             if levada_env::time::timeout(next, self.wait_ended()).await.is_ok() {
@@ -477,13 +477,13 @@ pub(crate) fn start_thread(
     target: TargetState,
     call_timeout: Duration,
     kind: ThreadKind,
-    body: impl FnOnce(&Arc<Shared>) -> Result<Next, TaskFailure> + Send + 'static,
+    body: impl FnOnce(&Arc<SharedTaskState>) -> Result<Next, TaskFailure> + Send + 'static,
 ) -> Result<TaskHandle, StartError> {
     let abandoned = &runtime.abandoned;
     if abandoned.exhausted() {
         return Err(StartError::TooManyAbandoned { count: abandoned.count(), limit: abandoned.limit() });
     }
-    let shared = Arc::new(Shared::new(id.clone(), runtime, target, kind));
+    let shared = Arc::new(SharedTaskState::new(id.clone(), runtime, target, kind));
     thread::start(&shared, Box::new(body)).map_err(|cause| StartError::Thread { task: id, cause })?;
     shared.runtime.tokio.spawn(shared.clone().supervise(call_timeout));
     Ok(TaskHandle { shared })

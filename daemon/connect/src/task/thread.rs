@@ -1,6 +1,6 @@
 //! Runs a task on a thread while it has work, and without one while it is suspended.
 
-use super::{BUS_RETRY, Shared, TaskFailure, huge_pages::CountedThread};
+use super::{BUS_RETRY, SharedTaskState, TaskFailure, huge_pages::CountedThread};
 use levada_bus::BoxFuture;
 use levada_env::{crash::ThreadLabel, memory, time};
 use parking_lot::Mutex;
@@ -16,8 +16,8 @@ const STARTING: &str = "thread start";
 /// How long after a suspension free memory is released again: other threads drop their part of the last batches later.
 const LATE_RELEASE: Duration = Duration::from_secs(4);
 
-/// A stretch of a task's life on one thread.
-pub(crate) type Body = Box<dyn FnOnce(&Arc<Shared>) -> Result<Next, TaskFailure> + Send>;
+/// The part of a task's run that executes on one thread.
+pub(crate) type Body = Box<dyn FnOnce(&Arc<SharedTaskState>) -> Result<Next, TaskFailure> + Send>;
 
 /// What follows a [`Body`].
 pub(crate) enum Next {
@@ -28,12 +28,12 @@ pub(crate) enum Next {
 }
 
 /// Starts the first thread of a task.
-pub(super) fn start(shared: &Arc<Shared>, body: Body) -> io::Result<()> {
+pub(super) fn start(shared: &Arc<SharedTaskState>, body: Body) -> io::Result<()> {
     spawn(shared, &Arc::new(Mutex::new(Some(body))))
 }
 
 /// Runs the body in `slot` on a new thread. If no thread can be started, the body stays there.
-fn spawn(shared: &Arc<Shared>, slot: &Arc<Mutex<Option<Body>>>) -> io::Result<()> {
+fn spawn(shared: &Arc<SharedTaskState>, slot: &Arc<Mutex<Option<Body>>>) -> io::Result<()> {
     let (own, slot) = (Arc::clone(shared), Arc::clone(slot));
     levada_env::thread::spawn(&shared.thread_name, move || {
         let Some(body) = slot.lock().take() else { return };
@@ -42,7 +42,7 @@ fn spawn(shared: &Arc<Shared>, slot: &Arc<Mutex<Option<Body>>>) -> io::Result<()
     .map(drop)
 }
 
-fn run(shared: Arc<Shared>, body: Body) {
+fn run(shared: Arc<SharedTaskState>, body: Body) {
     let (_counted, _label) = (CountedThread::new(), ThreadLabel::new(&shared.id.connector));
     // Invariant 10: a panic, also one while the task is dropped, ends this task alone.
     let result = catch_unwind(AssertUnwindSafe(|| body(&shared))).unwrap_or_else(|payload| {
@@ -61,7 +61,7 @@ fn run(shared: Arc<Shared>, body: Body) {
     }
 }
 
-async fn resume(shared: Arc<Shared>, woken: BoxFuture<'static, Body>) {
+async fn resume(shared: Arc<SharedTaskState>, woken: BoxFuture<'static, Body>) {
     // Spawned, so that a panic fails the task instead of leaving it RUNNING.
     let mut woken = tokio::spawn(woken);
     let woken = match time::timeout(LATE_RELEASE, &mut woken).await {

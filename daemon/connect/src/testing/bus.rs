@@ -1,4 +1,4 @@
-//! Topics in memory.
+//! An in-memory bus.
 
 use levada_bus::{
     BoxFuture, Bus, BusAdmin, BusConsumer, BusError, BusProducer, ConsumedRecord, ConsumerOptions, GroupDescription,
@@ -9,15 +9,15 @@ use levada_connector_api::{Committed, TimestampType, TopicPartition};
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Keeps topics and group offsets. Producers and consumers are not for it.
+/// Stores topics and group offsets. It does not support producers or consumers.
 #[derive(Default)]
 pub struct MemoryBus {
     topics: Arc<Mutex<BTreeMap<String, Topic>>>,
     groups: Mutex<BTreeMap<String, BTreeMap<TopicPartition, i64>>>,
-    refuse_writes: Mutex<bool>,
-    lose_answers: Mutex<bool>,
+    reject_writes: Mutex<bool>,
+    lose_responses: Mutex<bool>,
     cut_reads: Arc<Mutex<bool>>,
-    answers: tokio::sync::RwLock<()>,
+    responses: tokio::sync::RwLock<()>,
 }
 
 #[derive(Clone, Default)]
@@ -46,24 +46,24 @@ impl MemoryBus {
         self.topics.lock().keys().cloned().collect()
     }
 
-    /// Refuses appends from now on, or takes them again.
-    pub fn refuse_writes(&self, refuse: bool) {
-        *self.refuse_writes.lock() = refuse;
+    /// Sets whether appends are rejected.
+    pub fn reject_writes(&self, reject: bool) {
+        *self.reject_writes.lock() = reject;
     }
 
-    /// From now on appends are done but end in an error, or end well again.
-    pub fn lose_answers(&self, lose: bool) {
-        *self.lose_answers.lock() = lose;
+    /// Sets whether appends return an error although they succeed.
+    pub fn lose_responses(&self, lose: bool) {
+        *self.lose_responses.lock() = lose;
     }
 
-    /// From now on readers give what they have and end in an error, or end well again.
+    /// Sets whether reads return an error after delivering their records.
     pub fn cut_reads(&self, cut: bool) {
         *self.cut_reads.lock() = cut;
     }
 
-    /// Appends are done but not answered as long as the guard lives.
-    pub async fn hold_answers(&self) -> tokio::sync::RwLockWriteGuard<'_, ()> {
-        self.answers.write().await
+    /// Delays the responses to appends until the guard is dropped.
+    pub async fn hold_responses(&self) -> tokio::sync::RwLockWriteGuard<'_, ()> {
+        self.responses.write().await
     }
 
     fn append(&self, topic: String, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
@@ -112,12 +112,12 @@ impl Bus for MemoryBus {
         let (topic, owner) = (topic.to_owned(), owner.cloned());
         Box::pin(async move {
             drop(owner.as_ref().map(OwnerToken::hold).transpose()?);
-            if *self.refuse_writes.lock() {
+            if *self.reject_writes.lock() {
                 return Err(BusError::Retriable { action: "write".into(), cause: "disk full".into() });
             }
             self.append(topic, records)?;
-            drop(self.answers.read().await);
-            if *self.lose_answers.lock() {
+            drop(self.responses.read().await);
+            if *self.lose_responses.lock() {
                 return Err(BusError::Retriable { action: "write".into(), cause: "answer lost".into() });
             }
             Ok(())

@@ -4,7 +4,7 @@ mod bus;
 mod worker;
 
 pub use bus::MemoryBus;
-pub use worker::{FakeWorker, MOST_HANGING, registry};
+pub use worker::{FakeWorker, MAX_HANGING, registry};
 
 use super::{
     herder::{Herder, HerderHandle, Workload},
@@ -41,7 +41,7 @@ pub fn options() -> WorkerOptions {
     }
 }
 
-/// A herder over `bus` with a fake worker. A second one over the same bus is what a restart would be.
+/// A herder on `bus` with a fake worker. A second herder on the same bus simulates a restart.
 pub async fn herder_with(bus: &Arc<MemoryBus>, options: WorkerOptions) -> (HerderHandle, Arc<FakeWorker>) {
     herder_with_workload(bus, options, Workload::Alone).await
 }
@@ -62,7 +62,7 @@ pub async fn herder_with_workload(
     (handle, worker)
 }
 
-/// Waits until `condition` holds; the test's own limit ends a wait for what never comes.
+/// Waits until `condition` holds. The test's own timeout bounds the wait.
 pub async fn eventually(mut condition: impl FnMut() -> bool) {
     for _ in 0..20_000 {
         if condition() {

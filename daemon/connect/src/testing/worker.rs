@@ -1,4 +1,4 @@
-//! A worker whose connectors and tasks only remember what was done to them.
+//! A worker whose connectors and tasks only record the calls that they receive.
 
 use crate::{
     herder::TaskReports,
@@ -50,7 +50,7 @@ pub fn registry() -> Registry {
     registry
 }
 
-/// Nobody's error, but somebody may want to know.
+/// Warnings that are not errors.
 fn advice(config: &Config) -> Vec<KeyError> {
     let lone = config.get("batch.size").is_some_and(|size| size == "1");
     lone.then(|| KeyError { key: "batch.size".into(), message: "more is faster".into() }).into_iter().collect()
@@ -66,10 +66,9 @@ fn not_hanging(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts fakes. `task.count` in a connector's configuration says how many tasks it makes, `fail=TEXT` lets it fail,
-/// `fail.task=TEXT` its tasks, `raise=TEXT` lets it raise an error in its start,
-/// `panic` and `panic.task` let their starts panic, `hang` lets a connector's start hang and
-/// `file=hang` the check of its configuration.
+/// Starts fakes, which a connector's configuration controls. `task.count` sets the number of tasks. `fail=TEXT` fails
+/// the connector, and `fail.task=TEXT` its tasks. `raise=TEXT` raises an error during the start. `panic` and
+/// `panic.task` make the starts panic. `hang` blocks the connector's start, and `file=hang` its validation.
 pub struct FakeWorker {
     reports: Arc<TaskReports>,
     log: Arc<Mutex<Vec<String>>>,
@@ -80,33 +79,33 @@ pub struct FakeWorker {
 }
 
 /// Threads that may hang in fakes.
-pub const MOST_HANGING: usize = 2;
+pub const MAX_HANGING: usize = 2;
 
 impl FakeWorker {
     /// Its tasks report to `reports`.
     pub fn new(reports: Arc<TaskReports>, call_timeout: Duration) -> Self {
-        let calls = PluginCalls::new(Arc::new(AbandonedThreads::new(MOST_HANGING)), call_timeout);
+        let calls = PluginCalls::new(Arc::new(AbandonedThreads::new(MAX_HANGING)), call_timeout);
         let (log, contexts, count) = (Arc::default(), Mutex::default(), Arc::default());
         Self { reports, log, calls, contexts, count, tasks_may_start: Arc::default() }
     }
 
-    /// What was done since the last time, in order.
+    /// The calls since the previous time, in order.
     pub fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut *self.log.lock())
     }
 
-    /// What was done so far.
+    /// The calls so far.
     pub fn log(&self) -> Vec<String> {
         self.log.lock().clone()
     }
 
-    /// Starts of tasks wait until what this gives is dropped.
+    /// Blocks task starts until the guard is dropped.
     pub async fn hold_tasks(&self) -> tokio::sync::OwnedRwLockWriteGuard<()> {
         Arc::clone(&self.tasks_may_start).write_owned().await
     }
 
-    /// Lets all connectors make so many tasks from now on, and those that run ask for it.
-    pub fn divide_into(&self, tasks: usize) {
+    /// Makes all connectors generate this many tasks, and running ones request a reconfiguration.
+    pub fn reconfigure_to(&self, tasks: usize) {
         *self.count.lock() = Some(tasks);
         for context in self.contexts.lock().iter() {
             context.request_task_reconfiguration();
@@ -118,7 +117,7 @@ impl FakeWorker {
         self.contexts.lock().clone()
     }
 
-    /// Lets a running task fail.
+    /// Fails a running task.
     pub fn fail_task(&self, connector: &str, task: usize, trace: &str) {
         let id = TaskId { connector: connector.into(), task };
         self.reports.task_status(&id, TaskStatus::Failed { trace: trace.to_owned() });

@@ -9,8 +9,8 @@ const BOUNDARY: &str = "transaction.boundary";
 const TOLERANCE: &str = "errors.tolerance";
 const TIMEOUT: &str = "producer.override.transaction.timeout.ms";
 
-/// With a shorter timeout, one slow poll or a change of leader ends a transaction.
-const LEAST_TIMEOUT_MS: u64 = 10_000;
+/// With a shorter timeout, one slow poll or a leader change would abort a transaction.
+const MIN_TIMEOUT_MS: u64 = 10_000;
 
 /// `exactly.once.source.support`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,11 +27,11 @@ pub enum ExactlyOnceSources {
 /// Whether the tasks of a source connector write in transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Transactions {
-    /// The worker or the connector has none.
+    /// The worker or the connector does not support them.
     Unavailable,
     /// The connector would work worse with them, for this reason.
     Declined(String),
-    /// Nobody asked for them. A task gives the guarantee up where it would otherwise fail or hold its readers back.
+    /// They are enabled only by default. A task drops the guarantee where it would otherwise fail or block its readers.
     Preferred,
     /// The worker's or the connector's configuration asks for them.
     Required,
@@ -92,21 +92,21 @@ fn obstacle(config: &Config) -> Option<String> {
         ));
     }
     let timeout: u64 = config.get(TIMEOUT)?.trim().parse().ok()?;
-    (timeout < LEAST_TIMEOUT_MS).then(|| format!("{TIMEOUT}={timeout} is below {LEAST_TIMEOUT_MS}"))
+    (timeout < MIN_TIMEOUT_MS).then(|| format!("{TIMEOUT}={timeout} is below {MIN_TIMEOUT_MS}"))
 }
 
-/// Refuses a configuration that asks for transactions that it can't have.
+/// Rejects a configuration that requires transactions where they are unavailable.
 pub(super) fn check(items: &mut Items, plugin: &Plugin, config: &Config, policy: &Policy) {
     let Some(key) = demanding_key(config) else { return };
-    let refusal = match &plugin.factory {
+    let rejection = match &plugin.factory {
         Factory::Sink(_) => Some(format!("Only source connectors have {key}; remove the key.")),
         Factory::Source(make) => match make() {
             Ok(connector) => policy.transactions(&*connector, config).err(),
             Err(error) => Some(format!("The connector could not be queried about {key}: {error}")),
         },
     };
-    if let Some(refusal) = refusal {
-        items.error(key, config.get(key).map(String::as_str), refusal);
+    if let Some(rejection) = rejection {
+        items.error(key, config.get(key).map(String::as_str), rejection);
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_without_support_is_refused_only_if_it_demands_transactions() {
+    fn rejects_a_connector_without_support_only_if_it_requires_transactions() {
         for worker in [Disabled, ByDefault, Enabled] {
             let of = |entries: &[(&str, &str)]| decide(worker, &config(entries), || ExactlyOnceSupport::Unsupported);
             assert_eq!(of(&[]), Ok(Transactions::Unavailable));

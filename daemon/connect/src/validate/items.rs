@@ -1,4 +1,4 @@
-//! A validation answer while it is put together: keys with values and errors, in the order tools show them.
+//! Builds a validation response: keys with their values and errors, in the order in which tools show them.
 
 use crate::config_provider::Resolved;
 use levada_connector_api::{
@@ -8,23 +8,23 @@ use levada_connector_api::{
 use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 
-/// One key of the answer.
+/// One key of the response.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// Name.
+    /// The key's name.
     pub name: String,
     /// Its definition in REST form; `None` for a key that is only there because of an error.
     definition: Option<Json>,
-    /// Value as it may be shown.
+    /// The value, with secrets hidden.
     value: Option<String>,
     recommended: Vec<String>,
     is_visible: bool,
-    /// Whole error texts.
+    /// Complete error messages.
     pub errors: Vec<String>,
 }
 
 impl Item {
-    /// From a definition's answer.
+    /// Converts a definition's result for one key.
     pub fn of(state: KeyState<'_>) -> Self {
         let (name, definition) = (state.key.name.clone(), Some(state.key.info()));
         let recommended = state.key.check.recommended();
@@ -58,7 +58,7 @@ impl Item {
     }
 }
 
-/// All keys of the answer.
+/// All keys of the response.
 #[derive(Clone, Debug, Default)]
 pub struct Items {
     list: Vec<Item>,
@@ -66,8 +66,8 @@ pub struct Items {
 }
 
 impl Items {
-    /// Adds what a definition says of the configuration. A key that is there already is replaced where it stands, as
-    /// a plugin's definition of a common key wins over ours; what was said of a key before anything defined it stays.
+    /// Adds a definition's validation result. An existing key is replaced in place, because a plugin's definition of a
+    /// common key overrides the worker's. Errors that were added before any definition of the key are kept.
     pub fn add(&mut self, def: &ConfigDef, validated: Validated<'_>) {
         for group in def.groups() {
             if !self.groups.iter().any(|known| known == group) {
@@ -91,7 +91,7 @@ impl Items {
         }
     }
 
-    /// Adds an error to a key; one that no definition has is put first, as Connect does.
+    /// Adds an error to a key. An undefined key is listed first, as in Kafka Connect.
     pub fn error(&mut self, name: &str, value: Option<&str>, message: impl Into<String>) {
         let at = self.list.iter().position(|item| item.name == name).unwrap_or_else(|| {
             self.list.insert(0, Item::bare(name, value));
@@ -102,14 +102,14 @@ impl Items {
         }
     }
 
-    /// Sets what a Java plugin's recommender says of a key.
+    /// Sets a key's recommended values and visibility, from a Java plugin's recommender.
     pub(super) fn offer(&mut self, name: &str, recommended: Vec<String>, is_visible: bool) {
         if let Some(item) = self.list.iter_mut().find(|item| item.name == name) {
             (item.recommended, item.is_visible) = (recommended, is_visible);
         }
     }
 
-    /// Puts placeholders back in the places of what they were resolved to (invariant 12).
+    /// Replaces resolved values with their placeholders (invariant 12).
     pub(crate) fn restore(&mut self, stored: &Config, resolved: &Resolved) {
         if resolved.is_plain() {
             return;
@@ -122,7 +122,7 @@ impl Items {
                 _ => {}
             }
             for error in &mut item.errors {
-                // A short value is not looked for in a text, but it may be all that the error is about.
+                // Masking skips short values, but a short value may be exactly what the error quotes.
                 let given = replaced.and_then(|text| Some((resolved.config.get(&item.name)?, text)));
                 if let Some((value, text)) = given.filter(|(value, _)| !value.is_empty()) {
                     *error = error.replace(value.as_str(), text);
@@ -156,7 +156,7 @@ impl Items {
         &self.groups
     }
 
-    /// All error texts in order of the keys.
+    /// All error messages, in key order.
     pub fn errors(&self) -> impl Iterator<Item = &str> {
         self.list.iter().flat_map(|item| item.errors.iter().map(String::as_str))
     }
@@ -168,7 +168,7 @@ mod tests {
     use levada_connector_api::config::{Importance, Key, KeyError, Rule, Type};
 
     #[test]
-    fn what_a_rule_says_of_a_key_that_another_definition_has_stays() {
+    fn keeps_a_rules_error_for_a_key_of_another_definition() {
         let key = |name: &str| Key::new(name, Type::Int, Importance::Low, "");
         let rules = vec![Rule::new(|_| vec![KeyError::invalid("b", "1", "must be 2")])];
         let first = ConfigDef { keys: vec![key("a")], rules, ..ConfigDef::default() };

@@ -1,8 +1,8 @@
 //! Checks a connector's configuration: the common keys, the plugin's own and its converters', all errors at once.
 //!
-//! Called by the herder's handle, off the herder, since definitions hold functions of the plugin's. Unknown keys are
-//! kept, as Connect does, with a warning that names the nearest known one. A key that Connect acts on and this worker
-//! does not yet is an error, so that nothing is ignored in silence.
+//! The herder's handle calls this outside the herder's loop, because definitions call plugin code. Unknown keys are
+//! kept, as in Kafka Connect, with a warning that names the nearest known key. A key that Kafka Connect supports and
+//! this worker does not is an error, so that nothing is silently ignored.
 
 mod base_keys;
 mod exactly_once;
@@ -67,22 +67,22 @@ pub struct Policy {
     pub is_offline: bool,
 }
 
-/// A configuration that can't even be validated.
+/// A configuration that cannot be validated at all.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValidateError {
-    /// `connector.class` is missing. Only key names are told: values may be secrets (invariant 12).
+    /// `connector.class` is missing. The message has only key names, because values may be secrets (invariant 12).
     #[error("Connector config {{{0}}} contains no connector type")]
     NoClass(String),
-    /// No plugin is called so.
+    /// No plugin has this name.
     #[error(
         "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {available}{hints}"
     )]
     UnknownClass {
-        /// As given.
+        /// The class name as configured.
         class: String,
-        /// What there is.
+        /// The available connector classes.
         available: String,
-        /// What may keep jars from being found, as further sentences.
+        /// Possible reasons why jars were not found, as additional sentences.
         hints: String,
     },
     /// The class is known, but cannot run as configured.
@@ -90,7 +90,7 @@ pub enum ValidateError {
     Unusable(NotFound),
 }
 
-/// The answer.
+/// The result of a validation.
 #[derive(Clone, Debug)]
 pub struct Validation {
     /// Class as given.
@@ -99,7 +99,7 @@ pub struct Validation {
     pub plugin: Arc<Plugin>,
     /// Keys, values and errors.
     pub items: Items,
-    /// What is no error but likely a slip.
+    /// Warnings about likely mistakes.
     pub warnings: Vec<String>,
 }
 
@@ -109,7 +109,8 @@ impl Validation {
         self.items.errors().count()
     }
 
-    /// All of it by weight, with what the plugin advises: what Connect's ConfigInfos have no place for.
+    /// All errors and warnings by severity, including the plugin's advice, which Kafka Connect's ConfigInfos cannot
+    /// express.
     pub fn findings(&self, advice: &[(String, String)]) -> FindingList {
         let finding = |key: Option<&str>, severity: &str, message: &str| Finding {
             key: key.map(str::to_owned),
@@ -138,8 +139,8 @@ impl Validation {
         })
     }
 
-    /// Connect's text for a refused configuration; `None` when there is nothing wrong.
-    pub(crate) fn refusal(&self) -> Option<String> {
+    /// Kafka Connect's message for a rejected configuration. `None` if it is valid.
+    pub(crate) fn rejection(&self) -> Option<String> {
         let count = self.error_count();
         if count == 0 {
             return None;
@@ -148,7 +149,7 @@ impl Validation {
         for item in self.items.list() {
             for error in &item.errors {
                 text.push('\n');
-                // Connect's own texts name their keys.
+                // Kafka Connect's own messages name their keys.
                 if !error.contains(&item.name) {
                     text.push_str(&item.name);
                     text.push_str(": ");
@@ -163,7 +164,7 @@ impl Validation {
     }
 }
 
-/// Checks a configuration. Runs plugin code: call it off the herder.
+/// Validates a configuration. Runs plugin code, so call it outside the herder's loop.
 pub fn validate(
     registry: &Registry,
     converters: &dyn Converters,
@@ -224,8 +225,8 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
     (items.list().iter().flat_map(|item| item.errors.iter().cloned()).collect(), warnings)
 }
 
-/// What a plugin advises about a configuration, each with the key that it is about. Runs plugin code: call it off the
-/// herder.
+/// A plugin's warnings about a configuration, each with its key. Runs plugin code, so call it outside the herder's
+/// loop.
 pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
@@ -234,7 +235,7 @@ pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(S
     found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
 }
 
-/// A configuration with its placeholders resolved; those that can't be stay, with an error each.
+/// Resolves a configuration's placeholders. Each unresolvable one stays in place and yields an error.
 fn resolve(providers: &Providers, stored: &Config) -> (Resolved, Vec<(String, String)>) {
     let mut resolved = Resolved::default();
     let mut errors = Vec::new();
@@ -260,13 +261,13 @@ pub fn plugin_definitions(plugin: &Plugin) -> Vec<Json> {
     all_keys(plugin).info()
 }
 
-/// The same as a definition.
+/// The keys of [`plugin_definitions`] as one definition.
 pub fn all_keys(plugin: &Plugin) -> ConfigDef {
     plugin.info.config_def.clone().merged(base_def(plugin.info.kind).clone())
 }
 
-/// Whether a change of this key means that running tasks must be made anew even when their own configs are the same:
-/// it is read by the worker for them (converters, error handling, client settings, topics).
+/// Whether the worker reads this key for tasks (converters, error handling, client settings, topics). A change then
+/// restarts the tasks even if their own configurations are unchanged.
 pub(crate) fn is_worker_key(key: &str) -> bool {
     let prefixes = ["errors.", "transforms", "predicates", "topic.creation.", "offsets.storage.", "transaction."];
     let overrides = ["producer.override.", "consumer.override.", "admin.override."];

@@ -4,11 +4,11 @@ use super::{Items, base_def};
 use crate::plugin::{Placement, Plugin, placement};
 use levada_connector_api::{Config, ConfigDef};
 
-/// Adds the plugin's keys, and with `asks_rules` what its own code finds.
-pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, asks_rules: bool) {
+/// Adds the plugin's keys and, with `runs_rules`, the errors that its own code finds.
+pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs_rules: bool) {
     let own = &plugin.info.config_def;
     if plugin.placement != Placement::Java {
-        let rules = if asks_rules { own.rules.clone() } else { Vec::new() };
+        let rules = if runs_rules { own.rules.clone() } else { Vec::new() };
         let def = ConfigDef { keys: own.keys.clone(), rules, ..ConfigDef::default() };
         return items.add(&def, def.validate(config));
     }
@@ -21,7 +21,7 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, asks
         state.errors.clear();
     }
     items.add(&listed, validated);
-    if !asks_rules {
+    if !runs_rules {
         return;
     }
     let found = plugin.validate_in_process(config);

@@ -12,7 +12,7 @@ use std::{fmt::Debug, sync::Arc};
 pub const USUAL_CONFIG_TOPIC: &str = "connect-configs";
 /// Default of `tasks.max.limit`.
 const TASKS_MAX_LIMIT: usize = 1000;
-/// Each task has a copy of the connector's configuration; this is the most for all of them (invariant 9).
+/// The limit for the total size of the tasks' copies of a connector's configuration (invariant 9).
 const TASK_CONFIGS_BYTES: usize = 32 << 20;
 
 /// Keys that name the topic of a source's records, before its transforms.
@@ -100,23 +100,23 @@ impl Restrictions {
         written.chain(read).collect()
     }
 
-    /// The most tasks that a connector with this configuration gets, whatever its `tasks.max`.
-    pub(crate) fn most_tasks(&self, config: &Config) -> usize {
+    /// The maximum number of tasks for this configuration, regardless of `tasks.max`.
+    pub(crate) fn max_tasks(&self, config: &Config) -> usize {
         let bytes: usize = config.iter().map(|(key, value)| key.len() + value.len() + size_of::<[String; 2]>()).sum();
         self.tasks_max_limit.min(TASK_CONFIGS_BYTES / bytes.max(1)).max(1)
     }
 
-    /// Rejects a `tasks.max` above [`Self::most_tasks`]. A stored one is capped instead.
+    /// Rejects a `tasks.max` above [`Self::max_tasks`]. A stored one is capped instead.
     pub(super) fn too_many_tasks(&self, config: &Config) -> Option<KeyError> {
-        let (value, most) = (config.get("tasks.max")?, self.most_tasks(config));
-        let reason = if most == self.tasks_max_limit {
-            format!("a connector runs at most {most} tasks; lower it, or raise worker.tasks.max.limit")
+        let (value, max) = (config.get("tasks.max")?, self.max_tasks(config));
+        let reason = if max == self.tasks_max_limit {
+            format!("a connector runs at most {max} tasks; lower it, or raise worker.tasks.max.limit")
         } else {
-            format!("each task has a copy of this large configuration, so it runs at most {most} tasks; lower it")
+            format!("each task has a copy of this large configuration, so it runs at most {max} tasks; lower it")
         };
         // The key's own check reports what is not an INT.
         let asked = usize::try_from(value.trim().parse::<i32>().ok()?).ok()?;
-        (asked > most).then(|| KeyError::invalid("tasks.max", value, &reason))
+        (asked > max).then(|| KeyError::invalid("tasks.max", value, &reason))
     }
 }
 

@@ -102,8 +102,8 @@ pub(super) fn converters(items: &mut Items, converters: &dyn Converters, plugins
     }
 }
 
-/// A definition whose keys carry a prefix, so that error texts name the whole key. Rules are about keys without it: they are not
-/// asked.
+/// A definition whose keys have a prefix, so that error messages name the full key. Rules expect unprefixed keys, so
+/// they are not run.
 fn prefixed(mut def: ConfigDef, prefix: &str) -> ConfigDef {
     for key in &mut def.keys {
         key.name.insert_str(0, prefix);
@@ -112,7 +112,7 @@ fn prefixed(mut def: ConfigDef, prefix: &str) -> ConfigDef {
     def
 }
 
-/// Keys that Connect acts on and this worker does not yet: refused, never ignored.
+/// Rejects keys that Kafka Connect supports and this worker does not, instead of ignoring them.
 pub(crate) fn not_yet(items: &mut Items, config: &Config) {
     let names = [
         ("offsets.storage.topic", "an offsets topic per connector is not supported yet; remove the key"),
@@ -121,15 +121,14 @@ pub(crate) fn not_yet(items: &mut Items, config: &Config) {
         ("value.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
         ("header.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
     ];
-    for (key, mend) in names {
+    for (key, fix) in names {
         if let Some(value) = given(config, key) {
-            items.error(key, Some(value), format!("Invalid value {value} for configuration {key}: {mend}"));
+            items.error(key, Some(value), format!("Invalid value {value} for configuration {key}: {fix}"));
         }
     }
 }
 
-/// Client settings that the worker's policy does not let connectors override, and those that would send records
-/// elsewhere than the worker can.
+/// Rejects client overrides that the worker's policy forbids, and those that would send records to another cluster.
 pub(crate) fn client_overrides(items: &mut Items, config: &Config, policy: &str) {
     for prefix in ["producer.override.", "consumer.override.", "admin.override."] {
         let key = format!("{prefix}bootstrap.servers");

@@ -1,4 +1,5 @@
-//! `transforms` and `predicates`: each alias brings a class, the class its keys, and a transform may name a predicate.
+//! Validates `transforms` and `predicates`: each alias names a class, the class defines keys, and a transform may name
+//! a predicate.
 
 use super::Items;
 use crate::stages::PluginStages;
@@ -9,7 +10,7 @@ use levada_connector_api::{
 };
 use levada_transforms::{below, predicate};
 
-/// What an alias of a list stands for.
+/// Whether a list holds transforms or predicates.
 struct Kind {
     list: &'static str,
     group: &'static str,

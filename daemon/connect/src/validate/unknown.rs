@@ -14,8 +14,8 @@ pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Confi
             || own.key_or_family(key).is_some()
     };
     let mut unknown = Vec::new();
-    // Every overview asks, so the definitions are only merged when there is something to suggest.
-    // Java plugins pass on many keys that they do not list.
+    // This runs for every overview request, so merge the definitions only if there is something to suggest. Java
+    // plugins forward many keys that they do not declare.
     if plugin.placement != Placement::Java && !config.keys().all(|key| is_known(key)) {
         unknown = all_keys(plugin).unknown_keys(config, is_known);
     }

@@ -4,15 +4,15 @@
 use crate::{sink_task::SinkTaskOptions, source_task::SourceTaskOptions, task::TaskTimes};
 use levada_connector_api::Config;
 
-/// Settings that would make one group, or one member, of all sinks.
+/// Settings that would put all sinks in one group, or give them one member id.
 const OF_ONE_TASK: [&str; 2] = ["consumer.override.group.id", "consumer.override.group.instance.id"];
 
-/// Defaults of the connectors' clients, as the overrides that say the same.
+/// The defaults of the connectors' clients, stored as the equivalent overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientDefaults(Config);
 
 impl ClientDefaults {
-    /// Reads the worker's keys, named as there: `consumer.max.poll.records`. Gives also those that have no effect, for a
+    /// Reads the worker's keys, such as `consumer.max.poll.records`. Also returns the keys that have no effect, for a
     /// warning. The error names the key.
     pub fn from_worker(keys: impl IntoIterator<Item = (String, String)>) -> Result<(Self, Vec<String>), String> {
         let (mut defaults, mut ignored) = (Config::new(), Vec::new());
@@ -32,7 +32,8 @@ impl ClientDefaults {
         sink.insert("topics".to_owned(), "any".to_owned());
         let sink = SinkTaskOptions::from_config("any", &sink, TaskTimes::default(), String::new());
         let source = SourceTaskOptions::from_config(&defaults, TaskTimes::default(), false, String::new());
-        let without = [sink.map_err(worker_key)?.ignored, source.map_err(worker_key)?.ignored].concat();
+        let message = |error: crate::task::OptionsError| worker_key(error.to_string());
+        let without = [sink.map_err(message)?.ignored, source.map_err(message)?.ignored].concat();
         for key in without {
             defaults.shift_remove(&key);
             ignored.push(worker_key(key));
@@ -40,7 +41,7 @@ impl ClientDefaults {
         Ok((Self(defaults), ignored))
     }
 
-    /// A connector's configuration with these under its own overrides.
+    /// Adds these defaults to a connector's configuration. Its own overrides take precedence.
     pub(crate) fn under(&self, mut connector: Config) -> Config {
         for (key, value) in &self.0 {
             if !connector.contains_key(key) {
@@ -60,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_workers_client_settings_stand_under_the_connectors() {
+    fn connector_overrides_take_precedence_over_worker_client_settings() {
         let (defaults, ignored) = read(&[
             ("consumer.max.poll.records", "7"),
             ("consumer.auto.offset.reset", "latest"),
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_refused_with_the_workers_key() {
+    fn rejects_an_invalid_value_with_the_workers_key() {
         let error = read(&[("producer.compression.type", "rar")]).unwrap_err();
         assert!(error.starts_with("producer.compression.type is \"rar\""), "{error}");
     }

@@ -23,7 +23,7 @@ pub(super) enum Instance {
 }
 
 impl Instance {
-    /// Makes one, not started.
+    /// Creates an instance without starting it.
     pub(super) fn make(factory: &Factory) -> Result<Self> {
         match factory {
             Factory::Source(make) => make().map(Self::Source),
@@ -83,7 +83,7 @@ pub(super) struct PluginConnector {
 }
 
 impl PluginConnector {
-    /// Makes and starts one.
+    /// Creates and starts a connector.
     pub(super) async fn start(
         context: ConnectorContext,
         plugin: Arc<Plugin>,
@@ -117,12 +117,12 @@ impl RunningConnector for PluginConnector {
 
     fn task_configs(&self, max_tasks: usize) -> BoxFuture<'_, Result<Vec<Config>, Failure>> {
         let (instance, name) = (Arc::clone(&self.instance), self.name.clone());
-        let divide = move || {
+        let reconfigure = move || {
             let _label = ThreadLabel::new(&name);
             instance.lock().task_configs(max_tasks)
         };
         Box::pin(async move {
-            let configs = self.calls.call("task_configs", divide).await?;
+            let configs = self.calls.call("task_configs", reconfigure).await?;
             // Task configurations are stored and shown, so they hold placeholders again.
             let back = |config| self.stored.resolved.unresolve(&self.stored.config, config);
             Ok(configs.into_iter().map(back).collect())

@@ -42,20 +42,20 @@ enum NewTask {
 }
 
 impl ConnectWorker {
-    /// With the runtime that tasks get and the store of source offsets.
+    /// Creates a worker with the runtime for its tasks and the store of source offsets.
     pub fn new(options: WorkerOptions, runtime: TaskRuntime, offsets: Arc<OffsetStore>) -> Self {
         let calls = PluginCalls::new(Arc::clone(&runtime.abandoned), options.call_timeout);
         Self { options, runtime, offsets, calls, schemas: None }
     }
 
-    /// With the schema registry of this process, for converters that name no other.
+    /// Sets the built-in schema registry, for converters that name no other.
     #[must_use]
     pub fn with_schemas(mut self, schemas: Arc<SchemaRegistry>) -> Self {
         self.schemas = Some(crate::schemas::for_converters(schemas, self.runtime.tokio.clone()));
         self
     }
 
-    /// A configuration as a plugin may see it.
+    /// Resolves a configuration's placeholders for a plugin.
     async fn resolve(&self, config: Config) -> Result<Resolved, Failure> {
         if self.options.providers.is_empty() {
             return Ok(Resolved::plain(config));
@@ -204,7 +204,7 @@ impl ConnectWorker {
             return Ok(converter);
         }
         let made = levada_converters::create_with(&class, part == RecordPart::Key, &config, self.schemas.as_ref());
-        made.map_err(|error| config_failure(error.to_string()))
+        made.map_err(config_failure)
     }
 
     fn header_converter(
@@ -216,7 +216,7 @@ impl ConnectWorker {
         if let Some(converter) = stages.converter(&launch.connector, RecordPart::Headers, &class, &config) {
             return Ok(converter);
         }
-        levada_converters::create_header(&class, &config).map_err(|error| config_failure(error.to_string()))
+        levada_converters::create_header(&class, &config).map_err(config_failure)
     }
 }
 
@@ -271,8 +271,7 @@ impl Worker for ConnectWorker {
     }
 }
 
-/// The converter a connector asks for, or the worker's. A converter of the connector's own takes none of the worker's
-/// settings.
+/// The connector's converter, or else the worker's. A connector's own converter inherits none of the worker's settings.
 pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaults) -> (String, Config) {
     let Some(class) = config.get(key).map(|class| class.trim()).filter(|class| !class.is_empty()) else {
         return (default.class.clone(), default.config.clone());
@@ -282,7 +281,7 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
     (class.to_owned(), own.collect())
 }
 
-fn config_failure(message: String) -> Failure {
+fn config_failure(message: impl std::fmt::Display) -> Failure {
     Failure { trace: format!("org.apache.kafka.common.config.ConfigException: {message}") }
 }
 

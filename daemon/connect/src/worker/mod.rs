@@ -3,14 +3,15 @@
 //! The [`Worker`] trait is what the herder sees; [`ConnectWorker`] is the one that runs real plugins. Every call into
 //! plugin code happens on a thread of its own with a deadline (invariant 10), so a plugin that hangs costs one thread.
 
-mod calls;
 mod clients;
 mod connector;
+mod holds;
 mod launch;
 mod options;
 
-pub use calls::PluginCalls;
+pub use crate::plugin::{Failure, PluginCalls};
 pub use clients::ClientDefaults;
+pub use holds::{Holds, VALIDATION_LABEL};
 pub use launch::ConnectWorker;
 pub(crate) use launch::converter_of;
 pub use options::{ConverterDefaults, RestartPolicy, WorkerOptions};
@@ -25,47 +26,6 @@ use levada_connector_api::{Config, ConnectorContext, OffsetChange, Progress, Tas
 use levada_env::time::Duration;
 use std::{fmt, sync::Arc};
 
-/// Why a connector or task could not be started, as its status will tell.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// Several lines; the first starts with a class name like Connect's.
-    pub trace: String,
-}
-
-impl Failure {
-    /// From a text without a class.
-    pub fn connect(message: impl AsRef<str>) -> Self {
-        Self { trace: format!("org.apache.kafka.connect.errors.ConnectException: {}", message.as_ref()) }
-    }
-
-    /// What happened, in one line without a class.
-    pub fn text(&self) -> &str {
-        let line = self.trace.lines().next().unwrap_or_default();
-        line.split_once("Exception: ").map_or(line, |(_, text)| text)
-    }
-
-    /// Whether the same again may work later.
-    pub fn is_retriable(&self) -> bool {
-        is_retriable(&self.trace)
-    }
-}
-
-/// Whether a trace tells of a passing cause. The class name at its start (or behind a "Caused by") is the contract
-/// between runners and restart policy, as it is between Connect and the tools that read its statuses.
-pub fn is_retriable(trace: &str) -> bool {
-    names(trace, "org.apache.kafka.connect.errors.RetriableException")
-}
-
-/// Whether a trace tells that the configuration is wrong, by the same contract.
-pub(crate) fn is_config(trace: &str) -> bool {
-    names(trace, "org.apache.kafka.common.config.ConfigException")
-}
-
-/// Whether the error of a trace, or one that caused it, is of that class.
-fn names(trace: &str, class: &str) -> bool {
-    trace.lines().any(|line| line.strip_prefix("Caused by: ").unwrap_or(line).starts_with(class))
-}
-
 /// A started connector.
 pub trait RunningConnector: Send + Sync {
     /// Its version.
@@ -74,20 +34,20 @@ pub trait RunningConnector: Send + Sync {
     /// The class of its tasks.
     fn task_class(&self) -> String;
 
-    /// Asks it to divide its work.
+    /// Asks it for task configurations.
     fn task_configs(&self, max_tasks: usize) -> BoxFuture<'_, Result<Vec<Config>, Failure>>;
 
-    /// Ends it.
+    /// Stops it.
     fn stop(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
 /// A started task; see [`super::task::TaskHandle`].
 pub trait RunningTask: Send + Sync {
-    /// Moves records again.
+    /// Resumes a paused task.
     fn resume(&self);
-    /// Moves no records and keeps resources.
+    /// Pauses the task, which keeps its resources.
     fn pause(&self);
-    /// Tells it to stop, without waiting.
+    /// Asks it to stop, without waiting.
     fn request_stop(&self);
     /// Stops it; after `graceful` it is abandoned and can write nothing any more (invariant 8).
     fn stop(&self, graceful: Duration) -> BoxFuture<'_, ()>;
@@ -95,11 +55,11 @@ pub trait RunningTask: Send + Sync {
     fn metrics(&self) -> Option<Arc<TaskMetrics>>;
     /// Its derived health.
     fn health(&self) -> TaskHealth;
-    /// How far it said it has come, and when; see [`super::task::TaskHandle::progress`].
+    /// Its last reported progress, and the time of the report; see [`super::task::TaskHandle::progress`].
     fn progress(&self) -> Option<(i64, Progress)> {
         None
     }
-    /// Asks something of it; see [`super::task::TaskHandle::signal`].
+    /// Queues a signal; see [`super::task::TaskHandle::signal`].
     fn signal(&self, _signal: TaskSignal) -> Result<(), SignalError> {
         Err(SignalError::NotTaken)
     }
@@ -108,7 +68,7 @@ pub trait RunningTask: Send + Sync {
 /// What a task is started from.
 #[derive(Clone, Debug)]
 pub struct TaskLaunch {
-    /// Which task.
+    /// The task's id.
     pub id: TaskId,
     /// The connector's plugin.
     pub plugin: Arc<Plugin>,
@@ -118,13 +78,13 @@ pub struct TaskLaunch {
     pub connector: Config,
     /// The task's configuration.
     pub config: Config,
-    /// Whether it moves records from the start.
+    /// Whether it starts running or paused.
     pub target: TargetState,
     /// For a task that shares its connector with other workers, if it writes in transactions.
     pub admission: Option<Admission>,
 }
 
-/// Answers [`super::source_task::OffsetStore::admit`].
+/// The check that implements [`super::source_task::OffsetStore::admit`].
 #[derive(Clone)]
 pub struct Admission(pub OwnerCheck);
 
@@ -136,10 +96,10 @@ impl fmt::Debug for Admission {
 
 /// Starts connectors and tasks.
 pub trait Worker: Send + Sync {
-    /// The way for other calls into plugin code, with the same deadline and the same limit of hanging threads.
+    /// Runs other calls into plugin code, with the same timeout and the same limit on hanging threads.
     fn calls(&self) -> &PluginCalls;
 
-    /// Makes and starts a connector.
+    /// Creates and starts a connector.
     fn start_connector(
         &self,
         context: ConnectorContext,
@@ -147,39 +107,20 @@ pub trait Worker: Send + Sync {
         config: Config,
     ) -> BoxFuture<'_, Result<Box<dyn RunningConnector>, Failure>>;
 
-    /// Makes and starts a task. Its further life is told to the status listener.
+    /// Creates and starts a task. Its later state changes go to the status listener.
     fn start_task(&self, launch: TaskLaunch) -> BoxFuture<'_, Result<Arc<dyn RunningTask>, Failure>>;
 
-    /// Whether a configuration has values that are kept elsewhere and are read anew at each start (a rotated password, say):
-    /// one that is wrong now may be right later.
+    /// Whether a configuration has external values that are read again at each start, such as a rotated password. A
+    /// value that is wrong now may be correct later.
     fn has_values_elsewhere(&self, _config: &Config) -> bool {
         false
     }
 
-    /// Asks a connector's plugin about a change of its offsets: `Ok(true)` when it vouches for it.
+    /// Passes an offset change to a connector's plugin. Returns `Ok(true)` if the plugin confirms it.
     fn alter_offsets(
         &self,
         plugin: Arc<Plugin>,
         config: Config,
         changes: Vec<OffsetChange>,
     ) -> BoxFuture<'_, Result<bool, Failure>>;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_passing_causes_are_retriable() {
-        assert!(is_retriable("org.apache.kafka.connect.errors.RetriableException: later\n\tat poll"));
-        assert!(is_retriable(
-            "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded in error handler\nCaused by: \
-             org.apache.kafka.connect.errors.RetriableException: later"
-        ));
-        assert!(!is_retriable("org.apache.kafka.common.config.ConfigException: RetriableException"));
-        assert!(!Failure::connect("x").is_retriable());
-        assert!(
-            is_config("org.apache.kafka.common.config.ConfigException: x") && !is_config(&Failure::connect("x").trace)
-        );
-    }
 }

@@ -1,9 +1,8 @@
-//! What the worker's own configuration says about connectors and tasks.
+//! The worker's settings for connectors and tasks.
 
-use super::ClientDefaults;
+use super::{ClientDefaults, Holds};
 use crate::{
     config_provider::Providers,
-    herder::Holds,
     store::TopicSpec,
     task::{TaskId, TaskTimes},
     validate::{ExactlyOnceSources, Policy},
@@ -12,25 +11,25 @@ use levada_connector_api::Config;
 use levada_env::time::Duration;
 use std::sync::Arc;
 
-/// A converter of the worker's, for connectors that name none.
+/// The worker's default converter, for connectors that name none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConverterDefaults {
-    /// Class.
+    /// The class name.
     pub class: String,
     /// Its settings, without prefix.
     pub config: Config,
 }
 
-/// When tasks and connectors that failed are started again by themselves.
+/// When failed connectors and tasks are restarted automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartPolicy {
-    /// Never, as Connect.
+    /// Never, as in Kafka Connect.
     Never,
-    /// When the cause may pass, with doubling waits.
+    /// After a transient failure, with exponential back-off.
     Retry {
-        /// First wait.
+        /// The initial delay.
         initial: Duration,
-        /// Longest wait.
+        /// The maximum delay.
         max: Duration,
     },
 }
@@ -40,15 +39,15 @@ pub enum RestartPolicy {
 pub struct WorkerOptions {
     /// `host:port` of the advertised REST address.
     pub worker_id: String,
-    /// Key, value and header converter.
+    /// Key converter.
     pub key_converter: ConverterDefaults,
     /// Value converter.
     pub value_converter: ConverterDefaults,
     /// Header converter.
     pub header_converter: ConverterDefaults,
-    /// Times that tasks obey.
+    /// The intervals and timeouts of tasks.
     pub times: TaskTimes,
-    /// Longest call into a connector.
+    /// The timeout of a call into a connector.
     pub call_timeout: Duration,
     /// `task.shutdown.graceful.timeout.ms`.
     pub graceful_timeout: Duration,
@@ -64,7 +63,7 @@ pub struct WorkerOptions {
     pub clients: ClientDefaults,
     /// `config.providers`.
     pub providers: Providers,
-    /// Restarts.
+    /// The policy for automatic restarts.
     pub restart: RestartPolicy,
     /// `topic.tracking.enable`.
     pub topic_tracking: bool,

@@ -1,5 +1,6 @@
 //! Bodies of `/v1/connectors`.
 
+use levada_connect::health::CauseKind;
 use levada_connector_api::Config;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,6 +18,8 @@ pub struct ConnectorSummary {
     pub since: Option<i64>,
     /// Why the connector is not healthy.
     pub causes: Vec<String>,
+    /// The kind of each cause, in the same order. Older nodes do not send it.
+    pub cause_kinds: Vec<CauseKind>,
     /// Observations that do not affect its health.
     pub findings: Vec<String>,
     /// Number of tasks.
@@ -95,6 +98,8 @@ pub struct ConnectorHealth {
     pub health: String,
     /// Why the connector is not healthy.
     pub causes: Vec<String>,
+    /// The kind of each cause, in the same order. Older nodes do not send it.
+    pub cause_kinds: Vec<CauseKind>,
     /// Observations that do not affect its health.
     pub findings: Vec<String>,
     /// Records that a sink has yet to write.

@@ -20,7 +20,7 @@ impl HeaderReader {
         if raw.is_empty() {
             return Ok(Headers::new());
         }
-        // From the end, where sources put the header that varies.
+        // Compare from the end, where sources put the header that varies.
         if raw.len() == self.raw.len() && raw.iter().rev().eq(self.raw.iter().rev()) {
             return Ok(self.headers.clone());
         }

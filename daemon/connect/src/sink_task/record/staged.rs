@@ -5,7 +5,7 @@ use super::{Place, SharedDeadLetters, give_up, headers::HeaderReader, value_of};
 use crate::{
     sink_task::SinkTaskSpec,
     stages::{Fate, Halt, StagedBatch},
-    task::{Shared, Stage, TaskFailure},
+    task::{SharedTaskState, Stage, TaskFailure},
 };
 use levada_bus::{ConsumedRecord, PartitionRecords};
 use levada_connector_api::{SinkRecord, TopicPartition};
@@ -22,7 +22,7 @@ pub(super) fn is_staged(spec: &mut SinkTaskSpec) -> bool {
 
 /// As [`super::convert`].
 pub(super) fn convert(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
     dead_letters: &SharedDeadLetters,
     fetched: &PartitionRecords,
@@ -39,16 +39,16 @@ pub(super) fn convert(
     for (fate, original) in batch.finish().into_iter().zip(&fetched.records) {
         match fate {
             Fate::Passed(record) => {
-                if let Some(letters) = &mut *dead_letters.lock() {
-                    letters.keep(partition, original);
+                if let Some(queue) = &mut *dead_letters.lock() {
+                    queue.keep(partition, original);
                 }
                 out.push(record);
             }
             Fate::Dropped => {}
             Fate::Failed(failure) => {
                 let (offset, timestamp) = (original.offset, original.timestamp);
-                let place = Place { partition, offset, timestamp, original: Some(original), dead_letters };
-                give_up(shared, spec, failure.stage, &failure.class, &place, &failure.error)?;
+                let position = Place { partition, offset, timestamp, original: Some(original), dead_letters };
+                give_up(shared, spec, failure.stage, &failure.class, &position, &failure.error)?;
             }
         }
     }
@@ -71,7 +71,11 @@ fn serialized(partition: &TopicPartition, record: &ConsumedRecord) -> SinkRecord
     }
 }
 
-fn deserialize(shared: &Shared, spec: &SinkTaskSpec, batch: &mut StagedBatch<'_, SinkRecord>) -> Result<(), Halt> {
+fn deserialize(
+    shared: &SharedTaskState,
+    spec: &SinkTaskSpec,
+    batch: &mut StagedBatch<'_, SinkRecord>,
+) -> Result<(), Halt> {
     for (stage, converter) in
         [(Stage::KeyConverter, &*spec.key_converter), (Stage::ValueConverter, &*spec.value_converter)]
     {

@@ -69,7 +69,7 @@ mod tests {
     use levada_connector_api::{Config, Schema, SchemaType, logical};
     use levada_converters::SchemaAndValue;
 
-    /// Writes the topic's name and counts; refuses texts.
+    /// Writes the topic's name, counts its calls, and rejects strings.
     #[derive(Default)]
     struct Topics(std::sync::atomic::AtomicU32);
 

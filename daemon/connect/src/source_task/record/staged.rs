@@ -4,14 +4,14 @@ use super::{bytes_of, headers::Converted};
 use crate::{
     source_task::SourceTaskSpec,
     stages::{Fate, Halt, RecordFailure, StagedBatch},
-    task::{Shared, Stage, TaskFailure},
+    task::{SharedTaskState, Stage, TaskFailure},
 };
 use bytes::Bytes;
 use levada_connector_api::{Header, SourceRecord, Value};
 use levada_converters::{serialized_header, serialized_value};
 use std::{collections::VecDeque, sync::Arc};
 
-/// How far a record has come before it is sent.
+/// The stage that a record has reached before it is sent.
 pub(super) enum Prepared {
     /// It has passed the transforms.
     Transformed,
@@ -24,7 +24,7 @@ pub(super) enum Prepared {
 
 /// Replaces each record with its result, and returns the state of each. Without a plugin's stage it does nothing.
 pub(super) fn prepare(
-    shared: &Shared,
+    shared: &SharedTaskState,
     spec: &mut SourceTaskSpec,
     records: &mut Vec<SourceRecord>,
 ) -> Result<VecDeque<Prepared>, TaskFailure> {
@@ -34,7 +34,7 @@ pub(super) fn prepare(
             .any(Option::is_some);
     let is_staged = serializes || spec.transforms.iter_mut().any(|transform| transform.as_batch_link().is_some());
     let Some(first) = records.first().filter(|_| is_staged) else { return Ok(VecDeque::new()) };
-    // Checkpoints count records by index, so one that is not sent leaves this in its place.
+    // Checkpoints refer to records by index, so a record that is not sent leaves this placeholder.
     let placeholder = SourceRecord::new(Arc::clone(&first.topic), Value::Null);
     let count = records.len();
     let mut batch = StagedBatch::new(shared, spec.options.errors, std::mem::take(records));
@@ -60,7 +60,11 @@ pub(super) fn prepare(
 }
 
 /// Headers come first, as in Connect, because a plugin's converter sees them and may add its own.
-fn serialize(shared: &Shared, spec: &SourceTaskSpec, batch: &mut StagedBatch<'_, SourceRecord>) -> Result<(), Halt> {
+fn serialize(
+    shared: &SharedTaskState,
+    spec: &SourceTaskSpec,
+    batch: &mut StagedBatch<'_, SourceRecord>,
+) -> Result<(), Halt> {
     let converter = &*spec.header_converter;
     if let Some(plugin) = converter.as_plugin() {
         batch.at_once(Stage::HeaderConverter, converter.class(), |records| plugin.serialize(records))?;

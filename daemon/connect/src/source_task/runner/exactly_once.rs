@@ -5,7 +5,7 @@
 
 use super::Runner;
 use crate::{
-    source_task::{boundary::Place, commit::committed, producer},
+    source_task::{boundary::PollPosition, commit::committed, producer},
     submitted_records::{Committable, SubmittedRecords},
     task::{BUS_RETRY, Guarantee, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
@@ -57,21 +57,21 @@ impl Runner {
         Ok(())
     }
 
-    /// Whether there is a transaction that ends at this place.
-    pub(super) fn is_boundary(&self, place: Place) -> bool {
-        self.transaction.as_ref().is_some_and(|transaction| transaction.is_due(place, Instant::now()))
+    /// Whether a transaction ends at this position.
+    pub(super) fn is_boundary(&self, position: PollPosition) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.is_due(position, Instant::now()))
             && self.submitted.has_committable()
     }
 
-    pub(super) fn commit_at(&mut self, place: Place) -> Result<(), TaskFailure> {
-        if self.is_boundary(place) { self.commit_transaction() } else { Ok(()) }
+    pub(super) fn commit_at(&mut self, position: PollPosition) -> Result<(), TaskFailure> {
+        if self.is_boundary(position) { self.commit_transaction() } else { Ok(()) }
     }
 
     /// As [`Self::commit_at`], and also commits a transaction that has waited too long for a checkpoint.
-    pub(super) fn commit_after_poll(&mut self, place: Place) -> Result<(), TaskFailure> {
+    pub(super) fn commit_after_poll(&mut self, position: PollPosition) -> Result<(), TaskFailure> {
         let is_pausing = self.shared.target() == TargetState::Paused;
         if !self.transaction.as_ref().is_some_and(|transaction| transaction.is_overdue(is_pausing, Instant::now())) {
-            return self.commit_at(place);
+            return self.commit_at(position);
         }
         if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
@@ -84,8 +84,8 @@ impl Runner {
         self.commit_transaction()
     }
 
-    /// Takes the transactional id anew after a long rest, because the broker forgets an unused id and then refuses its producer.
-    /// False when the task was asked to stop first.
+    /// Reacquires the transactional id after a long idle time, because the broker expires an unused id and then rejects
+    /// its producer. Returns false if the task is asked to stop first.
     pub(super) fn renew_transactional_id(&mut self) -> Result<bool, TaskFailure> {
         let Some(transaction) = &mut self.transaction else { return Ok(true) };
         let is_empty = transaction.opened.is_none() && !self.submitted.has_committable();
@@ -117,7 +117,7 @@ impl Runner {
         let offsets = self.submitted.take();
         if let Err(error) = self.write_and_commit(&offsets) {
             TaskMetrics::add(&self.shared.metrics.offset_commit_failure, 1);
-            // The commit's own error would not name the partition of a refused batch.
+            // The commit's own error would not name the partition of a rejected batch.
             return Err(match self.producer.acks().failures.first() {
                 Some(first) => self.batch_failed(first),
                 None => self.transaction_failed(&error),
@@ -203,11 +203,12 @@ impl Runner {
         }
     }
 
-    /// As [`Self::transaction_failed`]. Without tolerance, a refused batch is counted and reported as it is without transactions.
+    /// As [`Self::transaction_failed`]. Without tolerance, a rejected batch is counted and reported as it is without
+    /// transactions.
     pub(super) fn batch_failed(&mut self, failure: &ProduceFailure) -> TaskFailure {
         let general = self.transaction_failed(&failure.error);
-        if matches!(failure.error, BusError::Refused { .. }) && self.spec.options.errors.tolerance == Tolerance::None {
-            return self.refused(failure.clone()).err().unwrap_or(general);
+        if matches!(failure.error, BusError::Rejected { .. }) && self.spec.options.errors.tolerance == Tolerance::None {
+            return self.batch_rejected(failure.clone()).err().unwrap_or(general);
         }
         general
     }
@@ -216,7 +217,8 @@ impl Runner {
     fn transaction_failed(&mut self, error: &BusError) -> TaskFailure {
         self.set_covered(false);
         if matches!(error, BusError::Fenced { .. }) {
-            // Retriable: a worker restarts only tasks that are still its own, and a new instance goes on from the committed offsets.
+            // This is retriable: a worker restarts only tasks that it still owns, and a new instance resumes from the
+            // committed offsets.
             let id = self.spec.options.producer.transactional_id.as_deref().unwrap_or_default();
             let text = format!(
                 "the transaction timed out, or another producer has taken the task's transactional id {id} ({error}); if this \

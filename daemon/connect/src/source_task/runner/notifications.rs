@@ -5,7 +5,7 @@ use crate::task::TaskFailure;
 use levada_env::{Instant, time};
 use std::time::Duration;
 
-/// The longest wait for acknowledgements before the loop looks at pause and commits again.
+/// The longest wait for acknowledgements before the loop checks for a pause or a due commit.
 const BACKLOG_WAIT: Duration = Duration::from_millis(100);
 
 impl Runner {

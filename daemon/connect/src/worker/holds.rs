@@ -1,9 +1,9 @@
 //! Connectors that this worker does not start because they are suspected of crashing its process (invariant 10).
 //!
-//! The node decides at its start whom to hold. A held connector and its tasks are FAILED until a user restarts, changes or deletes it.
+//! The node decides at startup which connectors to hold. A held connector and its tasks are FAILED until a user
+//! restarts, changes or deletes it.
 
-use super::actor::Actor;
-use crate::worker::Failure;
+use crate::plugin::Failure;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
@@ -42,8 +42,8 @@ impl Holds {
         self.state.lock().held.clone()
     }
 
-    /// Takes note of the connectors that exist at the start.
-    pub(super) fn adopt(&self, names: &[String]) {
+    /// Limits the holds to the connectors that exist at startup, and applies `all` to them.
+    pub(crate) fn adopt(&self, names: &[String]) {
         let mut state = self.state.lock();
         let before = state.held.clone();
         state.held.retain(|name, _| names.contains(name));
@@ -58,7 +58,7 @@ impl Holds {
     }
 
     /// Fails if the connector is held.
-    pub(super) fn check(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) fn check(&self, name: &str) -> Result<(), Failure> {
         self.state.lock().held.get(name).map_or(Ok(()), |reason| {
             Err(Failure::connect(format!(
                 "the connector is held to end a crash loop: {reason}. To release it, change its configuration or restart it: \
@@ -66,21 +66,14 @@ impl Holds {
             )))
         })
     }
-}
 
-impl Actor {
-    /// Lets a held connector and its tasks start again.
-    pub(super) fn release_hold(&mut self, name: &str) {
-        if self.options.holds.state.lock().held.remove(name).is_none() {
-            return;
+    /// Ends a connector's hold. Returns whether it was held.
+    pub(crate) fn release(&self, name: &str) -> bool {
+        let was_held = self.state.lock().held.remove(name).is_some();
+        if was_held {
+            tracing::info!(connector = name, "connector released from its crash loop hold");
+            self.changed.notify_one();
         }
-        self.options.holds.changed.notify_one();
-        tracing::info!(connector = name, "connector released from its crash loop hold");
-        if let Some(slot) = self.slots.get_mut(name) {
-            slot.restart = true;
-            for task in slot.tasks.values_mut() {
-                task.restart = true;
-            }
-        }
+        was_held
     }
 }

@@ -1,7 +1,7 @@
-//! Calls into plugin code that can't hold up anything else.
+//! Calls into plugin code, isolated so that they cannot block the worker.
 
-use super::Failure;
-use crate::{plugin::Placement, task::AbandonedThreads};
+use super::Placement;
+use crate::task::{AbandonedThreads, TraceKinds};
 use levada_connector_api::ConnectorError;
 use levada_env::time::{self, Duration};
 use levada_telemetry::secrets;
@@ -17,15 +17,41 @@ use std::{
 const RUNNING: u8 = 0;
 const DONE: u8 = 1;
 const ABANDONED: u8 = 2;
-/// The most requests to a plugin process in one call: `hello`, `create`, two about transactions, and `task`.
+/// The maximum number of requests to a plugin process in one call: `hello`, `create`, two about transactions, and
+/// `task`.
 const MAX_PROCESS_REQUESTS: u32 = 5;
 
-/// Makes calls on threads of their own, with a deadline (invariant 10).
+/// Why a connector or task could not be started, as reported in its status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// Several lines. The first starts with an exception class, as in Kafka Connect.
+    pub trace: String,
+}
+
+impl Failure {
+    /// A `ConnectException` with this message.
+    pub fn connect(message: impl AsRef<str>) -> Self {
+        Self { trace: format!("org.apache.kafka.connect.errors.ConnectException: {}", message.as_ref()) }
+    }
+
+    /// The first line of the trace, without the exception class.
+    pub fn text(&self) -> &str {
+        let line = self.trace.lines().next().unwrap_or_default();
+        line.split_once("Exception: ").map_or(line, |(_, text)| text)
+    }
+
+    /// Whether a retry may succeed.
+    pub fn is_retriable(&self) -> bool {
+        TraceKinds::decode(&self.trace).is_retriable
+    }
+}
+
+/// Runs each call on its own thread, with a timeout (invariant 10).
 #[derive(Clone, Debug)]
 pub struct PluginCalls {
     abandoned: Arc<AbandonedThreads>,
     timeout: Duration,
-    /// The key that sets `timeout`, for texts.
+    /// The key that sets `timeout`, for error messages.
     key: &'static str,
     /// How many times `timeout` a call may last.
     requests: u32,
@@ -42,9 +68,9 @@ impl PluginCalls {
         Self { abandoned: Arc::new(AbandonedThreads::new(usize::MAX)), ..self.clone() }
     }
 
-    /// Calls to a connector in `placement`. A plugin process has the deadline for each request, and is killed when it misses one.
-    /// That must come first, since only its failure names the cause and is restarted.
-    pub(super) fn in_placement(&self, placement: Placement) -> Self {
+    /// Calls to a connector in `placement`. A plugin process has a timeout for each request, and is killed when it
+    /// exceeds one. That timeout must fire first, because only its failure names the cause and leads to a restart.
+    pub(crate) fn in_placement(&self, placement: Placement) -> Self {
         Self { requests: if placement.is_isolated() { MAX_PROCESS_REQUESTS } else { 1 }, ..self.clone() }
     }
 
@@ -53,7 +79,7 @@ impl PluginCalls {
         Self { abandoned, timeout, key: "plugin.scan.timeout.ms", requests: 1 }
     }
 
-    /// Calls `body` and waits for what it gives. A panic and a missed deadline are failures like any other.
+    /// Calls `body` and waits for its result. A panic or a timeout becomes an ordinary failure.
     pub async fn call<T: Send + 'static>(
         &self,
         what: &'static str,
@@ -73,22 +99,22 @@ impl PluginCalls {
             if of_thread.swap(DONE, Ordering::AcqRel) == ABANDONED {
                 abandoned.remove();
             }
-            // Nobody listens any more after the deadline; then what the plugin gave ends here.
-            if let Err(unheard) = send.send(outcome) {
-                discard(unheard);
+            // After a timeout the receiver is gone, so the plugin's result is dropped on this thread.
+            if let Err(unreceived) = send.send(outcome) {
+                discard(unreceived);
             }
         });
         if let Err(cause) = thread {
             return Err(Failure::connect(format!("could not start a thread for {what}: {cause}")));
         }
         match time::timeout(self.timeout.saturating_mul(self.requests), receive).await {
-            // What the plugin says of its configuration is shown (invariant 12).
+            // The plugin's message is displayed, and may quote secrets from its configuration (invariant 12).
             Ok(Ok(outcome)) => {
                 outcome.map_err(|failure| Failure { trace: secrets::masked(&failure.trace).into_owned() })
             }
             Ok(Err(_)) => Err(Failure::connect(format!("the thread of {what} ended without a result"))),
             Err(_) => {
-                // Counted first: the thread may end, and take itself off the count, right after the exchange.
+                // Increment first: the thread may end and decrement the count right after the exchange.
                 self.abandoned.add();
                 if state.compare_exchange(RUNNING, ABANDONED, Ordering::AcqRel, Ordering::Acquire).is_err() {
                     self.abandoned.remove();
@@ -100,8 +126,8 @@ impl PluginCalls {
     }
 }
 
-/// Runs `body` on the call's thread. Its error and its panic become text here, since their own code (`Display`, `Drop`)
-/// is the plugin's too and must not run where a panic does harm.
+/// Runs `body` on the call's thread. Errors and panic payloads are converted to strings here, because their `Display`
+/// and `Drop` are plugin code and must run where a panic is caught.
 fn run<T>(what: &str, body: impl FnOnce() -> Result<T, ConnectorError>) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(|| body().map_err(|error| failed(what, &error)))).unwrap_or_else(|payload| {
         let failure = Failure::connect(format!("{what} panicked: {}", panic_text(&*payload)));
@@ -110,7 +136,8 @@ fn run<T>(what: &str, body: impl FnOnce() -> Result<T, ConnectorError>) -> Resul
     })
 }
 
-/// Drops what belongs to the plugin. What a panic of that carries is leaked: it may panic again.
+/// Drops a value that belongs to the plugin. If that panics, the payload is leaked, because dropping it may panic
+/// again.
 fn discard<T>(value: T) {
     if let Err(payload) = catch_unwind(AssertUnwindSafe(|| drop(value))) {
         std::mem::forget(payload);
@@ -166,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hanging_call_is_abandoned_counted_and_given_back_when_it_returns() {
+    async fn a_hanging_call_counts_as_abandoned_until_it_returns() {
         let calls = calls(Duration::from_millis(20));
         let (release, held) = std::sync::mpsc::channel::<()>();
         let hang = move || {
@@ -176,8 +203,8 @@ mod tests {
         let failure = calls.call("start", hang).await.unwrap_err();
         assert!(failure.trace.contains("plugin.call.timeout.ms=20"), "{}", failure.trace);
         assert_eq!(calls.abandoned.count(), 1);
-        let refused = calls.call("start", || Ok(())).await.unwrap_err();
-        assert!(refused.trace.contains("hang"), "{}", refused.trace);
+        let rejected = calls.call("start", || Ok(())).await.unwrap_err();
+        assert!(rejected.trace.contains("hang"), "{}", rejected.trace);
         release.send(()).unwrap();
         while calls.abandoned.count() > 0 {
             time::sleep(Duration::from_millis(1)).await;
