@@ -9,7 +9,7 @@ use super::{
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
-use levada_rest::v1::FindingList;
+use levada_rest::v1::{CauseKind, FindingList};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -27,7 +27,7 @@ pub(super) struct WhyArgs {
     pub access: Access,
 }
 
-/// A connector with what to do about it.
+/// A connector's state, with advice.
 struct Diagnosis {
     found: Overview,
     /// What the check of its configuration says now: severity, key, message.
@@ -71,7 +71,7 @@ fn is_unhealthy(health: &str) -> bool {
 }
 
 async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
-    // Asks the servers that the configuration names, too. Where that cannot be done, the causes alone must do.
+    // This also contacts the servers that the configuration names. If it fails, the diagnosis uses the causes alone.
     let response = match found.health.as_str() {
         "PAUSED" => None,
         _ => rest.get(&["v1", "connectors", &found.name, "findings"]).await.ok(),
@@ -79,7 +79,7 @@ async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
     let findings = response.and_then(|response| decode::<FindingList>(&response).ok()).unwrap_or_default().findings;
     let check: Vec<_> = findings
         .into_iter()
-        // A configuration that runs may still have errors, by rules that are newer than it.
+        // A running configuration may still have errors under rules that were added after it was stored.
         .filter(|finding| found.health != "HEALTHY" || finding.severity == "error")
         .filter(|finding| !found.findings.contains(&finding.message))
         .map(|finding| (finding.severity, finding.key.unwrap_or_default(), finding.message))
@@ -88,7 +88,7 @@ async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
     Diagnosis { found, check, advice }
 }
 
-/// What to do, in the order in which to do it.
+/// The steps that the user should take, in order.
 fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
     let name = shell_word(&found.name);
     let failed = found.tasks.iter().any(|task| task.state == "FAILED") || found.state == "FAILED";
@@ -110,7 +110,7 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
             } else {
                 steps.push("It then resumes automatically.".to_owned());
             }
-            if found.causes.iter().any(|cause| cause.contains("hangs") || cause.contains("has been running for")) {
+            if cause_kinds(found).contains(&CauseKind::Hung) {
                 steps.push(format!("If it still hangs, restart it: levada connectors restart {name}"));
             }
         }
@@ -121,7 +121,16 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
     steps
 }
 
-/// The name as a shell takes it for one word.
+/// The kind of each cause. Older nodes send only messages, from which this recognizes the one kind that affects the advice.
+fn cause_kinds(found: &Overview) -> Vec<CauseKind> {
+    if !found.cause_kinds.is_empty() {
+        return found.cause_kinds.clone();
+    }
+    let is_hung = |message: &str| message.contains("hangs") || message.contains("has been running for");
+    found.causes.iter().map(|message| if is_hung(message) { CauseKind::Hung } else { CauseKind::Unknown }).collect()
+}
+
+/// Quotes the name as one shell word.
 fn shell_word(name: &str) -> String {
     let plain =
         !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "_./-".contains(c));
@@ -193,6 +202,25 @@ mod tests {
             ..Overview::default()
         };
         assert!(advice(&hangs, false).iter().any(|step| step.contains("levada connectors restart")));
+    }
+
+    fn advises_restart(body: Json) -> bool {
+        let levada_rest::v1::ConnectorHealth { causes, cause_kinds, .. } = decode(&body).unwrap();
+        let found = Overview { health: "STALLED".into(), causes, cause_kinds, ..Overview::default() };
+        advice(&found, false).iter().any(|step| step.starts_with("If it still hangs"))
+    }
+
+    #[test]
+    fn advice_follows_the_kind_and_ignores_the_message() {
+        assert!(advises_restart(json!({"causes": ["a", "b"], "cause_kinds": ["added_later", "hung"]})));
+        assert!(!advises_restart(json!({"causes": ["task 0: table hangs is missing"], "cause_kinds": ["reported"]})));
+    }
+
+    #[test]
+    fn decodes_hangs_from_the_messages_of_an_older_node() {
+        assert!(advises_restart(json!({"causes": ["task 0: its thread hangs in connector code"]})));
+        assert!(advises_restart(json!({"causes": ["task 0: put has been running for 9 s"]})));
+        assert!(!advises_restart(json!({"causes": ["task 0: 5 records behind and no progress for 60 s"]})));
     }
 
     #[test]

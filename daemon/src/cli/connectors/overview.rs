@@ -5,7 +5,7 @@ use crate::cli::{
     output::units,
     remote::{Rest, decode},
 };
-use levada_rest::v1::{ConnectorHealth, ConnectorSummary, SnapshotProgress};
+use levada_rest::v1::{CauseKind, ConnectorHealth, ConnectorSummary, SnapshotProgress};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde::Serialize;
@@ -22,6 +22,9 @@ pub(in crate::cli) struct Overview {
     /// Since when, in milliseconds since 1970.
     pub(in crate::cli) since: Option<i64>,
     pub(in crate::cli) causes: Vec<String>,
+    /// Empty if the node sends no kinds.
+    #[serde(skip)]
+    pub(in crate::cli) cause_kinds: Vec<CauseKind>,
     pub(in crate::cli) findings: Vec<String>,
     /// Connect's own state.
     pub(in crate::cli) state: String,
@@ -119,12 +122,22 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
     let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let summary = health.as_ref().map(decode).transpose()?.map(
         |ConnectorHealth {
-             health, causes, findings, lag, unsent_dead_letters, progress, placement, location, ..
+             health,
+             causes,
+             cause_kinds,
+             findings,
+             lag,
+             unsent_dead_letters,
+             progress,
+             placement,
+             location,
+             ..
          }| ConnectorSummary {
             placement,
             location,
             health,
             causes,
+            cause_kinds,
             findings,
             lag,
             unsent_dead_letters,
@@ -158,6 +171,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         health,
         since,
         causes,
+        cause_kinds,
         findings,
         records_per_second,
         lag,
@@ -175,6 +189,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         health,
         since,
         causes,
+        cause_kinds,
         findings,
         state,
         class,
