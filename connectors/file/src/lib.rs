@@ -1,4 +1,4 @@
-//! Files: sources that follow them and sinks that append to them.
+//! File connectors: sources that tail files and sinks that append to them.
 //!
 //! [`sources`] and [`sinks`] are what a daemon registers: Apache's `FileStreamSource` and
 //! `FileStreamSink` with their own keys, Levada's `FileSource` and `FileSink`, SpoolDir's sources, which read files that are
@@ -22,7 +22,7 @@ pub use spool::SpoolDir;
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Makes a new, not yet started source connector.
+/// Creates a source connector that is not started yet.
 pub type NewSource = fn() -> Box<dyn SourceConnector>;
 
 /// The source connectors of this crate.
@@ -41,7 +41,7 @@ pub fn sources() -> Vec<NewSource> {
     ]
 }
 
-/// Makes a new, not yet started sink connector.
+/// Creates a sink connector that is not started yet.
 pub type NewSink = fn() -> Box<dyn SinkConnector>;
 
 /// The sink connectors of this crate.

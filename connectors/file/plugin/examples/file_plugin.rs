@@ -1,4 +1,5 @@
-//! The library as an example, for the tests: `cargo test` builds examples, but no `cdylib` of a package.
+//! Builds the plugin library as an example for the tests, because `cargo test` builds examples but not a package's
+//! `cdylib`.
 
 #[path = "../src/lib.rs"]
 mod library;

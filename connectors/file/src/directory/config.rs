@@ -1,4 +1,4 @@
-//! Keys of the directory sink: those of Confluent's storage connectors, and where the files go.
+//! Keys of the directory sink: those of Confluent's storage connectors, and the output directory.
 
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig,
@@ -26,13 +26,13 @@ pub(super) struct DirectorySinkConfig {
     /// Delay before a failed file write is retried, as on a full disk.
     #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "Directory")]
     pub retry_backoff: Duration,
-    /// What is in the files.
+    /// The format of the files.
     #[config(flatten)]
     pub content: ContentKeys,
-    /// Which record goes to which file.
+    /// How records are assigned to files.
     #[config(flatten)]
     pub layout: LayoutKeys,
-    /// Keys of Levada's own.
+    /// Keys that are specific to Levada.
     #[config(flatten)]
     pub own: OwnKeys,
 }
@@ -49,10 +49,10 @@ pub(super) fn config_def() -> ConfigDef {
     keys
 }
 
-/// What the keys say: the directory, and which records go to which file.
+/// Parses the output directory and the sink's settings.
 pub(super) fn read(config: &Config) -> Result<(PathBuf, Settings), ConfigErrors> {
     let parsed = DirectorySinkConfig::parse(config)?;
-    let packing = Packing { compression: parsed.compression, level: (parsed.level >= 0).then_some(parsed.level) };
-    let settings = keys::settings(&parsed.content, &parsed.layout, &parsed.own, packing, config)?;
+    let compression = Packing { compression: parsed.compression, level: (parsed.level >= 0).then_some(parsed.level) };
+    let settings = keys::settings(&parsed.content, &parsed.layout, &parsed.own, compression, config)?;
     Ok((PathBuf::from(parsed.path), Settings { retry_backoff: parsed.retry_backoff, ..settings }))
 }

@@ -1,4 +1,4 @@
-//! The connector: what it says of itself.
+//! The connector of the directory sink.
 
 use super::{
     config,
@@ -19,11 +19,13 @@ pub struct DirectorySink {
 
 impl SinkConnector for DirectorySink {
     fn info(&self) -> ConnectorInfo {
-        // Only validation looks at the disk: the definition that tasks parse by does not have this rule.
+        // Only validation accesses the disk: tasks parse with a definition that lacks this rule.
         let mut config_def = config::config_def();
         config_def.rules.push(Rule::new(|config| {
             let Ok((path, _)) = config::read(config) else { return Vec::new() };
-            let wrong = |error: String| vec![KeyError::invalid("path", &path.to_string_lossy(), &error)];
+            let wrong = |error: target::DirectoryError| {
+                vec![KeyError::invalid("path", &path.to_string_lossy(), &error.to_string())]
+            };
             target::check(&path).map_or_else(wrong, |()| Vec::new())
         }));
         ConnectorInfo {

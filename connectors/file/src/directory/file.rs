@@ -1,4 +1,4 @@
-//! A file on its way: written aside, synced, and renamed to its place.
+//! An output file: written under a temporary name, synced, and renamed to its final path.
 
 use super::target::part;
 use levada_connector_api::{ConnectorError, Result};
@@ -14,9 +14,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Attribute of a file that says which record it begins with.
+/// The extended attribute that identifies the first record of a file.
 const ORIGIN: &str = "user.levada.origin";
-/// Bytes that are gathered before they are written.
+/// Bytes that are buffered before a write.
 const CHUNK: usize = 1024 * 1024;
 
 /// A file that is being written.
@@ -24,13 +24,13 @@ pub(super) struct OpenFile {
     parts: PathBuf,
     place: PathBuf,
     origin: String,
-    /// Made with the first bytes.
+    /// Created by the first write.
     part: Option<(PathBuf, File)>,
     length: u64,
 }
 
 impl OpenFile {
-    /// Begins the file that will be at `place`; until then it is in the directory `parts`.
+    /// Starts a file that is kept in the directory `parts` until it is renamed to `place`.
     pub(super) fn new(parts: PathBuf, place: PathBuf, origin: Origin) -> Self {
         let origin = format!("{} {}", origin.start, origin.start_time);
         Self { parts, place, origin, part: None, length: 0 }
@@ -41,21 +41,21 @@ impl OpenFile {
             Some(part) => part,
             None => self.part.insert(part(&self.parts)?),
         };
-        // A second try writes over what the first one has written.
+        // A retry overwrites what the failed attempt wrote.
         file.write_all_at(bytes, self.length)?;
         self.length += bytes.len() as u64;
         Ok(())
     }
 
-    /// Puts the file in its place, durable (invariant 7).
+    /// Renames the file to its final path and makes that durable (invariant 7).
     fn publish(&self) -> io::Result<()> {
         let Some((path, file)) = &self.part else { return Ok(()) };
-        // Not all file systems have attributes; without them content is compared.
+        // Not all file systems have extended attributes. Without them, the content is compared.
         let _ = rustix::fs::fsetxattr(file, ORIGIN, self.origin.as_bytes(), rustix::fs::XattrFlags::empty());
         file.sync_all()?;
         let directory = self.place.parent().unwrap_or(&self.place);
         local_files::check(&self.place)?;
-        make_directory(directory)?;
+        create_directory(directory)?;
         if !self.may_replace(path)? {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));
         }
@@ -63,8 +63,8 @@ impl OpenFile {
         File::open(directory)?.sync_all()
     }
 
-    /// Whether there is no file in its place, or one with the same first record, from before a crash or before offsets were
-    /// set back.
+    /// Whether the final path is free, or holds a file with the same first record that was written before a crash or an
+    /// offset reset.
     fn may_replace(&self, path: &Path) -> io::Result<bool> {
         let there = match File::open(&self.place) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
@@ -91,17 +91,21 @@ impl OpenFile {
         }
     }
 
-    fn persist(&mut self, patience: &Patience<'_>, mut step: impl FnMut(&mut Self) -> io::Result<()>) -> Result<()> {
+    fn persist(
+        &mut self,
+        retry_policy: &Patience<'_>,
+        mut step: impl FnMut(&mut Self) -> io::Result<()>,
+    ) -> Result<()> {
         loop {
             match step(self) {
                 Ok(()) => {
-                    patience.is_well();
+                    retry_policy.is_well();
                     return Ok(());
                 }
-                Err(error) if passes(&error) => {
-                    let trouble = format!("{} can't be written: {error}; free some space", self.place.display());
-                    if !patience.again(trouble.clone()) {
-                        return Err(ConnectorError::retriable(trouble));
+                Err(error) if is_transient(&error) => {
+                    let message = format!("{} can't be written: {error}; free some space", self.place.display());
+                    if !retry_policy.again(message.clone()) {
+                        return Err(ConnectorError::retriable(message));
                     }
                 }
                 Err(error) => return Err(self.failed(&error)),
@@ -111,17 +115,17 @@ impl OpenFile {
 }
 
 impl Output for OpenFile {
-    fn write(&mut self, bytes: &mut Vec<u8>, patience: &Patience<'_>) -> Result<()> {
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()> {
         if bytes.len() < CHUNK {
             return Ok(());
         }
         let ready = mem::take(bytes);
-        self.persist(patience, |file| file.append(&ready))
+        self.persist(retry_policy, |file| file.append(&ready))
     }
 
-    fn finish(mut self: Box<Self>, last: Vec<u8>, _range: Range, patience: &Patience<'_>) -> Result<()> {
-        self.persist(patience, |file| file.append(&last))?;
-        let published = self.persist(patience, |file| file.publish());
+    fn finish(mut self: Box<Self>, last: Vec<u8>, _range: Range, retry_policy: &Patience<'_>) -> Result<()> {
+        self.persist(retry_policy, |file| file.append(&last))?;
+        let published = self.persist(retry_policy, |file| file.publish());
         if published.is_err() {
             self.remove();
         }
@@ -135,7 +139,7 @@ impl Output for OpenFile {
 }
 
 impl OpenFile {
-    /// What stays is removed at the next start.
+    /// If this fails, the next start removes the file.
     fn remove(&self) {
         if let Some((path, _)) = &self.part {
             let _ = fs::remove_file(path);
@@ -143,18 +147,18 @@ impl OpenFile {
     }
 }
 
-/// Whether the file system may take it later.
-fn passes(error: &io::Error) -> bool {
+/// Whether a retry may succeed.
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Makes a directory and those above it, each durable in its own.
-fn make_directory(directory: &Path) -> io::Result<()> {
+/// Creates a directory and its ancestors, and syncs the parent of each.
+fn create_directory(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
     if let Some(above) = directory.parent() {
-        make_directory(above)?;
+        create_directory(above)?;
         match fs::create_dir(directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => File::open(above)?.sync_all()?,

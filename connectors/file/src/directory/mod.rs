@@ -1,7 +1,7 @@
 //! The directory sink: topics into files of any format below a directory, exactly once.
 //!
-//! The task is that of all sinks of files ([`levada_connector_kit::sink`]), so that formats, names and rotation are those of the S3
-//! sink. Here are its keys and how a file comes to its place.
+//! It uses the task that all storage sinks share ([`levada_connector_kit::sink`]), so formats, names and rotation match
+//! the S3 sink. This module adds the keys and publishes the files.
 
 mod config;
 mod connector;

@@ -1,4 +1,4 @@
-//! The directory that holds the files, and the one in it for those that are not complete.
+//! The output directory, and its subdirectory for incomplete files.
 
 use super::file::OpenFile;
 use crate::hash::hash;
@@ -13,41 +13,53 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where files are until they are complete. They have the lock (flock) of the task that writes them.
+/// The subdirectory for incomplete files. The task that writes a file holds a lock (flock) on it.
 const PARTS: &str = ".levada-parts";
-/// Longest name of a file or directory, in bytes; file systems take 255.
-const LONGEST: usize = 240;
+/// The maximum length of a file or directory name in bytes. File systems allow 255.
+const MAX_NAME_BYTES: usize = 240;
 
-/// A directory that files are written below.
+/// The root directory of the output.
 pub(super) struct Directory {
     root: PathBuf,
 }
 
-/// Says what is wrong with a directory to write below.
-pub(super) fn check(root: &Path) -> Result<(), String> {
+/// Why files cannot be written below a directory.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DirectoryError {
+    #[error("it is not a directory; name one")]
+    NotADirectory,
+    #[error("there is no such directory; create it")]
+    Missing,
+    #[error("it can't be read: {0}")]
+    Unreadable(#[source] io::Error),
+    #[error("it can't be written ({0}); give the user that the daemon runs as permission to write to it")]
+    Unwritable(#[source] rustix::io::Errno),
+    /// The worker's file policy forbids the path.
+    #[error(transparent)]
+    Forbidden(io::Error),
+    #[error("a directory can't be created there: {0}")]
+    CreateParts(#[source] io::Error),
+}
+
+/// Checks that `root` is a writable directory.
+pub(super) fn check(root: &Path) -> Result<(), DirectoryError> {
     match fs::metadata(root) {
-        Ok(metadata) if !metadata.is_dir() => return Err("it is not a directory; name one".to_owned()),
+        Ok(metadata) if !metadata.is_dir() => return Err(DirectoryError::NotADirectory),
         Ok(_) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err("there is no such directory; create it".to_owned());
-        }
-        Err(error) => return Err(format!("it can't be read: {error}")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(DirectoryError::Missing),
+        Err(error) => return Err(DirectoryError::Unreadable(error)),
     }
-    let wanted = rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK;
-    rustix::fs::access(root, wanted).map_err(|error| {
-        format!("it can't be written ({error}); give the user that the daemon runs as permission to write to it")
-    })
+    let access = rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK;
+    rustix::fs::access(root, access).map_err(DirectoryError::Unwritable)
 }
 
 impl Directory {
-    /// The directory at a path; an error says what is wrong with it.
-    pub(super) fn open(root: &Path) -> Result<Self, String> {
+    /// Checks `root` and creates the directory for incomplete files in it.
+    pub(super) fn open(root: &Path) -> Result<Self, DirectoryError> {
         check(root)?;
-        local_files::check(&root.join(PARTS)).map_err(|error| error.to_string())?;
+        local_files::check(&root.join(PARTS)).map_err(DirectoryError::Forbidden)?;
         match fs::create_dir(root.join(PARTS)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                Err(format!("a directory can't be created there: {error}"))
-            }
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(DirectoryError::CreateParts(error)),
             _ => Ok(Self { root: root.to_owned() }),
         }
     }
@@ -58,7 +70,7 @@ impl Target for Directory {
         Box::new(OpenFile::new(self.root.join(PARTS), self.root.join(relative(&name)), origin))
     }
 
-    /// What nobody holds was left behind by a crash, whoever's it was.
+    /// Removes the incomplete files that no task has locked. A crash left them behind.
     fn clear(&self, _names: &[NameRange]) {
         let Ok(entries) = fs::read_dir(self.root.join(PARTS)) else { return };
         for path in entries.flatten().map(|entry| entry.path()) {
@@ -70,16 +82,16 @@ impl Target for Directory {
     }
 }
 
-/// Makes a file for what is not complete, which `clear` of another task leaves alone.
+/// Creates and locks an incomplete file, so that `clear` in another task does not remove it.
 pub(super) fn part(parts: &Path) -> io::Result<(PathBuf, File)> {
     loop {
         let path = parts.join(format!("{}.part", uuid::Uuid::new_v4()));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&path)?;
         match file.try_lock() {
-            // Without locks `clear` removes nothing either.
+            // If locks are unsupported, `clear` removes nothing either.
             Err(TryLockError::Error(error)) if error.kind() == io::ErrorKind::Unsupported => return Ok((path, file)),
             Err(TryLockError::Error(error)) => return Err(error),
-            // Another task has found it before it had its lock.
+            // Another task's `clear` locked the file first.
             Err(TryLockError::WouldBlock) => {}
             Ok(()) if file.metadata()?.nlink() == 0 => {}
             Ok(()) => return Ok((path, file)),
@@ -87,15 +99,17 @@ pub(super) fn part(parts: &Path) -> io::Result<(PathBuf, File)> {
     }
 }
 
-/// The path of a name, which may have been made of what is in records: it never leads out of the directory.
+/// The relative path for a name. The name may contain record data, so the path never leaves the directory.
 pub(super) fn relative(name: &str) -> PathBuf {
     let component = |part: &str| match part {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
-        part if part.len() > LONGEST => {
-            // Beginning and end tell people most: what it is, and its extension.
-            let (start, end) =
-                (part.floor_char_boundary(LONGEST / 2), part.ceil_char_boundary(part.len() - LONGEST / 3));
+        part if part.len() > MAX_NAME_BYTES => {
+            // Keep the start and the end, which show what the file is and its extension.
+            let (start, end) = (
+                part.floor_char_boundary(MAX_NAME_BYTES / 2),
+                part.ceil_char_boundary(part.len() - MAX_NAME_BYTES / 3),
+            );
             let (start, end) = (part.get(..start).unwrap_or_default(), part.get(end..).unwrap_or_default());
             format!("{start}~{:016x}~{end}", hash(part.as_bytes()))
         }

@@ -2,7 +2,7 @@
 
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, Result, config::KeyError};
 
-/// What is done when the file is not the one that the committed offsets speak of.
+/// What to do when the file does not match the committed offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum OnMismatch {
     /// The task fails.
@@ -22,7 +22,7 @@ pub(super) struct FileStreamSinkConfig {
     /// and on start the file is truncated to that length. No other program may write to the file then.
     #[config(key = "exactly.once", default = "false")]
     pub exactly_once: bool,
-    /// What is common to the sinks.
+    /// Keys that both sinks share.
     #[config(flatten)]
     pub appending: AppendingConfig,
 }
@@ -37,12 +37,12 @@ pub(super) struct FileSinkConfig {
     /// and on start the file is truncated to that length. No other program may write to the file then.
     #[config(key = "exactly.once", default = "true")]
     pub exactly_once: bool,
-    /// What is common to the sinks.
+    /// Keys that both sinks share.
     #[config(flatten)]
     pub appending: AppendingConfig,
 }
 
-/// Keys of appending, common to the sinks.
+/// Keys that both sinks share.
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct AppendingConfig {
     /// With `exactly.once`: what is done when the file is not the one that the committed offsets refer to, or its
@@ -70,19 +70,19 @@ fn exactly_once_needs_file(config: &Config) -> Vec<KeyError> {
     Vec::new()
 }
 
-/// What a task needs to know.
+/// The settings of a task.
 pub(super) struct TaskSettings {
-    /// Name of the key that holds the path, for error texts.
+    /// The key that holds the path, for error messages.
     pub key: &'static str,
     /// The file; `None` for the standard output.
     pub path: Option<String>,
-    /// Whether a crash may double no line.
+    /// Whether lines must not be duplicated after a crash.
     pub exactly_once: bool,
-    /// What a mismatch leads to.
+    /// What to do when the file does not match the committed offsets.
     pub on_mismatch: OnMismatch,
-    /// Bytes gathered before a write.
+    /// Bytes that are buffered before a write.
     pub buffer_bytes: usize,
-    /// Bytes after which a commit is asked for.
+    /// Bytes after which a commit is requested.
     pub commit_bytes: u64,
 }
 
@@ -99,14 +99,14 @@ impl TaskSettings {
         }
     }
 
-    /// Of a `FileStreamSink` task.
+    /// Parses the configuration of a `FileStreamSink` task.
     pub(crate) fn of_file_stream(config: &Config) -> Result<Self> {
         let typed = FileStreamSinkConfig::parse(config)?;
         let path = typed.file.filter(|file| !file.is_empty());
         Ok(Self::new("file", path, typed.exactly_once, &typed.appending))
     }
 
-    /// Of a `FileSink` task.
+    /// Parses the configuration of a `FileSink` task.
     pub(crate) fn of_file(config: &Config) -> Result<Self> {
         let typed = FileSinkConfig::parse(config)?;
         Ok(Self::new("path", Some(typed.path), typed.exactly_once, &typed.appending))

@@ -1,7 +1,7 @@
-//! The sink connectors: what they say of themselves.
+//! The sink connectors.
 //!
-//! A sink has one task whatever `tasks.max` allows: one file has one writer, whose length and offsets
-//! are committed together. Several files are several connectors.
+//! A sink has one task regardless of `tasks.max`: a file has one writer, which commits the file's length together with
+//! the offsets. Use several connectors for several files.
 
 use super::{
     config::{FileSinkConfig, FileStreamSinkConfig, TaskSettings},

@@ -1,5 +1,5 @@
-//! The sinks: Apache's `FileStreamSink` and Levada's `FileSink`. Both append the text of values to
-//! one file, from one task, and differ in their keys and in whether a crash may double lines.
+//! The sinks: Apache's `FileStreamSink` and Levada's `FileSink`. Both append the text of values to one file from one
+//! task. They differ in their keys and in whether a crash may duplicate lines.
 
 mod config;
 mod connector;

@@ -1,8 +1,8 @@
-//! The destination: whole records in, a durable file out.
+//! The destination of a sink: appends whole records to a file and makes them durable.
 //!
-//! Invariant: the file never keeps part of a record. A write that fails half-way is taken back, and
-//! the same bytes are written again later. A failed sync is never tried again: the system may have
-//! dropped what it could not write, so the task fails and starts over from what was committed.
+//! Invariant: the file never keeps part of a record. A partial write is undone, and the same bytes are written again
+//! later. A failed sync is never retried, because the kernel may have dropped the dirty pages: the task fails and
+//! restarts from the committed offsets.
 
 use super::recovery::{Mark, Present, TAIL, path_hash};
 use crate::{
@@ -26,35 +26,35 @@ pub(super) enum Target {
     Standard(Box<dyn Write + Send>),
 }
 
-/// An open file that only this task writes to, or that is appended to beside others.
+/// An open file that this task writes to, exclusively or together with other appenders.
 pub(super) struct Destination {
     key: &'static str,
     path: PathBuf,
     file: File,
     id: FileId,
-    /// Length that this task knows of; `None` when others may append too.
+    /// The length that this task expects; `None` if others may append too.
     len: Option<u64>,
     unsynced: bool,
-    /// Whether the directory entry may not be durable: whoever made the file may not have synced it.
+    /// Whether the directory entry may not be durable yet, because the file's creator may not have synced it.
     entry_unsynced: bool,
-    /// Whether it is a file, not a device: only files can be synced and cut.
+    /// Whether it is a regular file. A device cannot be synced or truncated.
     regular: bool,
     /// Set once a sync failed.
     broken: Option<String>,
 }
 
-/// Where an open file is.
+/// Whether an open file is still at its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whereabouts {
-    /// At its path.
+pub(super) enum FileLocationStatus {
+    /// It is at its path.
     Here,
-    /// Under another name.
+    /// It was renamed.
     Moved,
-    /// Nowhere.
+    /// It was deleted.
     Deleted,
 }
 
-/// An error about the file: the key, the path, the cause and the mend.
+/// An error that names the key, the path, the cause and the fix.
 pub(crate) fn file_error(key: &str, path: &Path, error: &io::Error) -> ConnectorError {
     let shown = path.display();
     let what = format!("`{key}` names {shown}");
@@ -79,8 +79,8 @@ pub(crate) fn file_error(key: &str, path: &Path, error: &io::Error) -> Connector
     }
 }
 
-/// The file as it is, without making one. `None` when there is none.
-pub(super) fn look(key: &str, path: &Path) -> Result<Option<Present>> {
+/// The current state of the file, or `None` if it does not exist. Creates nothing.
+pub(super) fn inspect(key: &str, path: &Path) -> Result<Option<Present>> {
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => Err(file_error(key, path, &io::Error::from(io::ErrorKind::IsADirectory))),
         Ok(metadata) => Ok(Some(Present { id: id_of(&metadata), len: metadata.len() })),
@@ -102,7 +102,7 @@ fn directory_of(path: &Path) -> PathBuf {
     }
 }
 
-/// Checksum of the bytes before `len`, [`TAIL`] of them or all there are.
+/// The checksum of up to [`TAIL`] bytes before `len`.
 pub(crate) fn tail_of(path: &Path, len: u64) -> io::Result<u64> {
     checksum(&local_files::open(path, File::options().read(true))?, len)
 }
@@ -114,7 +114,7 @@ fn checksum(file: &File, len: u64) -> io::Result<u64> {
     Ok(hash(&bytes))
 }
 
-/// Some file systems have no locks; there the check of the length before each write is all there is.
+/// Some file systems have no locks. There, the length check before each write is the only protection.
 fn lock(file: &File, alone: bool) -> std::result::Result<(), TryLockError> {
     match if alone { file.try_lock() } else { file.try_lock_shared() } {
         Err(TryLockError::Error(error)) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
@@ -123,9 +123,9 @@ fn lock(file: &File, alone: bool) -> std::result::Result<(), TryLockError> {
 }
 
 impl Destination {
-    /// Opens or makes the file. `alone` says that nobody else writes to it; `cut_to` cuts it first. What holds a regular
-    /// file alone keeps others of its kind, and those that append, away from it by a lock (flock(2)).
-    pub(super) fn open(key: &'static str, path: &Path, alone: bool, cut_to: Option<u64>) -> Result<Self> {
+    /// Opens or creates the file, and truncates it to `truncate_to` if that is set. With `alone`, this task is the only
+    /// writer, and a lock (flock(2)) on a regular file excludes other exclusive writers and appenders.
+    pub(super) fn open(key: &'static str, path: &Path, alone: bool, truncate_to: Option<u64>) -> Result<Self> {
         let fail = |error: io::Error| file_error(key, path, &error);
         let mut options = OpenOptions::new();
         options.create(true).read(alone).mode(0o644);
@@ -153,7 +153,7 @@ impl Destination {
             })?;
         }
         let mut len = metadata.len();
-        let cut = cut_to.filter(|to| *to < len);
+        let cut = truncate_to.filter(|to| *to < len);
         if let Some(to) = cut {
             file.set_len(to).map_err(fail)?;
             len = to;
@@ -171,40 +171,40 @@ impl Destination {
         })
     }
 
-    /// What became of the file since it was opened: it may have been moved away, as rotations do, or deleted.
-    pub(crate) fn whereabouts(&self) -> Result<Whereabouts> {
+    /// Checks whether the file was renamed, as by a rotation, or deleted since it was opened.
+    pub(crate) fn location_status(&self) -> Result<FileLocationStatus> {
         if !self.regular {
-            return Ok(Whereabouts::Here);
+            return Ok(FileLocationStatus::Here);
         }
         match fs::metadata(&self.path) {
-            Ok(metadata) if id_of(&metadata) == self.id => return Ok(Whereabouts::Here),
+            Ok(metadata) if id_of(&metadata) == self.id => return Ok(FileLocationStatus::Here),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(self.error(&error)),
             _ => {}
         }
         let names = self.file.metadata().map_err(|error| self.error(&error))?.nlink();
-        Ok(if names == 0 { Whereabouts::Deleted } else { Whereabouts::Moved })
+        Ok(if names == 0 { FileLocationStatus::Deleted } else { FileLocationStatus::Moved })
     }
 
-    /// Appends whole records where others may append too. A file that was moved away or deleted gets no more of them: they
-    /// go to the one at the path, which is made if there is none. Says what had become of the former one then.
-    pub(crate) fn write_at_path(&mut self, bytes: &[u8]) -> Result<Whereabouts> {
-        let mut was = self.whereabouts()?;
+    /// Appends whole records to a file that others may append to. If the open file was renamed or deleted, the records
+    /// go to the file at the path, which is created if necessary. Returns the status of the former file.
+    pub(crate) fn write_at_path(&mut self, bytes: &[u8]) -> Result<FileLocationStatus> {
+        let mut was = self.location_status()?;
         loop {
-            if was != Whereabouts::Here {
+            if was != FileLocationStatus::Here {
                 // Its last lines may be covered by the next commit.
                 self.sync()?;
                 *self = Self::open(self.key, &self.path, false, None)?;
             }
             self.write(bytes)?;
-            // Deleted while it was written to: nobody has seen these lines.
-            match self.whereabouts()? {
-                Whereabouts::Deleted => was = Whereabouts::Deleted,
+            // If it was deleted during the write, no reader has seen these lines.
+            match self.location_status()? {
+                FileLocationStatus::Deleted => was = FileLocationStatus::Deleted,
                 _ => return Ok(was),
             }
         }
     }
 
-    /// The file now at the path, to go on in.
+    /// Opens the file that is now at the path.
     pub(crate) fn successor(&self) -> Result<Self> {
         Self::open(self.key, &self.path, true, None)
     }
@@ -232,18 +232,20 @@ impl Destination {
                 None => self.file.write(rest),
             };
             match result {
-                Ok(0) => return Err(self.take_back(before, written, &io::Error::from(io::ErrorKind::WriteZero))),
+                Ok(0) => {
+                    return Err(self.undo_partial_write(before, written, &io::Error::from(io::ErrorKind::WriteZero)));
+                }
                 Ok(more) => written += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.take_back(before, written, &error)),
+                Err(error) => return Err(self.undo_partial_write(before, written, &error)),
             }
         }
         self.len = self.len.map(|len| len + written as u64);
         Ok(())
     }
 
-    /// Undoes part of a write, unless others have written behind it.
-    fn take_back(&mut self, before: u64, written: usize, error: &io::Error) -> ConnectorError {
+    /// Undoes a partial write, unless another writer has appended after it.
+    fn undo_partial_write(&mut self, before: u64, written: usize, error: &io::Error) -> ConnectorError {
         let ours_is_last = self.file.metadata().is_ok_and(|metadata| metadata.len() == before + written as u64);
         if written > 0
             && ours_is_last
@@ -303,29 +305,29 @@ impl Destination {
 }
 
 impl Target {
-    /// Writes whole records; says where the file was that got those before.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<Whereabouts> {
+    /// Writes whole records, and returns the status of the file that received the previous ones.
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<FileLocationStatus> {
         match self {
             Self::File(file) if file.len.is_none() => file.write_at_path(bytes),
-            Self::File(file) => file.write(bytes).map(|()| Whereabouts::Here),
+            Self::File(file) => file.write(bytes).map(|()| FileLocationStatus::Here),
             Self::Standard(out) => {
-                out.write_all(bytes).map(|()| Whereabouts::Here).map_err(|error| standard_error(&error))
+                out.write_all(bytes).map(|()| FileLocationStatus::Here).map_err(|error| standard_error(&error))
             }
         }
     }
 
-    /// The file that is to be written exactly once, if it is no longer at its path.
-    pub(super) fn left(&self) -> Result<Option<(&Destination, Whereabouts)>> {
+    /// The exactly-once file, if it is no longer at its path.
+    pub(super) fn left(&self) -> Result<Option<(&Destination, FileLocationStatus)>> {
         match self {
             Self::File(file) if file.len.is_some() => {
-                let whereabouts = file.whereabouts()?;
-                Ok((whereabouts != Whereabouts::Here).then_some((file, whereabouts)))
+                let location_status = file.location_status()?;
+                Ok((location_status != FileLocationStatus::Here).then_some((file, location_status)))
             }
             _ => Ok(None),
         }
     }
 
-    /// Makes them durable, as far as the target can.
+    /// Makes the written records durable, if the target supports that.
     pub(super) fn sync(&mut self) -> Result<()> {
         match self {
             Self::File(file) => file.sync(),

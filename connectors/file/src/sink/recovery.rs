@@ -1,19 +1,19 @@
-//! What is stored with a commit, and what a start makes of it: the pure part of exactly-once.
+//! The pure part of exactly-once delivery: the mark that is stored with a commit, and the decision that a start derives
+//! from it.
 //!
-//! One commit covers all partitions the task owns then, idle ones with the offset they have already,
-//! and each gets the same mark. A partition that was not owned at the last commit keeps an older one.
-//! The file only grows between commits, so of marks of one file the longest is the newest, and what is
-//! behind it was never committed. That holds only while each committed offset has its mark: beside
-//! others with marks, one without could have been committed later than all of them.
+//! A commit covers all partitions that the task owns, including idle ones at their existing offset, and each gets the
+//! same mark. A partition that was not owned at the last commit keeps an older mark. The file only grows between
+//! commits, so the mark with the greatest length is the newest, and the bytes after it were never committed. That holds
+//! only if every committed offset has a mark: an offset without one could be newer than all marks.
 
 use crate::{hash::hash, tail::FileId};
 use levada_connector_api::Committed;
 use std::fmt;
 
-/// Bytes before the end that the checksum covers, at most.
+/// The maximum number of trailing bytes that the checksum covers.
 pub(crate) const TAIL: u64 = 4096;
 
-/// Marks start with it; the number is the version of the format.
+/// The prefix of a mark. The format version follows it.
 const NAME: &str = "levada-file/";
 const VERSION: u32 = 1;
 
@@ -24,9 +24,9 @@ pub(super) struct Mark {
     pub len: u64,
     /// Device and inode.
     pub id: FileId,
-    /// Checksum of the last bytes, [`TAIL`] or all there are.
+    /// The checksum of up to [`TAIL`] trailing bytes.
     pub tail: u64,
-    /// Hash of the path, to tell the mark of a file that the configuration no longer names.
+    /// The hash of the path, to recognize the mark of a file that the configuration no longer names.
     pub path: u64,
 }
 
@@ -37,12 +37,12 @@ impl fmt::Display for Mark {
     }
 }
 
-/// What commit metadata says.
+/// The parsed metadata of a committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
     /// Nothing is committed.
     Never,
-    /// An offset with nothing of ours beside it.
+    /// An offset without a mark.
     Nothing,
     /// A mark.
     Mark(Mark),
@@ -51,12 +51,12 @@ pub(super) enum Stored {
 }
 
 impl Stored {
-    /// What a partition committed last.
+    /// Parses the last commit of a partition.
     pub(super) fn of(committed: &Committed) -> Self {
         if committed.offset.is_none() { Self::Never } else { Self::read(&committed.metadata) }
     }
 
-    /// Reads commit metadata. Text that another program stored counts as nothing.
+    /// Parses commit metadata. Metadata that another program stored counts as no mark.
     pub(super) fn read(metadata: &str) -> Self {
         let Some(rest) = metadata.strip_prefix(NAME) else { return Self::Nothing };
         let mut words = rest.split(' ');
@@ -81,7 +81,7 @@ pub(crate) fn path_hash(path: &str) -> u64 {
     hash(path.as_bytes())
 }
 
-/// The file as it is at the start.
+/// The state of the file when the task starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Present {
     /// Device and inode.
@@ -90,13 +90,13 @@ pub(super) struct Present {
     pub len: u64,
 }
 
-/// How to begin.
+/// Where writing starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// At the end of the file, which is made if there is none.
+    /// At the end of the file, which is created if necessary.
     Append,
-    /// At this length: what is behind it was never committed.
-    Cut(u64),
+    /// At this length. The bytes after it were never committed.
+    Truncate(u64),
 }
 
 /// Why a start can't be exactly-once.
@@ -105,27 +105,27 @@ pub(super) enum Mismatch {
     /// The file is gone.
     #[error("it does not exist, but the committed offsets say that {0} bytes were written to it")]
     Gone(u64),
-    /// Another file is in its place.
+    /// Another file has replaced it.
     #[error("it is not the file that the committed offsets refer to (device {}, inode {}, was device {}, inode {})",
         found.dev, found.inode, expected.dev, expected.inode)]
     OtherFile {
-        /// The file that is there.
+        /// The file that is at the path.
         found: FileId,
-        /// The one that was.
+        /// The file that the mark refers to.
         expected: FileId,
     },
-    /// It lost bytes.
+    /// The file is shorter than the committed length.
     #[error("it has {found} bytes, but the committed offsets say that {expected} were written")]
     Shorter {
         /// Its length.
         found: u64,
-        /// The committed one.
+        /// The committed length.
         expected: u64,
     },
-    /// It was changed.
+    /// The file's content was changed.
     #[error("its content before byte {0}, where the committed offsets end, is not what was written")]
     Changed(u64),
-    /// The partitions disagree.
+    /// The marks of the partitions contradict each other.
     #[error("the committed offsets of its partitions refer to different files")]
     Conflict,
     /// Some partitions have a mark of the file, another has an offset without one.
@@ -145,7 +145,7 @@ pub(crate) fn newest(stored: &[Stored], path: u64) -> Option<Mark> {
     stored.iter().filter_map(mark).max_by_key(|mark| mark.len)
 }
 
-/// Decides. `tail` gives the checksum of the file's bytes before a length.
+/// Decides where writing starts. `tail` returns the checksum of the file's bytes before a length.
 pub(crate) fn decide<E>(
     stored: &[Stored],
     path: u64,
@@ -169,7 +169,7 @@ pub(crate) fn decide<E>(
         return Ok(Err(Mismatch::Conflict));
     }
     let found = match present {
-        // An empty file that is gone, or was made again, lost nothing.
+        // No data is lost if an empty file was deleted or recreated.
         None | Some(Present { len: 0, .. }) if newest.len == 0 => return Ok(Ok(Start::Append)),
         None => return Ok(Err(Mismatch::Gone(newest.len))),
         Some(found) => found,
@@ -183,7 +183,7 @@ pub(crate) fn decide<E>(
     if tail(newest.len)? != newest.tail {
         return Ok(Err(Mismatch::Changed(newest.len)));
     }
-    Ok(Ok(Start::Cut(newest.len)))
+    Ok(Ok(Start::Truncate(newest.len)))
 }
 
 #[cfg(test)]
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_mark_nothing_is_cut() {
+    fn truncates_nothing_without_a_mark() {
         for present in [None, Some((ID, 0)), Some((ID, 100))] {
             assert_eq!(begin(&[Stored::Nothing], present, 0), Ok(Start::Append));
             let elsewhere = Stored::Mark(Mark { path: 8, ..mark(50) });
@@ -225,15 +225,15 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_never_committed_is_cut() {
-        assert_eq!(begin(&[Stored::Mark(mark(50))], Some((ID, 80)), 7), Ok(Start::Cut(50)));
-        assert_eq!(begin(&[Stored::Mark(mark(50))], Some((ID, 50)), 7), Ok(Start::Cut(50)));
+    fn truncates_only_uncommitted_bytes() {
+        assert_eq!(begin(&[Stored::Mark(mark(50))], Some((ID, 80)), 7), Ok(Start::Truncate(50)));
+        assert_eq!(begin(&[Stored::Mark(mark(50))], Some((ID, 50)), 7), Ok(Start::Truncate(50)));
         let older = [Stored::Mark(mark(50)), Stored::Never, Stored::Mark(mark(70))];
-        assert_eq!(begin(&older, Some((ID, 80)), 7), Ok(Start::Cut(70)), "the newest commit counts");
+        assert_eq!(begin(&older, Some((ID, 80)), 7), Ok(Start::Truncate(70)), "the newest commit counts");
     }
 
     #[test]
-    fn any_doubt_about_the_file_is_an_error() {
+    fn a_file_that_does_not_match_its_mark_is_an_error() {
         let stored = [Stored::Mark(mark(50))];
         assert_eq!(begin(&stored, None, 7), Err(Mismatch::Gone(50)));
         assert_eq!(begin(&stored, Some((OTHER, 80)), 7), Err(Mismatch::OtherFile { found: OTHER, expected: ID }));
@@ -250,7 +250,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_metadata_breaks_it(text in "(levada-file/[0-3] ?)?\\PC{0,60}") {
+        fn arbitrary_metadata_never_panics(text in "(levada-file/[0-3] ?)?\\PC{0,60}") {
             Stored::read(&text);
         }
     }

@@ -1,9 +1,9 @@
-//! The sink task: gathers the text of values, writes it in large pieces, and makes it durable before
-//! offsets are committed.
+//! The sink task: buffers the text of values, writes it in large chunks, and makes it durable before offsets are
+//! committed.
 
 use super::{
     config::{OnMismatch, TaskSettings},
-    output::{Destination, Target, Whereabouts, file_error, look, tail_of},
+    output::{Destination, FileLocationStatus, Target, file_error, inspect, tail_of},
     recovery::{Mismatch, Present, Start, Stored, decide, newest, path_hash},
 };
 use crate::tail::{find, id_of};
@@ -19,8 +19,8 @@ use std::{
     time::Duration,
 };
 
-/// Bytes that are held back while the commit is awaited that changes the file.
-const MOST_HELD: usize = 128 * 1024 * 1024;
+/// The maximum number of bytes that are buffered while the task waits for the commit that switches files.
+const MAX_HELD_BYTES: usize = 128 * 1024 * 1024;
 
 type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 
@@ -34,28 +34,28 @@ struct Running {
     context: Arc<dyn SinkTaskContext>,
     settings: TaskSettings,
     owned: BTreeSet<TopicPartition>,
-    /// What the owned partitions had committed when they came.
-    came_at: BTreeMap<TopicPartition, i64>,
+    /// The committed offset of each owned partition at the time of its assignment.
+    committed_on_assignment: BTreeMap<TopicPartition, i64>,
     target: Option<Target>,
     /// Text of whole records that are not yet written.
     buffer: Vec<u8>,
-    /// Bytes taken since the last commit.
+    /// Bytes accepted since the last commit.
     uncommitted: u64,
-    /// Why nothing may be written any more.
+    /// The failure after which nothing may be written.
     failed: Option<String>,
-    /// With `exactly.once`: the next offset of each partition, of the records taken and of those in the file.
+    /// With `exactly.once`: the next offset of each partition, for the accepted records and for those in the file.
     taken: BTreeMap<TopicPartition, i64>,
     written: BTreeMap<TopicPartition, i64>,
-    /// The last answer of `pre_commit`.
-    answered: Vec<(TopicPartition, i64)>,
-    /// The file to go on in once the lines of the one that left its path are committed.
-    successor: Option<(Destination, Whereabouts)>,
-    /// Whether people were told that the file can't be written.
-    troubled: bool,
+    /// The last result of `pre_commit`.
+    last_pre_commit: Vec<(TopicPartition, i64)>,
+    /// The file to switch to once the lines of the renamed or deleted file are committed.
+    successor: Option<(Destination, FileLocationStatus)>,
+    /// Whether the task's health reports that the file cannot be written.
+    problem_reported: bool,
 }
 
 impl FileSinkTask {
-    /// Not started yet; `read_config` is what differs between the classes.
+    /// Creates a task that is not started yet. `read_config` parses the keys of its connector class.
     pub(super) fn new(read_config: ReadConfig) -> Self {
         Self { read_config, running: None }
     }
@@ -72,16 +72,16 @@ impl SinkTask for FileSinkTask {
             context,
             settings,
             owned: BTreeSet::new(),
-            came_at: BTreeMap::new(),
+            committed_on_assignment: BTreeMap::new(),
             target: None,
             buffer: Vec::new(),
             uncommitted: 0,
             failed: None,
             taken: BTreeMap::new(),
             written: BTreeMap::new(),
-            answered: Vec::new(),
+            last_pre_commit: Vec::new(),
             successor: None,
-            troubled: false,
+            problem_reported: false,
         };
         running.check_path()?;
         self.running = Some(running);
@@ -91,10 +91,10 @@ impl SinkTask for FileSinkTask {
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
         let running = self.running()?;
         running.owned = owned.iter().cloned().collect();
-        running.came_at.retain(|partition, _| !added.iter().any(|added| added.partition == *partition));
+        running.committed_on_assignment.retain(|partition, _| !added.iter().any(|added| added.partition == *partition));
         let known = added.iter().filter_map(|added| Some((added.partition.clone(), added.offset?)));
-        running.came_at.extend(known);
-        // With the file open already, this task's own state is newer than anything committed.
+        running.committed_on_assignment.extend(known);
+        // If the file is open already, this task's own state is newer than any commit.
         if running.target.is_none() && !running.owned.is_empty() {
             running.target = Some(running.begin(added)?);
         }
@@ -114,7 +114,7 @@ impl SinkTask for FileSinkTask {
     }
 
     fn committed(&mut self) -> Result<()> {
-        // Puts do not come between `pre_commit` and this.
+        // The runtime does not call `put` between `pre_commit` and this.
         self.running()?.committed();
         Ok(())
     }
@@ -123,12 +123,12 @@ impl SinkTask for FileSinkTask {
         let running = self.running()?;
         for partition in partitions {
             running.owned.remove(partition);
-            running.came_at.remove(partition);
+            running.committed_on_assignment.remove(partition);
             running.taken.remove(partition);
             running.written.remove(partition);
         }
         if running.owned.is_empty() {
-            // The next `open` starts from what is committed then.
+            // The next `open` starts from the offsets that are committed by then.
             (running.target, running.uncommitted, running.successor) = (None, 0, None);
             running.buffer = Vec::new();
             (running.taken, running.written) = (BTreeMap::new(), BTreeMap::new());
@@ -178,11 +178,11 @@ impl Running {
         self.settings.path.as_ref().map(PathBuf::from)
     }
 
-    /// Tells early what would fail later; makes the file unless a commit may know more of it.
+    /// Reports an unusable path early. Creates the file, unless committed offsets may refer to it.
     fn check_path(&mut self) -> Result<()> {
         let Some(path) = self.path() else { return Ok(()) };
         let key = self.settings.key;
-        if look(key, &path)?.is_some() || !self.settings.exactly_once {
+        if inspect(key, &path)?.is_some() || !self.settings.exactly_once {
             Destination::open(key, &path, false, None)?;
         }
         Ok(())
@@ -190,14 +190,14 @@ impl Running {
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         self.check()?;
-        // An earlier write may have failed: first make room, so that memory stays bounded (invariant 9).
+        // An earlier write may have failed. Drain the buffer first, so that memory stays bounded (invariant 9).
         self.write_if(self.settings.buffer_bytes)?;
         let before = self.buffer.len();
         write_lines(records, &mut self.buffer);
         let more = (self.buffer.len() - before) as u64;
         let taken = self.settings.exactly_once.then(|| self.take(records));
         if let Err(error) = self.write_if(self.settings.buffer_bytes) {
-            // These records come again, those before them do not.
+            // The runtime retries these records, but not the earlier ones.
             self.buffer.truncate(before);
             self.taken = taken.unwrap_or_default();
             return Err(error);
@@ -206,7 +206,7 @@ impl Running {
         Ok(())
     }
 
-    /// Notes the offsets behind the records and gives those from before.
+    /// Advances the offsets past `records`, and returns the previous offsets.
     fn take(&mut self, records: &[SinkRecord]) -> BTreeMap<TopicPartition, i64> {
         let before = self.taken.clone();
         let of_one = |one: &SinkRecord, other: &SinkRecord| {
@@ -223,88 +223,88 @@ impl Running {
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
         self.check()?;
-        if let Some(answer) = self.leave()? {
-            return Ok(answer);
+        if let Some(response) = self.leave()? {
+            return Ok(response);
         }
         self.write_if(1)?;
-        // Grown for the batches since the last commit; a task at rest needs none.
+        // The buffer grew for the batches since the last commit. An idle task does not need it.
         self.buffer = Vec::new();
         let metadata = self.sync()?;
         let mut offsets = self.idle(consumed, &metadata);
         offsets.extend(consumed.iter().cloned());
-        self.answered.clone_from(&offsets);
+        self.last_pre_commit.clone_from(&offsets);
         Ok(offsets.into_iter().map(|(partition, offset)| (partition, offset, metadata.clone())).collect())
     }
 
-    /// Where the file that is written exactly once left its path, its lines are committed first, with the mark of the file
-    /// to go on in; only behind that commit does the new one get any. So a crash finds one file with uncommitted lines at
-    /// most, and the mark of that one.
+    /// Handles an exactly-once file that was renamed or deleted. Its lines are committed first, with the mark of the
+    /// successor, and the successor is written to only after that commit. After a crash, at most one file therefore has
+    /// uncommitted lines, and the stored mark refers to that file.
     fn leave(&mut self) -> Result<Option<Vec<(TopicPartition, i64, String)>>> {
         self.successor = None;
-        let Some((file, whereabouts)) = self.target.as_ref().map(Target::left).transpose()?.flatten() else {
+        let Some((file, location_status)) = self.target.as_ref().map(Target::left).transpose()?.flatten() else {
             return Ok(None);
         };
         let successor = file.successor()?;
         self.sync()?;
-        let mut offsets = self.came_at.clone();
+        let mut offsets = self.committed_on_assignment.clone();
         offsets.extend(self.written.clone());
         offsets.retain(|partition, _| self.owned.contains(partition));
         if offsets.is_empty() {
-            // Nothing was ever committed, and nothing written: there is no mark that could mislead.
-            self.go_on_in(successor, whereabouts);
+            // Nothing was committed or written yet, so there is no stale mark.
+            self.switch_to(successor, location_status);
             return Ok(None);
         }
         let metadata = successor.mark()?.map(|mark| mark.to_string()).unwrap_or_default();
-        self.successor = Some((successor, whereabouts));
-        self.answered = offsets.into_iter().collect();
-        let answer = self.answered.iter().cloned();
-        Ok(Some(answer.map(|(partition, offset)| (partition, offset, metadata.clone())).collect()))
+        self.successor = Some((successor, location_status));
+        self.last_pre_commit = offsets.into_iter().collect();
+        let response = self.last_pre_commit.iter().cloned();
+        Ok(Some(response.map(|(partition, offset)| (partition, offset, metadata.clone())).collect()))
     }
 
-    fn go_on_in(&mut self, successor: Destination, whereabouts: Whereabouts) {
-        self.tell_of(whereabouts);
+    fn switch_to(&mut self, successor: Destination, location_status: FileLocationStatus) {
+        self.report_event(location_status);
         self.target = Some(Target::File(successor));
     }
 
-    /// Says that lines go to another file than before.
-    fn tell_of(&self, whereabouts: Whereabouts) {
+    /// Reports that the sink has switched to a new file.
+    fn report_event(&self, location_status: FileLocationStatus) {
         let path = self.settings.path.as_deref().unwrap_or_default();
-        let what = match whereabouts {
-            Whereabouts::Here => return,
-            Whereabouts::Moved => "was moved away",
-            Whereabouts::Deleted => "was deleted",
+        let what = match location_status {
+            FileLocationStatus::Here => return,
+            FileLocationStatus::Moved => "was moved away",
+            FileLocationStatus::Deleted => "was deleted",
         };
         self.context.warn(&format!("{path} {what} while it was written to: continuing in a new file at that path"));
     }
 
     fn committed(&mut self) {
-        self.came_at.extend(std::mem::take(&mut self.answered));
+        self.committed_on_assignment.extend(std::mem::take(&mut self.last_pre_commit));
         self.uncommitted = 0;
-        if let Some((successor, whereabouts)) = self.successor.take() {
-            self.go_on_in(successor, whereabouts);
-            // What was taken since the file left its path still waits.
+        if let Some((successor, location_status)) = self.successor.take() {
+            self.switch_to(successor, location_status);
+            // The records that were accepted since the file left its path are still buffered.
             self.uncommitted = self.buffer.len() as u64;
             self.context.request_commit();
         }
     }
 
-    /// Keeps the task's health true: a file that can't be written fails no task, since it may be writable again.
+    /// Updates the task's health. A write error does not fail the task, because the file may become writable again.
     fn report<T>(&mut self, outcome: Result<T>) -> Result<T> {
         match &outcome {
             Err(error) if error.kind == ErrorKind::Retriable => {
                 self.context.set_problems(vec![Problem::stalled(error.message.clone())]);
-                self.troubled = true;
+                self.problem_reported = true;
             }
-            Ok(_) if self.troubled => {
+            Ok(_) if self.problem_reported => {
                 self.context.set_problems(Vec::new());
-                self.troubled = false;
+                self.problem_reported = false;
             }
             _ => {}
         }
         outcome
     }
 
-    /// Opens the target where the committed offsets say.
+    /// Opens the target at the position of the committed offsets.
     fn begin(&self, added: &[Committed]) -> Result<Target> {
         let Some(path) = self.path() else { return Ok(Target::Standard(Box::new(io::stdout()))) };
         let key = self.settings.key;
@@ -312,15 +312,15 @@ impl Running {
             return Destination::open(key, &path, false, None).map(Target::File);
         }
         let stored: Vec<Stored> = added.iter().map(Stored::of).collect();
-        let present = look(key, &path)?;
+        let present = inspect(key, &path)?;
         let shown = path.display();
         let decided = decide(&stored, path_hash(&path.to_string_lossy()), present, |len| tail_of(&path, len));
         let decided = decided.map_err(|error| {
             ConnectorError::retriable(format!("`{key}` names {shown}, which can't be read: {error}"))
         })?;
-        let cut_to = match decided {
+        let truncate_to = match decided {
             Ok(Start::Append) => None,
-            Ok(Start::Cut(len)) => {
+            Ok(Start::Truncate(len)) => {
                 let over = present.map_or(0, |present| present.len - len);
                 if over > 0 {
                     let text = format!(
@@ -344,11 +344,11 @@ impl Running {
                 )));
             }
         };
-        Destination::open(key, &path, true, cut_to).map(Target::File)
+        Destination::open(key, &path, true, truncate_to).map(Target::File)
     }
 
-    /// Looks for the file of the committed offsets under another name in the same directory, as a rotation leaves it, and
-    /// cuts what no offset covers. True when it is there, whole: then a new file at the path goes on where it ends.
+    /// Searches the directory for the renamed file of the committed offsets, as a rotation leaves it, and truncates its
+    /// uncommitted bytes. Returns true if it is found intact. A new file at the path then continues where it ends.
     fn end_moved_file(&self, stored: &[Stored], path: &Path) -> Result<bool> {
         let hash = path_hash(&path.to_string_lossy());
         let Some(mark) = newest(stored, hash) else { return Ok(false) };
@@ -357,7 +357,7 @@ impl Running {
         let metadata = file.metadata().map_err(fail)?;
         let present = Present { id: id_of(&metadata), len: metadata.len() };
         let decided = decide(stored, hash, Some(present), |len| tail_of(&moved, len)).map_err(fail)?;
-        let Ok(Start::Cut(len)) = decided else { return Ok(false) };
+        let Ok(Start::Truncate(len)) = decided else { return Ok(false) };
         let over = present.len - len;
         if over > 0 {
             Destination::open(self.settings.key, &moved, true, Some(len))?.sync()?;
@@ -382,7 +382,7 @@ impl Running {
         }
     }
 
-    /// Writes the buffer when it holds at least so many bytes.
+    /// Writes the buffer if it holds at least `least` bytes.
     fn write_if(&mut self, least: usize) -> Result<()> {
         if self.buffer.len() < least {
             return Ok(());
@@ -391,26 +391,26 @@ impl Running {
             self.target = Some(self.begin(&[])?);
         }
         let Some(target) = &mut self.target else { return Ok(()) };
-        if self.buffer.len() < MOST_HELD && target.left()?.is_some() {
-            // The file left its path: the next commit says where to go on.
+        if self.buffer.len() < MAX_HELD_BYTES && target.left()?.is_some() {
+            // The file was renamed or deleted. The next commit switches to its successor.
             self.context.request_commit();
             return Ok(());
         }
-        let whereabouts = target.write(&self.buffer)?;
-        self.tell_of(whereabouts);
+        let location_status = target.write(&self.buffer)?;
+        self.report_event(location_status);
         self.buffer.clear();
         self.written.clone_from(&self.taken);
         Ok(())
     }
 
-    /// Owned partitions of which nothing was consumed, with what they have committed. They get the new mark too: an
-    /// old one would speak of a file that is no longer there, or be taken for the newest.
+    /// The committed offsets of the owned partitions that had no records. They get the new mark too: an old mark could
+    /// refer to a file that no longer exists, or be mistaken for the newest.
     fn idle(&self, consumed: &[(TopicPartition, i64)], mark: &str) -> Vec<(TopicPartition, i64)> {
         if !self.settings.exactly_once || mark.is_empty() {
             return Vec::new();
         }
         let idle = |partition: &TopicPartition| consumed.iter().all(|(consumed, _)| consumed != partition);
-        self.came_at
+        self.committed_on_assignment
             .iter()
             .filter(|(partition, _)| self.owned.contains(*partition) && idle(partition))
             .map(|(partition, offset)| (partition.clone(), *offset))
@@ -423,7 +423,7 @@ impl Running {
         Ok(target.mark()?.map(|mark| mark.to_string()).unwrap_or_default())
     }
 
-    /// Counts what was taken and asks for a commit when there is much of it.
+    /// Counts accepted bytes, and requests a commit when they reach the threshold.
     fn count(&mut self, more: u64) {
         let limit = self.settings.commit_bytes;
         let was_below = self.uncommitted < limit;

@@ -29,12 +29,12 @@ pub(super) struct FileStreamSourceConfig {
     /// `file.line.truncated`.
     #[config(key = "long.lines", default = "fail", importance = "low")]
     pub long_lines: LongLines,
-    /// What is common to all sources.
+    /// Keys that all sources share.
     #[config(flatten)]
     pub following: FollowingConfig,
 }
 
-/// What the key of a record is.
+/// The key of each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum RecordKey {
     /// Null.
@@ -71,12 +71,12 @@ pub(super) struct FileSourceConfig {
     /// `fail` fails the task.
     #[config(key = "long.lines", default = "split", importance = "low", group = "Lines")]
     pub long_lines: LongLines,
-    /// What is common to all sources.
+    /// Keys that all sources share.
     #[config(flatten)]
     pub following: FollowingConfig,
 }
 
-/// Keys of following files, common to the sources.
+/// Keys that all sources share.
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct FollowingConfig {
     /// Encoding of the files: `utf-8`, `utf-16le`, `utf-16be`, `latin1`, or a WHATWG name of one that
@@ -103,8 +103,8 @@ pub(super) struct FollowingConfig {
     /// Bytes of text after which a poll takes no more lines; at most 64 MiB take effect.
     #[config(key = "batch.bytes", default = "1048576", min = 1, importance = "low", group = "Records")]
     pub batch_bytes: i32,
-    /// Maximum interval between scans of the files. Most changes are noticed at once; this is for
-    /// where the system sends no notice, as on network mounts.
+    /// Maximum interval between scans of the files. Most changes are noticed at once; this is for where the system
+    /// sends no notice, as on network mounts.
     #[config(key = "scan.interval.ms", default = "1000", min = 10, importance = "low", group = "Rotation")]
     pub scan_interval: Duration,
     /// How long a file that was replaced is watched for late lines before the new one is read.
@@ -131,21 +131,21 @@ fn exclude_needs_pattern(config: &Config) -> Vec<KeyError> {
     }
 }
 
-/// What a task needs to know.
+/// The settings of a task.
 pub(super) struct TaskSettings {
     /// Topic.
     pub topic: String,
     /// Record key.
     pub key: RecordKey,
-    /// Most records of a batch.
+    /// The maximum number of records in a batch.
     pub batch_records: usize,
-    /// Text bytes after which a batch takes no more.
+    /// The bytes of text at which a batch is full.
     pub batch_bytes: usize,
-    /// Time between two looks.
+    /// The interval between two scans.
     pub scan_interval: Duration,
     /// How files are followed; `None` for the standard input.
     pub files: Option<Settings>,
-    /// How lines are made.
+    /// How the input is split into lines.
     pub rules: LineRules,
 }
 
@@ -153,7 +153,8 @@ fn count(number: i32) -> usize {
     usize::try_from(number).unwrap_or(0).max(1)
 }
 
-/// Bounds on a batch, whatever is configured (invariant 9). Empty lines have no bytes, so both are needed.
+/// Upper bounds on a batch, regardless of the configuration (invariant 9). Empty lines have no bytes, so both are
+/// needed.
 const MAX_BATCH_RECORDS: usize = 500_000;
 const MAX_BATCH_BYTES: usize = 64 * 1024 * 1024;
 
@@ -163,12 +164,12 @@ impl FollowingConfig {
         Ok(LineRules { encoding, invalid: self.invalid_text, max_line: count(self.max_line_bytes), long })
     }
 
-    fn settings(&self, key: &'static str, discovery: Discovery, rules: LineRules, unpack: bool) -> Settings {
+    fn settings(&self, key: &'static str, discovery: Discovery, rules: LineRules, decompress: bool) -> Settings {
         Settings {
             key,
             discovery,
             rules,
-            unpack,
+            decompress,
             waits: Waits { replaced: self.rotate_wait, deleted: self.delete_wait },
             idle_flush: (!self.idle_flush.is_zero()).then_some(self.idle_flush),
             max_open: count(self.max_open_files),
@@ -178,12 +179,12 @@ impl FollowingConfig {
 }
 
 impl TaskSettings {
-    /// Of a `FileStreamSource` task.
+    /// Parses the configuration of a `FileStreamSource` task.
     pub(crate) fn of_file_stream(config: &Config) -> Result<Self> {
         let typed = FileStreamSourceConfig::parse(config)?;
         let rules = typed.following.rules(typed.long_lines)?;
         let file = typed.file.filter(|file| !file.is_empty());
-        // Apache's connector takes the name as it is, wildcards included, and unpacks nothing.
+        // Apache's connector takes the name literally, including wildcards, and does not decompress.
         let discovery = file.map(|file| Discovery::Single(file.into()));
         Ok(Self {
             topic: typed.topic,
@@ -196,7 +197,7 @@ impl TaskSettings {
         })
     }
 
-    /// Of a `FileSource` task.
+    /// Parses the configuration of a `FileSource` task.
     pub(crate) fn of_file(config: &Config) -> Result<Self> {
         let typed = FileSourceConfig::parse(config)?;
         let rules = typed.following.rules(typed.long_lines)?;

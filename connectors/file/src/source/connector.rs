@@ -1,4 +1,4 @@
-//! The source connectors: what they say of themselves, and how they divide their work.
+//! The source connectors, and how they distribute files among tasks.
 
 use super::{
     config::{FileSourceConfig, FileStreamSourceConfig, TASK_COUNT, TASK_INDEX, TaskSettings},
@@ -86,7 +86,7 @@ impl SourceConnector for FileSource {
         Ok(())
     }
 
-    /// A single path is one task's; the files of a pattern are divided by their names.
+    /// A single path needs one task. The files of a pattern are distributed by name.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         let pattern = self.config.get("path").is_some_and(|path| is_pattern(path));
         let tasks = if pattern { max_tasks.max(1) } else { 1 };
@@ -116,7 +116,7 @@ impl SourceConnector for FileSource {
     }
 }
 
-/// A reset is always fine: it also clears away what never should have been there.
+/// A reset is always allowed, so that invalid offsets can be removed too.
 fn check_changes(changes: &[OffsetChange]) -> Result<bool> {
     for (partition, offset) in changes {
         if let Some(offset) = offset {

@@ -6,10 +6,10 @@ use levada_connector_api::{Config, ConnectorError, PreviewLimits, Result, Source
 use levada_connector_kit::preview::poll_task;
 use std::{fs, time::Duration};
 
-/// How long the task may find nothing new before the preview ends.
+/// How long the task may be idle before the preview ends.
 const MAX_IDLE: Duration = Duration::from_millis(100);
 
-/// `None` for the standard input, pipes and devices: reading would take their data away.
+/// `None` for the standard input, pipes and devices, because reading would consume their data.
 pub(super) fn first_lines(
     read_config: fn(&Config) -> Result<TaskSettings>,
     config: &Config,

@@ -1,8 +1,8 @@
-//! Lines from the standard input, as Apache's connector reads them where `file` is not set. They have
-//! no offsets: what is in flight when the daemon ends is gone.
+//! Lines from the standard input, which Apache's connector reads if `file` is not set. They have no offsets, so lines
+//! that are in flight when the daemon ends are lost.
 //!
-//! The process has one standard input and reading it can't be interrupted, so one thread reads it for
-//! as long as the process lives, and whichever task is there takes what it read.
+//! The process has one standard input, and a read from it cannot be interrupted. One thread therefore reads it for the
+//! life of the process, and the current task consumes the chunks.
 
 use crate::{
     tail::{Limits, MakeRecord},
@@ -22,7 +22,7 @@ use std::{
 
 /// Bytes of one read.
 const CHUNK: usize = 64 * 1024;
-/// Reads that wait to be taken; with more, whoever writes waits.
+/// The number of queued chunks. When the queue is full, the writer blocks.
 const WAITING: usize = 4;
 
 type Chunks = Mutex<Receiver<Vec<u8>>>;
@@ -61,7 +61,7 @@ pub(super) struct StandardInput {
     make: MakeRecord,
 }
 
-/// Chunks in, lines out.
+/// Splits chunks into lines.
 struct Lines {
     rules: LineRules,
     rest: Vec<u8>,
@@ -73,13 +73,13 @@ struct Lines {
 }
 
 impl StandardInput {
-    /// Starts the reading thread unless there is one.
+    /// Starts the reading thread unless it is running.
     pub(super) fn new(rules: LineRules, make: MakeRecord) -> Self {
         chunks();
         Self { lines: Lines::new(rules), make }
     }
 
-    /// What is there now.
+    /// Returns the lines that are available now.
     pub(super) fn read(&mut self, limits: Limits) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
         let name = Str::from_static("stdin");
@@ -100,9 +100,9 @@ impl StandardInput {
         Ok(batch)
     }
 
-    /// Waits for more. False when there will be none: the input has ended.
-    pub(super) fn wait(&mut self, most: Duration) -> bool {
-        let next = chunks().lock().unwrap_or_else(PoisonError::into_inner).recv_timeout(most);
+    /// Waits for more input. Returns false at the end of the input.
+    pub(super) fn wait(&mut self, max: Duration) -> bool {
+        let next = chunks().lock().unwrap_or_else(PoisonError::into_inner).recv_timeout(max);
         match next {
             Ok(chunk) => self.lines.add(&chunk),
             Err(RecvTimeoutError::Timeout) => {}
@@ -127,7 +127,7 @@ impl Lines {
         self.cut();
     }
 
-    /// Makes a block of what is complete.
+    /// Moves the complete lines into a block.
     fn cut(&mut self) {
         let unit = self.rules.encoding.unit();
         if self.skipping {

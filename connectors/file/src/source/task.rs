@@ -1,4 +1,4 @@
-//! The source task: looks when there is reason to, reads, and waits.
+//! The source task: scans the files when a scan is due, reads them, and waits.
 
 use super::{
     config::{RecordKey, TaskSettings},
@@ -17,10 +17,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longest sleep without looking whether the task shall stop, where nothing ends it early.
-const NAP: Duration = Duration::from_millis(100);
-/// Shortest time between two looks that hints asked for.
-const LEAST_GAP: Duration = Duration::from_millis(5);
+/// The longest sleep between two checks for a stop, if the runtime cannot interrupt it.
+const MAX_SLEEP: Duration = Duration::from_millis(100);
+/// The minimum interval between two scans that notifications trigger.
+const MIN_SCAN_GAP: Duration = Duration::from_millis(5);
 
 /// How often a suspended task scans by itself, in case the shared scan has missed a change.
 const SUSPENSION: Duration = Duration::from_secs(300);
@@ -35,7 +35,7 @@ pub(super) struct FileSourceTask {
 
 struct Running {
     context: Arc<dyn SourceTaskContext>,
-    /// Whether hints end the context's waits.
+    /// Whether notifications interrupt the context's waits.
     wakes: bool,
     started: Instant,
     limits: Limits,
@@ -49,16 +49,16 @@ enum Input {
     Standard(StandardInput),
 }
 
-/// When to look.
+/// Schedules the scans.
 struct Pace {
     interval: Duration,
     last: Option<Duration>,
-    /// How long the last two looks took.
+    /// The durations of the last two scans.
     costs: [Duration; 2],
 }
 
 impl FileSourceTask {
-    /// Not started yet; `read_config` is what differs between the classes.
+    /// Creates a task that is not started yet. `read_config` parses the keys of its connector class.
     pub(super) fn new(read_config: ReadConfig) -> Self {
         Self { read_config, running: None }
     }
@@ -127,41 +127,41 @@ impl Running {
         };
         let now = self.started.elapsed();
         let hinted = pace.may_follow_hint(now) && hints.take();
-        if hinted || pace.is_due(now) || tracker.wants_look() {
-            let looked = tracker.look(now, hints);
-            pace.looked(now, self.started.elapsed());
-            looked?;
+        if hinted || pace.is_due(now) || tracker.wants_scan() {
+            let scanned = tracker.scan(now, hints);
+            pace.scanned(now, self.started.elapsed());
+            scanned?;
         }
         let batch = tracker.read(now, self.limits)?;
         if batch.records.is_empty() {
-            tracker.rest();
+            tracker.release_idle_memory();
         }
         Ok(batch)
     }
 
-    /// Waits for a reason to look. False when the runtime ended the wait for one of its own.
-    fn wait(&mut self, most: Duration) -> bool {
+    /// Waits until a scan is due. Returns false if the runtime interrupted the wait.
+    fn wait(&mut self, max: Duration) -> bool {
         match &mut self.input {
             Input::Standard(input) => {
-                if !input.wait(most.min(NAP)) {
-                    self.context.wait(most.min(NAP));
+                if !input.wait(max.min(MAX_SLEEP)) {
+                    self.context.wait(max.min(MAX_SLEEP));
                 }
                 true
             }
             Input::Files { hints, pace, .. } => {
                 let now = self.started.elapsed();
                 let follows = pace.may_follow_hint(now);
-                let most = most.min(if follows { pace.until_due(now) } else { pace.gap() });
+                let max = max.min(if follows { pace.until_due(now) } else { pace.gap() });
                 if !self.wakes && follows {
-                    hints.wait(most.min(NAP));
+                    hints.wait(max.min(MAX_SLEEP));
                     return true;
                 }
                 if follows && hints.is_raised() {
                     return true;
                 }
                 let began = Instant::now();
-                self.context.wait(most.min(if self.wakes { most } else { NAP }));
-                !self.wakes || hints.is_raised() || began.elapsed() >= most
+                self.context.wait(max.min(if self.wakes { max } else { MAX_SLEEP }));
+                !self.wakes || hints.is_raised() || began.elapsed() >= max
             }
         }
     }
@@ -172,14 +172,14 @@ impl Pace {
         Self { interval, last: None, costs: [Duration::ZERO; 2] }
     }
 
-    fn looked(&mut self, began: Duration, ended: Duration) {
+    fn scanned(&mut self, began: Duration, ended: Duration) {
         (self.last, self.costs) = (Some(ended), [self.costs[1], ended.saturating_sub(began)]);
     }
 
-    /// The least time between two looks, so that costly ones take a tenth of the time. One slow look does not count: it may have
-    /// waited for the committed offsets, or the process was frozen.
+    /// The minimum interval between two scans, so that expensive scans take a tenth of the time. A single slow scan is
+    /// ignored: it may have waited for the committed offsets, or the process was frozen.
     fn gap(&self) -> Duration {
-        LEAST_GAP.max(self.costs[0].min(self.costs[1]) * 10)
+        MIN_SCAN_GAP.max(self.costs[0].min(self.costs[1]) * 10)
     }
 
     fn may_follow_hint(&self, now: Duration) -> bool {
@@ -195,7 +195,8 @@ impl Pace {
     }
 }
 
-/// Makes records of lines: value a required string, no timestamp, so that they get that of the append.
+/// Builds a record from a line. The value is a required string. The timestamp is unset, so the record gets the append
+/// time.
 fn make_record(topic: Arc<str>, key: RecordKey) -> MakeRecord {
     let text = Arc::new(Schema::new(SchemaType::String));
     let part = Arc::new(Schema::new(SchemaType::Int32));
@@ -235,14 +236,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_slow_look_does_not_put_off_the_next_but_two_do() {
+    fn two_slow_scans_delay_the_next_but_one_does_not() {
         let at = Duration::from_secs;
         let mut pace = Pace::new(at(1));
-        pace.looked(at(0), at(10));
-        assert!(pace.may_follow_hint(at(10) + LEAST_GAP) && pace.is_due(at(11)));
-        pace.looked(at(11), at(13));
+        pace.scanned(at(0), at(10));
+        assert!(pace.may_follow_hint(at(10) + MIN_SCAN_GAP) && pace.is_due(at(11)));
+        pace.scanned(at(11), at(13));
         assert!(!pace.may_follow_hint(at(32)) && !pace.is_due(at(32)) && pace.is_due(at(33)));
-        pace.looked(at(33), at(33));
+        pace.scanned(at(33), at(33));
         assert!(pace.is_due(at(34)));
     }
 }

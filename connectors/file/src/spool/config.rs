@@ -28,7 +28,7 @@ pub(crate) const TASK_INDEX: &str = "task.index";
 /// Number of tasks that share the directory.
 pub(crate) const TASK_COUNT: &str = "task.count";
 
-/// What becomes of a file that was read.
+/// What to do with a file after it was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum CleanupPolicy {
     /// It stays, and is read again only when it changes.
@@ -45,13 +45,13 @@ pub(super) enum CleanupPolicy {
     MoveByDate,
 }
 
-/// What the timestamp of a record is.
+/// The source of a record's timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum TimestampMode {
     /// The time of a field.
     #[config(name = "FIELD")]
     Field,
-    /// The last change of the file.
+    /// The file's modification time.
     #[config(name = "FILE_TIME")]
     FileTime,
     /// The time at which it is written to the topic.
@@ -341,7 +341,7 @@ fn needs_schema(config: &Config) -> Vec<KeyError> {
     vec![KeyError::invalid("value.schema", "", reason)]
 }
 
-/// What a task needs to know.
+/// The settings of a task.
 pub(super) struct TaskSettings {
     pub topic: Arc<str>,
     pub directory: DirectorySettings,
@@ -397,7 +397,7 @@ impl TaskSettings {
         })
     }
 
-    /// Of a CSV task.
+    /// Parses the configuration of a CSV task.
     pub(crate) fn of_csv(config: &Config) -> Result<Self> {
         let typed = CsvConfig::parse(config)?;
         let dialect = Dialect {
@@ -428,7 +428,7 @@ impl TaskSettings {
         Ok(Self { file_time, ..Self::new(config, typed.directory, kind)? })
     }
 
-    /// Of a JSON task with a schema.
+    /// Parses the configuration of a JSON task with a schema.
     pub(crate) fn of_json(config: &Config) -> Result<Self> {
         let typed = JsonConfig::parse(config)?;
         let file_time = typed.typed.timestamp_mode == TimestampMode::FileTime;
@@ -436,29 +436,29 @@ impl TaskSettings {
         Ok(Self { file_time, ..Self::new(config, typed.directory, kind)? })
     }
 
-    /// Of a task that gives out JSON documents as texts.
+    /// Parses the configuration of a task that emits JSON documents as strings.
     pub(crate) fn of_schemaless_json(config: &Config) -> Result<Self> {
         let typed = TextConfig::parse(config)?;
         Self::new(config, typed.directory, Kind::JsonText(typed.charset.as_deref().and_then(encoding_named)))
     }
 
-    /// Of a task that gives out lines.
+    /// Parses the configuration of a task that emits lines.
     pub(crate) fn of_lines(config: &Config) -> Result<Self> {
         let typed = TextConfig::parse(config)?;
         Self::new(config, typed.directory, Kind::Lines(typed.charset.as_deref().and_then(encoding_named)))
     }
 
-    /// Of an Avro task.
+    /// Parses the configuration of an Avro task.
     pub(crate) fn of_avro(config: &Config) -> Result<Self> {
         Self::new(config, PlainConfig::parse(config)?.directory, Kind::Avro)
     }
 
-    /// Of a Parquet task.
+    /// Parses the configuration of a Parquet task.
     pub(crate) fn of_parquet(config: &Config) -> Result<Self> {
         Self::new(config, PlainConfig::parse(config)?.directory, Kind::Parquet)
     }
 
-    /// Of an Excel task.
+    /// Parses the configuration of an Excel task.
     pub(crate) fn of_excel(config: &Config) -> Result<Self> {
         let typed = ExcelConfig::parse(config)?;
         let file_time = typed.typed.timestamp_mode == TimestampMode::FileTime;
@@ -471,7 +471,7 @@ impl TaskSettings {
         Ok(Self { file_time, ..Self::new(config, typed.directory, kind)? })
     }
 
-    /// Of a task that gives out whole files.
+    /// Parses the configuration of a task that emits whole files.
     pub(crate) fn of_binary(config: &Config) -> Result<Self> {
         Self::new(config, PlainConfig::parse(config)?.directory, Kind::Binary)
     }

@@ -1,4 +1,4 @@
-//! The connectors: SpoolDir's classes, which differ in what a file holds.
+//! SpoolDir's connector classes, one for each file format.
 
 use super::{
     config::{CsvConfig, ExcelConfig, JsonConfig, PlainConfig, TASK_COUNT, TASK_INDEX, TaskSettings, TextConfig},
@@ -12,9 +12,9 @@ use levada_connector_api::{
 
 /// One of SpoolDir's connectors.
 pub struct SpoolDir {
-    /// What its class is named after: `Csv` of `SpoolDirCsvSourceConnector`.
+    /// The format in the class name: `Csv` for `SpoolDirCsvSourceConnector`.
     format: &'static str,
-    /// Whether SpoolDir has no such class. It is then named as `ParquetDirectorySource` is.
+    /// Whether the class is specific to Levada. It is then named like `ParquetDirectorySource`.
     is_own: bool,
     config_def: fn() -> ConfigDef,
     read_config: fn(&Config) -> Result<TaskSettings>,
@@ -40,7 +40,7 @@ impl SpoolDir {
         Self::new("Json", JsonConfig::config_def, TaskSettings::of_json)
     }
 
-    /// JSON documents as texts.
+    /// JSON documents as strings.
     pub fn schemaless_json() -> Self {
         Self::new("SchemaLessJson", TextConfig::config_def, TaskSettings::of_schemaless_json)
     }
@@ -90,7 +90,7 @@ impl SourceConnector for SpoolDir {
 
     fn start(&mut self, _context: ConnectorContext, config: Config) -> Result<()> {
         let settings = (self.read_config)(&config)?;
-        settings.directory.check().map_err(ConnectorError::config)?;
+        settings.directory.check()?;
         self.config = config;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Texts and JSON to values of a schema.
+//! Converts strings and JSON to values of a schema.
 
 use super::dates::DateFormats;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -10,7 +10,7 @@ use std::{borrow::Cow, sync::Arc};
 /// Milliseconds of a day.
 const DAY: i64 = 86_400_000;
 
-/// How texts are read.
+/// How strings are parsed.
 #[derive(Clone, Debug)]
 pub(super) struct Parsing {
     /// Dates and times.
@@ -20,7 +20,7 @@ pub(super) struct Parsing {
 }
 
 impl Parsing {
-    /// The value of a text. An error says what is wrong with it, without its place.
+    /// Converts a string. The error gives the reason, and the caller adds the location.
     pub(super) fn value(&self, schema: &Schema, text: &str) -> Result<Value, String> {
         if schema.kind == SchemaType::String {
             return Ok(Value::string(text));
@@ -61,7 +61,7 @@ impl Parsing {
         }
     }
 
-    /// A number with a point before its fraction and nothing between its digits.
+    /// Normalizes a number to a decimal point and no grouping separators.
     #[inline]
     fn number<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, String> {
         let unsigned = text.as_bytes().strip_prefix(b"-").unwrap_or(text.as_bytes());
@@ -76,7 +76,7 @@ impl Parsing {
     }
 
     fn without_separators(&self, text: &str) -> Result<String, String> {
-        // As word processors write it.
+        // Word processors write the Unicode minus sign.
         let text = &text.replace('\u{2212}', "-");
         let (fraction, thousands) = if self.decimal_comma { (',', '.') } else { ('.', ',') };
         let (whole, part) = text.split_once(fraction).unwrap_or((text, ""));
@@ -86,7 +86,7 @@ impl Parsing {
         if !whole.contains(thousands) {
             return Ok(if part.is_empty() { whole.to_owned() } else { format!("{whole}.{part}") });
         }
-        // `1,234` may mean a little more than one, unless the comma is declared; `1,234.5` and `1,234,567` can't.
+        // `1,234` is ambiguous unless the decimal comma is declared. `1,234.5` and `1,234,567` are not.
         let clear = self.decimal_comma || !part.is_empty() || whole.matches(thousands).count() > 1;
         let mut groups = whole.trim_start_matches(['-', '+']).split(thousands);
         let first = groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'));
@@ -117,7 +117,7 @@ impl Parsing {
             (_, SchemaType::String) => Ok(Value::string(json.to_string())),
             (Json::String(text), _) => self.value(schema, text),
             (Json::Bool(yes), SchemaType::Boolean) => Ok(Value::Boolean(*yes)),
-            // JSON's numbers have a point, whatever is declared for texts.
+            // JSON numbers always use a decimal point, regardless of the separator that is declared for strings.
             (Json::Number(number), SchemaType::Int64) if schema.name.as_deref() == Some(logical::TIMESTAMP) => {
                 number.as_i64().map(Value::Int64).ok_or_else(no_number)
             }
@@ -179,7 +179,7 @@ fn looks_rounded(text: &str) -> bool {
         .is_some_and(|exponent| exponent >= 11)
 }
 
-/// The unscaled number of a decimal, as Connect has it.
+/// A decimal in Connect's representation: the bytes of the unscaled number.
 fn decimal(text: &str, scale: i32) -> Result<Value, String> {
     let is_signed_twice = text.split_once('.').is_some_and(|(_, fraction)| fraction.starts_with(['+', '-']));
     let (unscaled, found) = decimal::parse(text).filter(|_| !is_signed_twice).ok_or_else(no_number)?;

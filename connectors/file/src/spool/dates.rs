@@ -36,13 +36,13 @@ impl DateFormats {
         Ok(Self { formats: formats.collect::<Result<_, _>>()?, text: text.to_owned(), zone, now_ms })
     }
 
-    /// Milliseconds since the epoch of a text; the error says what was expected.
+    /// Parses a string to milliseconds since the epoch. The error states the expected formats.
     pub(super) fn millis(&self, text: &str) -> Result<i64, String> {
         let ParsedTime { local_ms: local, offset_ms: offset } = self.parse(text)?;
         Ok(offset.map_or_else(|| self.to_utc(local), |offset| local - offset))
     }
 
-    /// Milliseconds since the epoch of a time on the zone's clocks.
+    /// Converts a local time in the configured zone to milliseconds since the epoch.
     pub(super) fn to_utc(&self, local_ms: i64) -> i64 {
         local_ms - self.zone.offset_ms(local_ms - self.zone.offset_ms(local_ms))
     }

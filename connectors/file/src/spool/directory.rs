@@ -1,4 +1,4 @@
-//! The directories: which file is next, and where it goes when it is done with.
+//! The spool directories: selects the next file, and moves it away once it is processed.
 
 use crate::{hash::hash, tail::FileId};
 use levada_connector_api::{ConnectorError, SourceOffset, java_text::civil};
@@ -13,7 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// What becomes of a file that was read.
+/// What to do with a file after it was read.
 #[derive(Clone, Debug)]
 pub(super) enum Cleanup {
     /// It stays.
@@ -24,12 +24,12 @@ pub(super) enum Cleanup {
     Move {
         /// Directory.
         to: PathBuf,
-        /// Whether into one with the date of its last change.
+        /// Whether it goes into a subdirectory that is named after its modification date.
         by_date: bool,
     },
 }
 
-/// An order of files.
+/// A sort order of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sorting {
     by: By,
@@ -44,7 +44,7 @@ enum By {
 }
 
 impl Sorting {
-    /// `NameAsc` and the like, any case.
+    /// Parses a name such as `NameAsc`, ignoring case.
     pub(super) fn named(name: &str) -> Result<Self, String> {
         let lower = name.trim().to_ascii_lowercase();
         let (by, descending) = match (lower.strip_suffix("asc"), lower.strip_suffix("desc")) {
@@ -66,7 +66,7 @@ impl Sorting {
     }
 }
 
-/// Which files, and where to.
+/// Which files are read, and where they are moved to.
 pub(super) struct DirectorySettings {
     pub input: PathBuf,
     pub error: PathBuf,
@@ -111,11 +111,11 @@ impl InputFile {
         })
     }
 
-    /// The offset behind `place`; the file is read whole if it is `done`.
+    /// The offset after the record at `place`. `done` means that the whole file was read.
     pub(super) fn offset(&self, place: u64, done: bool) -> SourceOffset {
         let mut offset = SourceOffset::new();
         offset.insert("offset".into(), json!(place));
-        // What tells this file from a later one of the same name.
+        // These fields distinguish this file from a later one with the same name.
         offset.insert("length".into(), json!(self.length));
         offset.insert("modified".into(), json!(self.modified));
         offset.insert("inode".into(), json!(self.id.inode as i64));
@@ -125,8 +125,8 @@ impl InputFile {
         offset
     }
 
-    /// How far the file is read by a stored offset, and whether that is all. Another file of the same name begins at 0; an
-    /// offset that SpoolDir stored says nothing but the place.
+    /// The position of a stored offset in this file, and whether the file is finished. A different file with the same
+    /// name starts at 0. An offset that SpoolDir stored has only the position.
     pub(super) fn progress(&self, offset: &SourceOffset) -> (u64, bool) {
         let number = |name: &str| offset.get(name).and_then(serde_json::Value::as_i64);
         let same = |name: &str, own: i64| number(name).is_none_or(|stored| stored == own);
@@ -156,20 +156,20 @@ impl DirectorySettings {
     }
 
     /// Checks that the directories exist and can be written to.
-    pub(super) fn check(&self) -> Result<(), String> {
-        self.check_exist().map_err(|error| error.message)?;
+    pub(super) fn check(&self) -> Result<(), ConnectorError> {
+        self.check_exist()?;
         for (key, path) in self.directories() {
             let shown = path.display();
             let probe = path.join(format!(".levada-{}", uuid::Uuid::new_v4()));
             File::create(&probe).and_then(|_| fs::remove_file(&probe)).map_err(|error| {
-                format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as write permission")
+                ConnectorError::config(format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as write permission"))
             })?;
         }
         Ok(())
     }
 
-    /// The files of this task that wait, in order, without those that `skip` names.
-    pub(super) fn look(&self, skip: impl Fn(&InputFile) -> bool) -> io::Result<Vec<InputFile>> {
+    /// This task's pending files in order, except those for which `skip` returns true.
+    pub(super) fn scan(&self, skip: impl Fn(&InputFile) -> bool) -> io::Result<Vec<InputFile>> {
         let (mut files, mut open) = (Vec::new(), vec![self.input.clone()]);
         while let Some(directory) = open.pop() {
             for entry in fs::read_dir(&directory)? {
@@ -234,7 +234,7 @@ impl DirectorySettings {
         let _ = File::create_new(self.marker_of(file));
     }
 
-    /// Does with a file that was read what the configuration says. Gives the place it is at then.
+    /// Applies the cleanup policy to a file that was read. Returns the file's new path.
     pub(super) fn finish(&self, file: &InputFile) -> io::Result<Option<PathBuf>> {
         match &self.cleanup {
             Cleanup::Keep => Ok(None),
@@ -247,7 +247,7 @@ impl DirectorySettings {
     }
 
     /// Moves a file that can't be read to the error directory.
-    pub(crate) fn refuse(&self, file: &InputFile) -> io::Result<PathBuf> {
+    pub(crate) fn reject(&self, file: &InputFile) -> io::Result<PathBuf> {
         self.move_to(file, &self.error)
     }
 
@@ -260,7 +260,7 @@ impl DirectorySettings {
         local_files::check(&directory)?;
         fs::create_dir_all(&directory)?;
         let mut target = directory.join(&file.name);
-        // A file that is there already is never written over.
+        // Never overwrite an existing file.
         for number in 1.. {
             if fs::symlink_metadata(&target).is_err() {
                 break;
@@ -276,7 +276,7 @@ impl DirectorySettings {
     }
 }
 
-/// Moves a file to another file system: whole or not at all.
+/// Moves a file to another file system atomically.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut part = to.as_os_str().to_owned();
     part.push(".part");
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_have_names() {
+    fn parses_sort_order_names() {
         assert_eq!(Sorting::named("LastModifiedDesc"), Ok(Sorting { by: By::LastModified, descending: true }));
         assert!(Sorting::named("Size").unwrap_err().contains("LengthAsc"));
     }

@@ -7,8 +7,8 @@ use std::{collections::VecDeque, sync::Arc};
 /// Header lists that are kept for reuse: more than the records that a task has in memory at a time.
 const MAX_KEPT: usize = 32 * 1024;
 
-/// Gives each record its headers. Cloning and dropping eight headers costs more than parsing a row, so the lists of records
-/// that the worker has dropped are reused.
+/// Supplies the headers of each record. Cloning and dropping eight headers costs more than parsing a row, so the lists
+/// of records that the worker has dropped are reused.
 pub(super) struct FileHeaders {
     /// The last one is `file.offset`.
     template: Vec<Header>,

@@ -14,7 +14,7 @@ fn failed(cause: impl std::fmt::Display) -> FormatError {
     FormatError::file(format!("it can't be opened: {cause}"))
 }
 
-/// The file as it is.
+/// Opens the file without decompressing it.
 pub(super) fn open(path: &Path) -> Result<File> {
     local_files::open(path, OpenOptions::new().read(true)).map_err(failed)
 }
@@ -33,12 +33,12 @@ pub(super) fn open_decompressed(path: &Path, limits: ReadLimits) -> Result<Input
             Box::new(snap::read::FrameDecoder::new(file))
         }
         "snappy" => {
-            let (mut packed, max_bytes) = (Vec::new(), limits.buffer_bytes(8));
-            file.take(max_bytes as u64 + 1).read_to_end(&mut packed).map_err(failed)?;
-            if packed.len().max(snap::raw::decompress_len(&packed).map_err(failed)?) > max_bytes {
+            let (mut compressed, max_bytes) = (Vec::new(), limits.buffer_bytes(8));
+            file.take(max_bytes as u64 + 1).read_to_end(&mut compressed).map_err(failed)?;
+            if compressed.len().max(snap::raw::decompress_len(&compressed).map_err(failed)?) > max_bytes {
                 return Err(ReadLimits::exceeded("a snappy file without frames", max_bytes, "bytes"));
             }
-            Box::new(Cursor::new(snap::raw::Decoder::new().decompress_vec(&packed).map_err(failed)?))
+            Box::new(Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(failed)?))
         }
         "z" => return Err(failed("files of compress(1) are not supported; use gzip")),
         _ => Box::new(file),

@@ -1,4 +1,5 @@
-//! JSON documents out of a file as they stand there: one behind the other, over several lines or not, or in one array.
+//! Splits a file into JSON documents without changing them. They may follow each other, span several lines, or be the
+//! items of one array.
 
 use levada_formats::{ReadLimits, json_read};
 use std::io::{self, BufRead};
@@ -13,7 +14,7 @@ pub(super) struct Documents<R> {
 }
 
 impl<R: BufRead> Documents<R> {
-    /// Over UTF-8 text.
+    /// `input` must be UTF-8.
     pub(super) fn new(input: R, limits: ReadLimits) -> Self {
         Self { input, array: None, line: 1, limits }
     }
@@ -44,7 +45,7 @@ impl<R: BufRead> Documents<R> {
         }
     }
 
-    /// What comes after the list would be left out silently.
+    /// Fails on data after the array, which would otherwise be skipped silently.
     fn end_list(&mut self) -> io::Result<()> {
         self.input.consume(1);
         self.array = Some(false);
@@ -57,7 +58,7 @@ impl<R: BufRead> Documents<R> {
         }
     }
 
-    /// The next byte that is no blank, and no comma between items.
+    /// The next byte, skipping whitespace and, with `commas`, the commas between items.
     fn peek(&mut self, commas: bool) -> io::Result<Option<u8>> {
         loop {
             let Some(next) = self.input.fill_buf()?.first().copied() else { return Ok(None) };
@@ -82,9 +83,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_come_as_they_stand() {
+    fn returns_documents_verbatim() {
         for text in ["{\"a\":\"}\\\"\"}\n[1,{}]\n2 \"x y\"", "[{\"a\":\"}\\\"\"}, [1,{}],\n2,\"x y\"]\n"] {
-            // A buffer of 3 bytes: documents go over its end.
+            // With a buffer of 3 bytes, documents span several reads.
             let mut documents = Documents::new(io::BufReader::with_capacity(3, text.as_bytes()), ReadLimits::default());
             let mut found = Vec::new();
             while let Some((_, document)) = documents.next().unwrap() {
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_out_behind_a_list_or_its_missing_end() {
+    fn rejects_data_after_an_array_and_an_unterminated_array() {
         for (text, reason) in [("[1,\n2]\n[3]\n", "line 3 comes after"), ("[1,2,", "ends inside")] {
             let mut documents = Documents::new(text.as_bytes(), ReadLimits::default());
             assert!(documents.next().unwrap().is_some() && documents.next().unwrap().is_some());

@@ -1,7 +1,7 @@
 //! Files that are dropped into a directory, each read once as a whole and then moved away: SpoolDir's connectors.
 //!
-//! `directory` finds files and moves them, `reader` opens one in its format, `task` drives both; `schema`, `convert` and
-//! `dates` turn texts into typed values.
+//! `directory` finds files and moves them, `reader` opens one in its format, and `task` drives both. `schema`,
+//! `convert` and `dates` turn strings into typed values.
 
 mod config;
 mod connector;
@@ -11,6 +11,7 @@ mod directory;
 mod excel;
 mod headers;
 mod input;
+mod item;
 mod json;
 mod preview;
 mod reader;

@@ -5,13 +5,13 @@ use levada_connector_api::{ConnectorError, PreviewLimits, Result, SourceRecord};
 use levada_connector_kit::preview::Collector;
 use std::time::Instant;
 
-/// Fails on an invalid file, of which a task would send no record.
+/// Fails on an invalid file, because a task would send none of its records.
 pub(super) fn first_records(settings: &TaskSettings, limits: &PreviewLimits) -> Result<Vec<SourceRecord>> {
     let mut collector = Collector::new(limits);
-    // The records are what a preview is for, so checking the rest of a large file gets only a part of the time.
+    // A preview is meant to show records, so validating the rest of a large file gets only part of the timeout.
     let check_until = Instant::now() + limits.timeout / 4;
     settings.directory.check_exist()?;
-    let files = settings.directory.look(|_| false).map_err(|error| {
+    let files = settings.directory.scan(|_| false).map_err(|error| {
         let input = settings.directory.input.display();
         ConnectorError::config(format!("`input.path` names {input}, which cannot be read: {error}"))
     })?;

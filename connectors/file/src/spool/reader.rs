@@ -1,8 +1,9 @@
-//! One file, from its bytes to its records.
+//! Reads the records of one file, in each of the formats.
 
 use super::{
     excel::{ExcelReader, SheetSettings},
     input::{self, Input},
+    item::{FileReader, Item},
     json::Documents,
     table::{NullFields, Table, TableSettings},
 };
@@ -21,11 +22,11 @@ use std::{
     sync::Arc,
 };
 
-/// What the records of a file are.
+/// The format of a file.
 pub(super) enum Kind {
     /// Rows of CSV.
     Csv {
-        /// How it is written.
+        /// The CSV dialect.
         read: CsvReadOptions,
         /// Which empty fields are null.
         nulls: NullFields,
@@ -34,7 +35,7 @@ pub(super) enum Kind {
     },
     /// JSON objects with a schema.
     Json(TableSettings),
-    /// JSON documents as texts.
+    /// JSON documents as strings.
     JsonText(Option<&'static Encoding>),
     /// Lines.
     Lines(Option<&'static Encoding>),
@@ -46,39 +47,6 @@ pub(super) enum Kind {
     Parquet,
     /// Rows of a worksheet.
     Excel(SheetSettings, TableSettings),
-}
-
-/// A record without what all of a file have in common.
-pub(super) struct Item {
-    /// Key with its schema.
-    pub key: Option<(Arc<Schema>, Value)>,
-    /// Schema of the value.
-    pub schema: Option<Arc<Schema>>,
-    /// Value.
-    pub value: Value,
-    /// Milliseconds since the epoch, where a field says them.
-    pub timestamp: Option<i64>,
-}
-
-impl Item {
-    /// The size of its key and value.
-    pub(super) fn size(&self) -> ValueSize {
-        ValueSize::of(&self.value) + self.key.as_ref().map(|(_, key)| ValueSize::of(key)).unwrap_or_default()
-    }
-}
-
-/// Gives the records of one file in order. Errors name the line, what is wrong, and the key to set.
-pub(super) trait FileReader: Send {
-    /// The next record; `None` at the end.
-    fn next(&mut self) -> Result<Option<Item>>;
-
-    /// Validates the next record and returns its size, with the errors of [`Self::next`]. A reader may skip building the record.
-    fn check_next(&mut self) -> Result<Option<ValueSize>> {
-        Ok(self.next()?.map(|item| item.size()))
-    }
-
-    /// The place behind the last record: lines for texts, records for others.
-    fn offset(&self) -> u64;
 }
 
 impl Kind {
@@ -172,11 +140,11 @@ impl FileReader for Rows {
 struct Objects<R> {
     documents: Documents<R>,
     settings: TableSettings,
-    /// Known from the first object on.
+    /// Set by the first object.
     table: Option<Table>,
     /// Whether any object so far had a field of the schema.
     has_match: bool,
-    /// Until then, the names of the first object that had any.
+    /// Until a field matches: the field names of the first non-empty object.
     unmatched: Vec<String>,
     limits: ReadLimits,
     read: u64,
@@ -268,7 +236,7 @@ struct Lines<R> {
 impl<R: BufRead + Send> FileReader for Lines<R> {
     fn next(&mut self) -> Result<Option<Item>> {
         let mut line = Vec::new();
-        // Room for CRLF and one byte too many.
+        // Allow for CRLF, and for one byte over the limit.
         let read = (&mut self.input).take(self.limits.record_bytes() as u64 + 3).read_until(b'\n', &mut line);
         let read = read.map_err(|error| unreadable(&error, self.read + 1, CHARSET))?;
         if read == 0 {

@@ -1,11 +1,11 @@
-//! Connect schemas as `key.schema` and `value.schema` have them: JSON with `type`, `isOptional`, `fieldSchemas`.
+//! Parses the Connect schemas of `key.schema` and `value.schema`: JSON with `type`, `isOptional` and `fieldSchemas`.
 
 use levada_connector_api::{Schema, SchemaType};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// Deeper schemas are refused: they are read by recursion (invariant 9).
-const DEEPEST: usize = 32;
+/// Deeper schemas are rejected, because the parser is recursive (invariant 9).
+const MAX_DEPTH: usize = 32;
 
 /// Reads the schema of a struct; the error names what is wrong.
 pub(crate) fn read_schema(text: &str) -> Result<Schema, String> {
@@ -16,8 +16,8 @@ pub(crate) fn read_schema(text: &str) -> Result<Schema, String> {
 
 fn schema(json: &Json, place: &str, depth: usize) -> Result<Schema, String> {
     let at = if place.is_empty() { String::new() } else { format!("field {place}: ") };
-    if depth > DEEPEST {
-        return Err(format!("{at}the schema is deeper than {DEEPEST} levels"));
+    if depth > MAX_DEPTH {
+        return Err(format!("{at}the schema is deeper than {MAX_DEPTH} levels"));
     }
     let text = |key: &str| json.get(key).and_then(Json::as_str);
     let name = text("type").ok_or_else(|| format!("{at}a schema needs a `type`, such as STRING or STRUCT"))?;

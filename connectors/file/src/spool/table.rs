@@ -1,6 +1,6 @@
-//! Keys and values of records out of rows and JSON objects.
+//! Builds the keys and values of records from rows and JSON objects.
 
-use super::{convert::Parsing, reader::Item};
+use super::{convert::Parsing, item::Item};
 use levada_connector_api::{ConfigEnum, Field, Schema, SchemaType, Value, logical};
 use levada_formats::{
     FormatError, Result, ValueSize,
@@ -12,7 +12,7 @@ use std::{collections::HashMap, sync::Arc};
 /// Which empty fields of CSV are null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum NullFields {
-    /// None: they are empty texts.
+    /// None: they are empty strings.
     #[config(name = "NEITHER")]
     Neither,
     /// Those without quotes.
@@ -38,24 +38,24 @@ impl NullFields {
     }
 }
 
-/// What the configuration says of keys and values.
+/// The configuration of keys and values.
 #[derive(Clone, Debug)]
 pub(super) struct TableSettings {
-    /// Schema of the keys; `None` where schemas are made.
+    /// The key schema; `None` if schemas are generated.
     pub key: Option<Arc<Schema>>,
-    /// Schema of the values; `None` where schemas are made.
+    /// The value schema; `None` if schemas are generated.
     pub value: Option<Arc<Schema>>,
-    /// Fields of made keys.
+    /// The fields of a generated key schema.
     pub key_fields: Vec<String>,
-    /// Name of made schemas of keys.
+    /// The name of a generated key schema.
     pub key_name: String,
-    /// Name of made schemas of values.
+    /// The name of a generated value schema.
     pub value_name: String,
     /// Field with the timestamp.
     pub timestamp: Option<String>,
-    /// Whether names of fields are compared with their case.
+    /// Whether field names are case-sensitive.
     pub case_sensitive: bool,
-    /// How texts are read.
+    /// How strings are parsed.
     pub parsing: Parsing,
 }
 
@@ -64,9 +64,9 @@ pub(super) struct Table {
     settings: TableSettings,
     key: Arc<Schema>,
     value: Arc<Schema>,
-    /// For each field of the value its column.
+    /// The column of each value field.
     columns: Vec<Option<usize>>,
-    /// For each field of the key the value's field.
+    /// The value field of each key field.
     key_places: Vec<usize>,
     /// The key of all records, if it has no fields.
     empty_key: Option<Value>,
@@ -194,7 +194,7 @@ impl Table {
         self.field_names.exact.contains_key(name)
     }
 
-    /// The record whose fields `value` makes, given the index of each field's column.
+    /// Builds a record. `value` converts each field, given the index of its column.
     pub(super) fn record(&self, value: impl Fn(&Field, Option<usize>, &Parsing) -> Result<Value>) -> Result<Item> {
         let mut values = Vec::with_capacity(self.columns.len());
         for (field, column) in self.value.fields.iter().zip(&self.columns) {

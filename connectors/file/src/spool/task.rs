@@ -1,14 +1,14 @@
-//! The task: takes one file after the other, checks it as a whole, gives out its records, and moves it away once all of them
-//! are in the topic.
+//! The spool task: validates each file completely, emits its records, and moves it away once all of them are in the
+//! topic.
 //!
-//! A file is read to its end before the first record of it is given out, so that one with an error comes back whole: what was
-//! mended can be dropped again without doubling anything.
+//! A file is read to its end before its first record is emitted. An invalid file is thus rejected whole, and the
+//! corrected file can be submitted again without duplicates.
 
 use super::{
     config::TaskSettings,
     directory::{Cleanup, InputFile},
     headers::FileHeaders,
-    reader::{FileReader, Item},
+    item::{FileReader, Item},
 };
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Headers, Problem, Result, SourceBatch, SourceOffset, SourcePartition,
@@ -27,15 +27,15 @@ use std::{
 
 type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 
-/// Records that are read between two looks whether the poll is over.
+/// Records that are read between two checks of the poll's deadline.
 const STRIDE: usize = 256;
 /// Memory of records after which a batch ends (invariant 9).
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// About what a record takes besides its key and value, mostly for its headers.
+/// The approximate memory of a record besides its key and value, mostly for its headers.
 const RECORD_OVERHEAD_BYTES: usize = 1024;
 /// Only a file with a larger record is worth a request for the topic's limit.
 const SMALL_RECORD_BYTES: usize = 16 * 1024;
-/// What a batch of one record adds to its key and value in the log, at least.
+/// The minimum overhead of a record batch with one record.
 const BATCH_HEADER_BYTES: usize = 61;
 
 /// Reads the files of one task configuration.
@@ -47,25 +47,25 @@ pub(super) struct SpoolTask {
 struct Running {
     context: Arc<dyn SourceTaskContext>,
     settings: TaskSettings,
-    /// Whether the runtime tells when records are in the log, before offsets are committed.
-    tells: bool,
+    /// Whether the runtime reports acknowledged records before it commits offsets.
+    reports_acknowledgements: bool,
     current: Option<Current>,
-    /// Files that the last look found, in order.
+    /// The files that the last scan found, in order.
     found: VecDeque<InputFile>,
-    /// Files that were read and wait until their records are in the log, and those that stay where they are.
+    /// Files that were read and are waiting for their records to be acknowledged, and files that stay in place.
     read: BTreeMap<PathBuf, InputFile>,
     checkpoints: Vec<Checkpoint>,
     problems: BTreeMap<PathBuf, Problem>,
     failure: Option<ConnectorError>,
 }
 
-/// How it is with the file that is being read.
+/// The progress in the current file.
 enum Stage {
-    /// There is more of it.
+    /// More records follow.
     More,
-    /// All of it was given out.
+    /// All records were emitted.
     Done,
-    /// It is still being written: it is looked at again later.
+    /// The file is still being written, and is checked again later.
     Growing,
 }
 
@@ -73,11 +73,11 @@ struct Current {
     file: InputFile,
     partition: Arc<SourcePartition>,
     reader: Box<dyn FileReader>,
-    /// Whether the file is only checked so far.
+    /// Whether the file is still being validated.
     checking: bool,
-    /// Where to go on.
+    /// The position to resume from.
     from: u64,
-    /// Whether records of it were handed over, by this task or an earlier one.
+    /// Whether this task or an earlier one has emitted some of its records.
     is_partly_sent: bool,
     /// The topic's `max.message.bytes`, looked up on demand.
     topic_limit: OnceCell<Option<usize>>,
@@ -85,7 +85,7 @@ struct Current {
 }
 
 impl SpoolTask {
-    /// Not started yet; `read_config` is what differs between the classes.
+    /// Creates a task that is not started yet. `read_config` parses the keys of its connector class.
     pub(super) fn new(read_config: ReadConfig) -> Self {
         Self { read_config, running: None }
     }
@@ -94,12 +94,12 @@ impl SpoolTask {
 impl SourceTask for SpoolTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let settings = (self.read_config)(&config)?;
-        settings.directory.check().map_err(ConnectorError::config)?;
-        let tells = context.tell_acknowledged();
+        settings.directory.check()?;
+        let reports_acknowledgements = context.tell_acknowledged();
         self.running = Some(Running {
             context,
             settings,
-            tells,
+            reports_acknowledgements,
             current: None,
             found: VecDeque::new(),
             read: BTreeMap::new(),
@@ -136,7 +136,7 @@ impl SourceTask for SpoolTask {
     }
 
     fn committed(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
-        if let Some(running) = self.running.as_mut().filter(|running| !running.tells) {
+        if let Some(running) = self.running.as_mut().filter(|running| !running.reports_acknowledgements) {
             running.in_log(offsets);
         }
         Ok(())
@@ -160,7 +160,7 @@ impl SourceTask for SpoolTask {
 }
 
 impl Running {
-    /// Goes on for as long as the poll may take, or to the end of a batch.
+    /// Reads until the poll's deadline or the end of a batch.
     fn step(&mut self, deadline: Instant) -> Result<SourceBatch> {
         let mut batch = SourceBatch { records: Vec::new(), checkpoints: std::mem::take(&mut self.checkpoints) };
         if self.current.is_none() {
@@ -177,21 +177,21 @@ impl Running {
                     self.read.insert(current.file.path.clone(), current.file);
                 }
             }
-            // Half of a row at the end of a file that grows is no error of it.
+            // A partial row at the end of a growing file is not an error.
             Err(_) if current.checking && !current.file.is_unchanged() => {
                 let _ = fs::remove_file(self.settings.directory.marker_of(&current.file));
             }
-            Err(reason) => self.refuse(&current.file, &reason, current.is_partly_sent || !batch.records.is_empty()),
+            Err(reason) => self.reject(&current.file, &reason, current.is_partly_sent || !batch.records.is_empty()),
         }
         Ok(batch)
     }
 
-    /// Opens the file that is next.
+    /// Opens the next file.
     fn next_file(&mut self) -> Result<()> {
         if self.found.is_empty() {
-            // A file that stays where it is is read again when it has changed.
+            // A file that stays in place is read again when it changes.
             let read = &self.read;
-            let files = self.settings.directory.look(|file| read.get(&file.path) == Some(file)).map_err(|error| {
+            let files = self.settings.directory.scan(|file| read.get(&file.path) == Some(file)).map_err(|error| {
                 ConnectorError::retriable(format!(
                     "`input.path` names {}, which can't be read: {error}",
                     self.settings.directory.input.display()
@@ -201,16 +201,16 @@ impl Running {
         }
         while let Some(file) = self.found.pop_front() {
             if !file.is_unchanged() {
-                // The next look finds it as it is then, if it is still there.
+                // The next scan finds its new state, if it still exists.
                 continue;
             }
             let mut partition = SourcePartition::new();
-            // The path below `input.path`: files of one name in two directories need an offset each.
+            // Use the path below `input.path`: files with the same name in two directories need separate offsets.
             partition.insert("fileName".into(), json!(file.relative.to_string_lossy()));
             let stored = self.context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
             let (from, done) = stored.map_or((0, false), |offset| file.progress(&offset));
             if done {
-                // Read to its end before a restart, and not moved since.
+                // The file was read completely before a restart, but not moved.
                 self.finish(&file, &Arc::new(partition));
                 continue;
             }
@@ -232,14 +232,14 @@ impl Running {
                 }
                 // Formats that end with their index cannot be opened while they are being written.
                 Err(_) if !file.is_unchanged() => {}
-                Err(reason) => self.refuse(&file, &reason, from > 0),
+                Err(reason) => self.reject(&file, &reason, from > 0),
             }
             return Ok(());
         }
         Ok(())
     }
 
-    /// Reads on without giving anything out.
+    /// Validates further records without emitting them.
     fn check(&self, current: &mut Current, deadline: Instant) -> levada_formats::Result<Stage> {
         let mut work = 0;
         loop {
@@ -301,7 +301,7 @@ impl Running {
         Ok(if done { Stage::Done } else { Stage::More })
     }
 
-    /// The records up to these offsets are in the log: files that were read to their end are done with.
+    /// Finishes the files whose last record is covered by these acknowledged offsets.
     fn in_log(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
         for (partition, offset) in offsets {
             let of_offset = |file: &&InputFile| {
@@ -315,14 +315,14 @@ impl Running {
         }
     }
 
-    /// Moves a file away that was read, or leaves it where it is.
+    /// Applies the cleanup policy to a file that was read.
     fn finish(&mut self, file: &InputFile, partition: &Arc<SourcePartition>) {
         self.read.insert(file.path.clone(), file.clone());
         if matches!(self.settings.directory.cleanup, Cleanup::Keep) {
             return;
         }
         if !file.is_unchanged() {
-            // Another file has its name by now, or there is more in it: that is read, not moved away.
+            // The file was replaced or has grown, so it must be read instead of moved.
             self.read.remove(&file.path);
             return;
         }
@@ -330,7 +330,7 @@ impl Running {
             Ok(_) => {
                 self.read.remove(&file.path);
                 self.problems.remove(&file.path);
-                // A later file of the same name begins at its start, even if it is this one again.
+                // A later file with the same name starts at 0, even if it is this file again.
                 let mut start = SourceOffset::new();
                 start.insert("offset".into(), json!(0));
                 self.checkpoints.push(Checkpoint::new(0, Arc::clone(partition), start));
@@ -347,10 +347,10 @@ impl Running {
         self.context.set_problems(self.problems.values().cloned().collect());
     }
 
-    /// Moves a file away that can't be read, and says why.
-    fn refuse(&mut self, file: &InputFile, reason: &FormatError, is_partly_sent: bool) {
+    /// Moves an unreadable file to the error directory, and reports the reason.
+    fn reject(&mut self, file: &InputFile, reason: &FormatError, is_partly_sent: bool) {
         let _ = fs::remove_file(self.settings.directory.marker_of(file));
-        let place = match self.settings.directory.refuse(file) {
+        let place = match self.settings.directory.reject(file) {
             Ok(to) => format!("it is now {}: fix it and put it back into `input.path`", to.display()),
             Err(error) => {
                 self.read.insert(file.path.clone(), file.clone());
@@ -364,7 +364,7 @@ impl Running {
             return;
         }
         self.context.warn(&text);
-        // The newest ones are what people look for.
+        // Keep the newest problems, which matter most to the operator.
         while self.problems.len() >= 20 {
             self.problems.pop_first();
         }

@@ -1,7 +1,8 @@
-//! Whether a file is a copy of one that was read: packed after it was renamed, or made before the log was truncated.
+//! Detects whether a file is a copy of one that was read: compressed after a rename, or copied before the log was
+//! truncated.
 //!
-//! While a log is copied lines go on coming, so the copy may end before what was read of the original, or behind it. The
-//! fingerprints of the last places that were read tell it in both cases.
+//! Lines keep arriving while a log is copied, so the copy may end before or after the read position of the original.
+//! The fingerprints of recent read positions identify it in both cases.
 
 use super::{
     identity::{Fingerprint, HEAD, Progress, TAIL},
@@ -9,11 +10,11 @@ use super::{
 };
 use std::io;
 
-/// Places of a [`Trail`]; the oldest is about 2^15 batches back.
+/// The number of positions in a [`Trail`]. The oldest is about 2^15 batches back.
 const PLACES: usize = 16;
 
-/// Places of a file that were read, each with the fingerprint of the bytes before it: the first one, then few among the old
-/// ones and many among the newest.
+/// Past read positions of a file, each with the fingerprint of the bytes before it. It keeps the first position, few
+/// old ones and many recent ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Trail {
     first: Option<(u64, Fingerprint)>,
@@ -22,11 +23,11 @@ pub(super) struct Trail {
 }
 
 impl Trail {
-    /// Adds the newest place.
+    /// Adds the newest position.
     pub(super) fn push(&mut self, position: u64, tail: Fingerprint) {
         self.count += 1;
         self.first.get_or_insert((position, tail));
-        // The place of level n is replaced at each 2^n-th batch.
+        // The position at level n is replaced every 2^n batches.
         let level = (self.count.trailing_zeros() as usize).min(PLACES - 1);
         if self.places.len() <= level {
             self.places.resize(level + 1, (position, tail));
@@ -36,8 +37,8 @@ impl Trail {
         }
     }
 
-    /// Adds the middle of the first batch, whose `bytes` stand at `position`. A copy that ends inside that batch would hold no
-    /// place otherwise. A middle within the first [`HEAD`] bytes tells no more than they do.
+    /// Adds the middle of the first batch, whose `bytes` start at `position`. Otherwise a copy that ends inside that
+    /// batch would contain no known position. A middle within the first [`HEAD`] bytes adds no information.
     pub(super) fn begin(&mut self, position: u64, bytes: &[u8]) {
         let half = bytes.len() / 2;
         let middle = position + half as u64;
@@ -46,84 +47,83 @@ impl Trail {
         }
     }
 
-    /// Forgets all.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
-/// A file that was read, as far as another can be compared with it.
+/// What is known about a file that was read, for comparisons with other files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Original {
-    /// How far.
+    /// How far it was read.
     pub progress: Progress,
     /// Its first bytes, [`HEAD`] at most; empty where only their fingerprint is known.
     pub first: Vec<u8>,
-    /// Length of the zeros that it begins with; 0 if there are none, or if the length is not known. All files of a writer that
-    /// does not append begin with zeros, so only this length tells their beginnings apart.
+    /// The number of leading zeros; 0 if there are none or it is unknown. All files of a writer that does not append
+    /// start with zeros, so only this length distinguishes their beginnings.
     pub hole: u64,
-    /// Places before.
+    /// Earlier read positions.
     pub trail: Trail,
 }
 
-/// What a comparison says.
+/// The result of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Likeness {
-    /// Another file.
+pub(super) enum CopyMatch {
+    /// It is a different file.
     Different,
-    /// Too little is written to tell.
+    /// The file is too short to decide.
     Unclear,
-    /// A copy, of which so much was read as the original.
+    /// It is a copy, and this much of it was read from the original.
     Copy(Progress),
 }
 
 impl Original {
-    /// Compares the beginnings alone: [`Likeness::Copy`] says that nothing speaks against it.
-    pub(crate) fn begins_as(&self, input: &mut Input) -> io::Result<Likeness> {
+    /// Compares only the beginnings. [`CopyMatch::Copy`] means that they do not differ.
+    pub(crate) fn begins_as(&self, input: &mut Input) -> io::Result<CopyMatch> {
         let first = match input.first() {
             Ok(first) => first,
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Likeness::Unclear),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(CopyMatch::Unclear),
             Err(error) => return Err(error),
         };
         let head = self.progress.head;
         if head.len == 0 {
-            return Ok(Likeness::Different);
+            return Ok(CopyMatch::Different);
         }
-        if first.is_empty() || input.may_be_packed()? {
-            return Ok(Likeness::Unclear);
+        if first.is_empty() || input.may_be_compressed()? {
+            return Ok(CopyMatch::Unclear);
         }
         if self.hole > 0 && first.starts_with(HOLE) {
-            match input.behind_hole() {
+            match input.hole_end() {
                 Ok(Some(hole)) if hole == self.hole => {}
-                Ok(Some(_)) => return Ok(Likeness::Different),
+                Ok(Some(_)) => return Ok(CopyMatch::Different),
                 Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
-                Ok(None) | Err(_) => return Ok(Likeness::Unclear),
+                Ok(None) | Err(_) => return Ok(CopyMatch::Unclear),
             }
         }
         Ok(match first.get(..head.len) {
-            Some(start) if Fingerprint::of(start) == head => Likeness::Copy(self.progress.clone()),
-            Some(_) => Likeness::Different,
-            None if self.first.is_empty() => Likeness::Unclear,
-            None if self.first.starts_with(&first) => Likeness::Copy(self.progress.clone()),
-            None => Likeness::Different,
+            Some(start) if Fingerprint::of(start) == head => CopyMatch::Copy(self.progress.clone()),
+            Some(_) => CopyMatch::Different,
+            None if self.first.is_empty() => CopyMatch::Unclear,
+            None if self.first.starts_with(&first) => CopyMatch::Copy(self.progress.clone()),
+            None => CopyMatch::Different,
         })
     }
 
-    /// Compares all that is known.
-    pub(crate) fn compare(&self, input: &mut Input) -> io::Result<Likeness> {
+    /// Compares everything that is known about the original.
+    pub(crate) fn compare(&self, input: &mut Input) -> io::Result<CopyMatch> {
         match self.begins_as(input)? {
-            Likeness::Copy(_) => {}
+            CopyMatch::Copy(_) => {}
             other => return Ok(other),
         }
         let whole = self.holds(input);
         match whole {
-            // A packed file in the making.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Likeness::Unclear),
+            // The compressed file is still being written.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(CopyMatch::Unclear),
             other => other,
         }
     }
 
-    fn holds(&self, input: &mut Input) -> io::Result<Likeness> {
+    fn holds(&self, input: &mut Input) -> io::Result<CopyMatch> {
         let mut places: Vec<_> = self.trail.first.iter().chain(&self.trail.places).copied().collect();
         places.push((self.progress.position, self.progress.tail));
         places.sort_by_key(|place| place.0);
@@ -132,21 +132,22 @@ impl Original {
         for (position, tail) in &places {
             match input.bytes(position - tail.len as u64, tail.len)? {
                 Some(bytes) if Fingerprint::of(&bytes) == *tail => passed += 1,
-                Some(_) => return Ok(Likeness::Different),
+                Some(_) => return Ok(CopyMatch::Different),
                 None => break,
             }
         }
         if passed == places.len() && input.reaches(self.progress.position)? {
-            return Ok(Likeness::Copy(self.progress.clone()));
+            return Ok(CopyMatch::Copy(self.progress.clone()));
         }
-        // It ends before what was read of the original. Without a place inside it only the whole content can tell.
+        // The file ends before the read position of the original. If it contains no known position, only its whole
+        // content can decide.
         let len = input.len()?;
         let first = input.first()?;
         let is_start = first.len() as u64 == len && self.first.starts_with(&first);
         if passed == 0 && !is_start {
-            return Ok(Likeness::Different);
+            return Ok(CopyMatch::Different);
         }
-        Ok(Likeness::Copy(all_of(input)?))
+        Ok(CopyMatch::Copy(all_of(input)?))
     }
 }
 
@@ -188,20 +189,20 @@ mod tests {
 
     fn position(original: &Original, input: &mut Input) -> Option<u64> {
         match original.compare(input).unwrap() {
-            Likeness::Copy(progress) => Some(progress.position),
+            CopyMatch::Copy(progress) => Some(progress.position),
             _ => None,
         }
     }
 
-    fn packed(content: &[u8]) -> Input {
+    fn compressed(content: &[u8]) -> Input {
         input(&zstd::encode_all(content, 1).unwrap())
     }
 
     #[test]
-    fn a_copy_is_known_whether_it_ends_before_or_behind_what_was_read() {
+    fn recognizes_a_copy_that_ends_before_or_after_the_read_position() {
         let all = content(5000);
         let original = read(&all, 100, 30_000);
-        for make in [input as fn(&[u8]) -> Input, packed] {
+        for make in [input as fn(&[u8]) -> Input, compressed] {
             assert_eq!(position(&original, &mut make(&all)), Some(30_000), "the rest is to be read from the copy");
             assert_eq!(position(&original, &mut make(&all[..30_000])), Some(30_000));
             assert_eq!(position(&original, &mut make(&all[..29_950])), Some(29_950), "nothing is left to read");
@@ -212,22 +213,22 @@ mod tests {
     }
 
     #[test]
-    fn short_files_are_told_by_all_they_hold() {
+    fn identifies_short_files_by_their_whole_content() {
         let all = content(20);
         let original = read(&all, 1000, all.len());
         assert_eq!(position(&original, &mut input(&all[..14])), Some(14));
         assert_eq!(position(&original, &mut input(b"line 0\nline 2\n")), None);
-        assert_eq!(original.compare(&mut input(b"")).unwrap(), Likeness::Unclear);
+        assert_eq!(original.compare(&mut input(b"")).unwrap(), CopyMatch::Unclear);
         let stored = Original { first: Vec::new(), ..original };
-        assert_eq!(stored.compare(&mut input(&all[..14])).unwrap(), Likeness::Unclear, "only a fingerprint is known");
+        assert_eq!(stored.compare(&mut input(&all[..14])).unwrap(), CopyMatch::Unclear, "only a fingerprint is known");
     }
 
     #[test]
-    fn a_packed_file_in_the_making_is_unclear() {
+    fn an_incomplete_compressed_file_is_undecided() {
         let all = content(50_000);
         let original = read(&all, 10_000, all.len());
         let whole = zstd::encode_all(all.as_slice(), 1).unwrap();
-        assert_eq!(original.compare(&mut input(&whole[..whole.len() / 2])).unwrap(), Likeness::Unclear);
-        assert_eq!(original.compare(&mut input(&whole[..3])).unwrap(), Likeness::Unclear);
+        assert_eq!(original.compare(&mut input(&whole[..whole.len() / 2])).unwrap(), CopyMatch::Unclear);
+        assert_eq!(original.compare(&mut input(&whole[..3])).unwrap(), CopyMatch::Unclear);
     }
 }

@@ -1,4 +1,4 @@
-//! Which files there are: one path, or all that a pattern matches now.
+//! Finds the files to read: one path, or all current matches of a pattern.
 
 use super::{identity::FileId, input::id_of, names::task_of};
 use globset::{GlobBuilder, GlobMatcher};
@@ -9,23 +9,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a path leads to.
+/// The metadata of the file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Facts {
     /// Device and inode.
     pub id: FileId,
     /// Size in bytes.
     pub size: u64,
-    /// Last change of the content: seconds and nanoseconds.
+    /// The modification time, as seconds and nanoseconds.
     pub modified: (i64, i64),
-    /// What it is.
+    /// The file type.
     pub kind: PathKind,
 }
 
 /// Kind of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PathKind {
-    /// A file with bytes at positions.
+    /// A regular file.
     Regular,
     /// A directory.
     Directory,
@@ -33,29 +33,29 @@ pub(crate) enum PathKind {
     Other,
 }
 
-/// What a look found.
+/// The result of a scan.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// By path; directories and the like only for a single path.
+    /// The files by path. Directories and special files are included only for a single path.
     pub files: BTreeMap<PathBuf, Facts>,
     /// Directories in which files may appear.
     pub directories: Vec<PathBuf>,
-    /// What could not be looked at.
+    /// The paths that could not be inspected.
     pub errors: Vec<(PathBuf, io::Error)>,
     /// Whether there were more files than the limit allows.
     pub too_many: bool,
 }
 
-/// Where to look.
+/// Where files are searched.
 #[derive(Clone)]
 pub(crate) enum Discovery {
-    /// One path, whatever is or will be there.
+    /// One path, which need not exist yet.
     Single(PathBuf),
     /// All regular files that match.
     Pattern(Box<Pattern>),
 }
 
-/// A pattern and the share of its files.
+/// A pattern, and this task's share of its matches.
 #[derive(Clone)]
 pub(crate) struct Pattern {
     base: PathBuf,
@@ -66,7 +66,7 @@ pub(crate) struct Pattern {
     hidden: bool,
     task: usize,
     tasks: usize,
-    most: usize,
+    max: usize,
 }
 
 /// Whether `path` is a pattern.
@@ -74,7 +74,7 @@ pub(crate) fn is_pattern(path: &str) -> bool {
     path.contains(['*', '?', '[', '{'])
 }
 
-/// Checks that a pattern can be used: a check of a key.
+/// Validates a pattern in the configuration.
 pub(crate) fn check_glob(pattern: &str) -> Result<(), String> {
     glob(pattern).map(|_| ())
 }
@@ -85,14 +85,14 @@ fn glob(pattern: &str) -> Result<GlobMatcher, String> {
 }
 
 impl Discovery {
-    /// For `path`, which is a pattern where it has one of `*?[{`; the task numbered `task` of `tasks`
-    /// sees its share of a pattern's files, and `most` files are seen at most.
+    /// `path` is a pattern if it contains one of `*?[{`. Task `task` of `tasks` sees its share of the matches, and a
+    /// scan returns at most `max` files.
     pub(crate) fn new(
         path: &str,
         exclude: Option<&str>,
         task: usize,
         tasks: usize,
-        most: usize,
+        max: usize,
     ) -> Result<Self, String> {
         if !is_pattern(path) {
             return Ok(Self::Single(PathBuf::from(path)));
@@ -114,12 +114,12 @@ impl Discovery {
             hidden: parts.last().is_some_and(|name| name.starts_with('.')),
             task,
             tasks,
-            most,
+            max,
         })))
     }
 
-    /// Looks.
-    pub(crate) fn look(&self) -> Found {
+    /// Lists the matching files and their directories.
+    pub(crate) fn scan(&self) -> Found {
         match self {
             Self::Single(path) => {
                 let mut found =
@@ -131,12 +131,12 @@ impl Discovery {
                 }
                 found
             }
-            Self::Pattern(pattern) => pattern.look(),
+            Self::Pattern(pattern) => pattern.scan(),
         }
     }
 }
 
-/// Whether there is simply nothing at a path.
+/// Whether the error only means that the path does not exist.
 pub(crate) fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
@@ -156,17 +156,17 @@ fn facts(metadata: &fs::Metadata) -> Facts {
 }
 
 impl Pattern {
-    /// The directory that all its files are in or below.
+    /// The directory that contains all matches.
     pub(crate) fn base(&self) -> &Path {
         &self.base
     }
 
-    fn look(&self) -> Found {
+    fn scan(&self) -> Found {
         let mut found = Found::default();
         let mut seen = HashSet::new();
         let mut open = vec![(self.base.clone(), 1)];
         while let Some((directory, level)) = open.pop() {
-            // A directory may be met twice, or be inside itself, through symbolic links.
+            // Symbolic links can lead to a directory twice, or into a cycle.
             let is_new = fs::metadata(&directory).is_ok_and(|metadata| seen.insert(id_of(&metadata)));
             if !is_new || levada_connector_kit::local_files::check(&directory).is_err() {
                 continue;
@@ -181,7 +181,7 @@ impl Pattern {
                 Err(error) if is_absent(&error) => {}
                 Err(error) => found.errors.push((directory, error)),
             }
-            if found.files.len() > self.most {
+            if found.files.len() > self.max {
                 found.too_many = true;
                 return found;
             }
@@ -234,7 +234,7 @@ mod tests {
     fn names(pattern: &str, root: &Path, exclude: Option<&str>) -> Vec<String> {
         let full = root.join(pattern);
         let exclude = exclude.map(|exclude| root.join(exclude).to_string_lossy().into_owned());
-        let found = Discovery::new(full.to_str().unwrap(), exclude.as_deref(), 0, 1, 100).unwrap().look();
+        let found = Discovery::new(full.to_str().unwrap(), exclude.as_deref(), 0, 1, 100).unwrap().scan();
         let inside = |path: &PathBuf| path.strip_prefix(root).unwrap().to_string_lossy().into_owned();
         found.files.keys().map(inside).collect()
     }
@@ -263,7 +263,7 @@ mod tests {
             fs::write(root.path().join(format!("f{n}.csv")), "").unwrap();
         }
         let pattern = root.path().join("*.csv");
-        let share = |task| Discovery::new(pattern.to_str().unwrap(), None, task, 3, 100).unwrap().look().files;
+        let share = |task| Discovery::new(pattern.to_str().unwrap(), None, task, 3, 100).unwrap().scan().files;
         let shares = [share(0), share(1), share(2)];
         assert_eq!(shares.iter().map(BTreeMap::len).sum::<usize>(), 50);
         let all: HashSet<_> = shares.iter().flat_map(BTreeMap::keys).collect();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_pattern_is_named() {
+    fn reports_an_invalid_pattern() {
         assert!(Discovery::new("/a/[", None, 0, 1, 1).is_err());
         assert!(check_glob("/var/log/*.log").is_ok());
     }

@@ -1,8 +1,8 @@
-//! Which file this is, and how far it has been read: the stored offset.
+//! The stored offset: a file's identity and how far it was read.
 //!
-//! A file is told by what was read of it: a fingerprint of its first bytes and one of the bytes right
-//! before the position. Device and inode are a hint that decides only where content can't, since
-//! inodes are reused and differ on copies and network mounts.
+//! A file is identified by the content that was read: a fingerprint of its first bytes, and one of the bytes just
+//! before the position. Device and inode decide only if the content cannot, because inodes are reused and differ for
+//! copies and on network mounts.
 
 use crate::hash::hash;
 use levada_connector_api::{SourceOffset, SourcePartition};
@@ -11,7 +11,7 @@ use std::io;
 
 /// Bytes that the fingerprint of a file's start covers, once as many have been read.
 pub(crate) const HEAD: usize = 1024;
-/// Bytes before the position that the second fingerprint covers, at most.
+/// The maximum number of bytes before the position that the second fingerprint covers.
 pub(crate) const TAIL: usize = 256;
 
 /// Device and inode.
@@ -39,14 +39,14 @@ impl Fingerprint {
     }
 }
 
-/// How far a file is read, with what tells the file.
+/// How far a file was read, and the fingerprints that identify it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// The next byte to read; of the unpacked content for a compressed file.
+    /// The next byte to read. For a compressed file, it refers to the decompressed content.
     pub position: u64,
-    /// How many pieces of the line at the position were given out before it.
+    /// How many parts of the line at the position were already emitted.
     pub part: u32,
-    /// Device and inode, unless the offset came from elsewhere.
+    /// Device and inode; `None` if another program wrote the offset.
     pub id: Option<FileId>,
     /// The first bytes.
     pub head: Fingerprint,
@@ -54,11 +54,11 @@ pub(super) struct Progress {
     pub tail: Fingerprint,
 }
 
-/// Bytes of a file by position: `None` when there are not so many.
+/// Reads bytes at a position. Returns `None` if the file is too short.
 pub(super) type ReadAt<'a> = dyn FnMut(u64, usize) -> io::Result<Option<Vec<u8>>> + 'a;
 
 impl Progress {
-    /// The offset as it is stored. `position` is where Apache's connector looks; it passes by the rest.
+    /// The stored form. Apache's connector reads `position` and ignores the other fields.
     pub(crate) fn to_offset(&self) -> SourceOffset {
         let mut offset = SourceOffset::new();
         offset.insert("position".into(), json!(self.position as i64));
@@ -78,13 +78,13 @@ impl Progress {
         offset
     }
 
-    /// A stored offset; `None` when it holds no position. Fields that are not what we store count as
-    /// absent: people may write offsets by hand.
+    /// Parses a stored offset; `None` if it has no position. Malformed fields count as absent, because users may write
+    /// offsets by hand.
     pub(crate) fn of_offset(offset: &SourceOffset) -> Option<Self> {
         let number = |name: &str| offset.get(name).and_then(Json::as_i64);
-        let print = |name: &str, len_name: &str, most: usize| {
+        let print = |name: &str, len_name: &str, max: usize| {
             let hash = u64::from_str_radix(offset.get(name)?.as_str()?, 16).ok()?;
-            let len = usize::try_from(number(len_name)?).ok().filter(|len| *len <= most)?;
+            let len = usize::try_from(number(len_name)?).ok().filter(|len| *len <= max)?;
             Some(Fingerprint { len, hash })
         };
         let position = u64::try_from(number("position")?).ok()?;
@@ -99,8 +99,8 @@ impl Progress {
         })
     }
 
-    /// Whether a file that `read` reads begins with all that this progress was made over. With
-    /// nothing read, or nothing known of what was, any file that is long enough does.
+    /// Whether the file behind `read` starts with the content that this progress describes. If nothing was read or
+    /// there are no fingerprints, any file that is long enough matches.
     pub(super) fn fits(&self, read: &mut ReadAt<'_>) -> io::Result<bool> {
         let mut same = |at: u64, print: Fingerprint| -> io::Result<bool> {
             Ok(print.len == 0 || read(at, print.len)?.is_some_and(|bytes| Fingerprint::of(&bytes) == print))
@@ -108,8 +108,8 @@ impl Progress {
         Ok(same(0, self.head)? && same(self.position - self.tail.len as u64, self.tail)?)
     }
 
-    /// Whether the fingerprint alone tells the file, without device and inode.
-    pub(crate) fn is_telling(&self) -> bool {
+    /// Whether the fingerprint identifies the file without device and inode.
+    pub(crate) fn is_distinctive(&self) -> bool {
         self.head.len == HEAD
     }
 }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn content_tells_the_file() {
+    fn content_identifies_the_file() {
         let content = b"first line\nsecond line\n";
         let progress = Progress {
             position: 11,

@@ -52,7 +52,7 @@ impl IdleScan {
     }
 
     fn has_changed(&self) -> bool {
-        let found = self.discovery.look();
+        let found = self.discovery.scan();
         found.files != self.known.files || found.directories != self.known.directories || !found.errors.is_empty()
     }
 }
@@ -98,7 +98,7 @@ mod tests {
         let (sender, woken) = mpsc::channel();
         let _scans = [quiet, link.clone()].map(|path| {
             let (discovery, sender) = (Discovery::Single(path.clone()), sender.clone());
-            IdleScan::start(&discovery, discovery.look(), TICK, Arc::new(move || drop(sender.send(path.clone()))))
+            IdleScan::start(&discovery, discovery.scan(), TICK, Arc::new(move || drop(sender.send(path.clone()))))
                 .unwrap()
         });
         std::fs::write(&target, "line\n").unwrap();

@@ -1,7 +1,7 @@
-//! The bytes of one open file, unpacked if it is a compressed one.
+//! Reads the bytes of one open file, and decompresses them if necessary.
 //!
-//! Plain files are read by position, so that a turn leaves no state behind: what is half read is read
-//! again. A compressed file is a stream from its start; what a turn left is kept for the next.
+//! Plain files are read by position, so a turn leaves no state behind and a partial line is read again. A compressed
+//! file is a stream, so the unused bytes of a turn are kept for the next.
 
 use super::identity::{FileId, HEAD};
 use rustix::{
@@ -16,10 +16,10 @@ use std::{
     sync::Arc,
 };
 
-/// Plain, or packed in one of the forms that are told by their first bytes.
+/// The compression of a file, detected from its magic bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Read as it is.
+    /// Not compressed.
     Plain,
     /// gzip, of one member or several.
     Gzip,
@@ -31,17 +31,18 @@ pub(super) enum Kind {
     Xz,
 }
 
-/// What a hole begins with, and no text does.
+/// The first bytes of a hole. No text starts like this.
 pub(crate) const HOLE: &[u8] = &[0; 4];
-/// Most bytes that are read to count lines.
-const MOST_COUNTED: u64 = 64 * 1024 * 1024;
-/// Bytes that tell the kind.
-const TELLING: usize = 10;
+/// The maximum number of bytes that are read to count lines.
+const MAX_COUNTED_BYTES: u64 = 64 * 1024 * 1024;
+/// The number of bytes that identify the compression.
+const MAGIC_BYTES: usize = 10;
 
 impl Kind {
-    /// Tells the kind by the first bytes; `None` while there are too few.
+    /// Detects the compression; `None` while there are too few bytes.
     pub(super) fn of(first: &[u8]) -> Option<Self> {
-        // After `BZh` comes the size of the blocks, a digit: text may begin with these, but not with the mark behind them.
+        // `BZh` is followed by a digit for the block size. Text may start like that, but not with the block magic after
+        // it.
         const MAGIC: [(&[u8], Kind); 4] = [
             (b"\x1f\x8b", Kind::Gzip),
             (b"\x28\xb5\x2f\xfd", Kind::Zstd),
@@ -60,14 +61,14 @@ impl Kind {
     }
 }
 
-/// What stands behind the bytes that were read.
+/// What follows the bytes that were read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Behind {
-    /// More of them.
+pub(super) enum ReadEnd {
+    /// More bytes.
     More,
     /// The end of the file.
     End,
-    /// The end of a compressed file in the middle of its packed data.
+    /// A compressed file ends in the middle of its data.
     Torn,
 }
 
@@ -76,7 +77,7 @@ pub(crate) fn id_of(metadata: &Metadata) -> FileId {
     FileId { dev: metadata.dev(), inode: metadata.ino() }
 }
 
-/// Opens a file for reading, without waiting for a writer should it be a pipe.
+/// Opens a file for reading. Does not block if it is a pipe without a writer.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits();
     levada_connector_kit::local_files::open(path, OpenOptions::new().read(true).custom_flags(flags.cast_signed()))
@@ -85,51 +86,51 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
 /// An open file.
 pub(super) struct Input {
     file: Arc<File>,
-    /// Not known while the file has too few bytes to tell.
+    /// `None` while the file is too short to detect it.
     kind: Option<Kind>,
     stream: Option<Stream>,
 }
 
 struct Stream {
     decoder: Box<dyn Read + Send>,
-    /// Unpacked position of the first byte of `carry`, then of the next byte of the decoder.
+    /// The decompressed position of the first byte of `carry`, or else of the decoder's next byte.
     at: u64,
     carry: Vec<u8>,
     first: Vec<u8>,
 }
 
 impl Input {
-    /// Over an open file. `unpack` says whether compressed files shall be unpacked.
-    pub(super) fn new(file: File, unpack: bool) -> Self {
-        Self { file: Arc::new(file), kind: (!unpack).then_some(Kind::Plain), stream: None }
+    /// Wraps an open file. `decompress` enables the detection of compressed files.
+    pub(super) fn new(file: File, decompress: bool) -> Self {
+        Self { file: Arc::new(file), kind: (!decompress).then_some(Kind::Plain), stream: None }
     }
 
-    /// Kind of the file; one that is too short to tell counts as plain for now.
+    /// The file's compression. A file that is too short to detect it counts as plain for now.
     pub(super) fn kind(&mut self) -> io::Result<Kind> {
         if self.kind.is_none() {
-            let mut first = [0; TELLING];
+            let mut first = [0; MAGIC_BYTES];
             let read = read_fully(&self.file, &mut first, 0)?;
             self.kind = Kind::of(first.get(..read).unwrap_or_default());
         }
         Ok(self.kind.unwrap_or(Kind::Plain))
     }
 
-    /// Whether the file has too few bytes to tell that it is not a packed one.
-    pub(crate) fn may_be_packed(&mut self) -> io::Result<bool> {
+    /// Whether the file is still too short to rule out compression.
+    pub(crate) fn may_be_compressed(&mut self) -> io::Result<bool> {
         self.kind()?;
         Ok(self.kind.is_none())
     }
 
-    /// Whether no content can be read yet: the file is empty, or only the start of a packed one is written.
+    /// Whether no content can be read yet: the file is empty, or only a compression header is written.
     pub(crate) fn is_blank(&mut self) -> io::Result<bool> {
         match self.first() {
-            Ok(first) => Ok(first.is_empty() || self.may_be_packed()?),
+            Ok(first) => Ok(first.is_empty() || self.may_be_compressed()?),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(true),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether the content is as long.
+    /// Whether the content is at least `position` bytes long.
     pub(super) fn reaches(&mut self, position: u64) -> io::Result<bool> {
         match self.kind()? {
             Kind::Plain => Ok(self.metadata()?.len() >= position),
@@ -137,25 +138,25 @@ impl Input {
         }
     }
 
-    /// Forgets what was seen of the content: the file is another one now.
-    pub(super) fn restart(&mut self, unpack: bool) {
-        self.kind = (!unpack).then_some(Kind::Plain);
+    /// Discards the cached state, because the content was replaced.
+    pub(super) fn restart(&mut self, decompress: bool) {
+        self.kind = (!decompress).then_some(Kind::Plain);
         self.stream = None;
     }
 
-    /// What the handle says of the file now.
+    /// The current metadata of the handle.
     pub(super) fn metadata(&self) -> io::Result<Metadata> {
         self.file.metadata()
     }
 
-    /// Begins a turn at `position`: puts into `buffer` what the last turn left.
+    /// Starts a turn at `position`, and puts the unused bytes of the last turn into `buffer`.
     pub(super) fn begin(&mut self, position: u64, buffer: &mut Vec<u8>) -> io::Result<()> {
         let kind = self.kind()?;
         if kind == Kind::Plain {
             return Ok(());
         }
         if self.stream.as_ref().is_none_or(|stream| stream.at > position) {
-            self.stream = Some(self.unpack(kind)?);
+            self.stream = Some(self.decompress(kind)?);
         }
         let Some(stream) = &mut self.stream else { return Ok(()) };
         if let Err(error) = stream.skip_to(position) {
@@ -167,23 +168,23 @@ impl Input {
         Ok(())
     }
 
-    /// Reads into the free room of `buffer`, which holds the bytes from `position` on.
-    pub(super) fn read(&mut self, position: u64, buffer: &mut Vec<u8>) -> io::Result<Behind> {
+    /// Reads into the spare capacity of `buffer`, which holds the bytes from `position` on.
+    pub(super) fn read(&mut self, position: u64, buffer: &mut Vec<u8>) -> io::Result<ReadEnd> {
         if buffer.len() == buffer.capacity() {
-            return Ok(Behind::More);
+            return Ok(ReadEnd::More);
         }
         let Some(stream) = &mut self.stream else {
             let offset = position + buffer.len() as u64;
-            let room = buffer.capacity() - buffer.len();
+            let capacity = buffer.capacity() - buffer.len();
             let read = retry(|| pread(&self.file, rustix::buffer::spare_capacity(buffer), offset))?;
-            return Ok(if read < room { Behind::End } else { Behind::More });
+            return Ok(if read < capacity { ReadEnd::End } else { ReadEnd::More });
         };
         match stream.read(buffer) {
-            Ok(ended) => Ok(if ended { Behind::End } else { Behind::More }),
+            Ok(ended) => Ok(if ended { ReadEnd::End } else { ReadEnd::More }),
             Err(error) => {
-                // The decoder can't go on after an error; the next turn starts a new one.
+                // The decoder is unusable after an error. The next turn creates a new one.
                 self.stream = None;
-                if error.kind() == io::ErrorKind::UnexpectedEof { Ok(Behind::Torn) } else { Err(error) }
+                if error.kind() == io::ErrorKind::UnexpectedEof { Ok(ReadEnd::Torn) } else { Err(error) }
             }
         }
     }
@@ -198,29 +199,29 @@ impl Input {
         }
     }
 
-    /// `len` bytes of the content at `at`, if there are as many. A compressed file is unpacked up to there, and from its
-    /// start again for what is before the last place: ask in rising order.
+    /// Reads `len` bytes of content at `at`, if the content is long enough. A compressed file is decompressed up to
+    /// there, and again from its start for an earlier position, so call this in ascending order.
     pub(super) fn bytes(&mut self, at: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
         let kind = self.kind()?;
         if kind == Kind::Plain {
             return self.plain_bytes(at, len);
         }
-        let bytes = self.unpacked(kind, at, len);
+        let bytes = self.decompressed(kind, at, len);
         if bytes.is_err() {
-            // The decoder can't go on after an error.
+            // The decoder is unusable after an error.
             self.stream = None;
         }
         bytes
     }
 
-    /// `len` bytes of the file itself at `at`, if there are as many.
+    /// Reads `len` raw bytes at `at`, if the file is long enough.
     pub(crate) fn plain_bytes(&self, at: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = vec![0; len];
         let read = read_fully(&self.file, &mut bytes, at)?;
         Ok((read == len).then_some(bytes))
     }
 
-    fn unpacked(&mut self, kind: Kind, at: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
+    fn decompressed(&mut self, kind: Kind, at: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
         let end = at.saturating_add(len as u64);
         if let Some(stream) = &mut self.stream {
             stream.look_ahead(HEAD)?;
@@ -229,7 +230,7 @@ impl Input {
             }
         }
         if self.stream.as_ref().is_none_or(|stream| stream.at > at) {
-            self.stream = Some(self.unpack(kind)?);
+            self.stream = Some(self.decompress(kind)?);
         }
         let Some(stream) = &mut self.stream else { return Ok(None) };
         stream.look_ahead(HEAD)?;
@@ -239,7 +240,7 @@ impl Input {
         Ok(if stream.advance_to(at)? { stream.peek(len)? } else { None })
     }
 
-    /// The first bytes of the content, [`HEAD`] of them or all there are.
+    /// Up to [`HEAD`] bytes from the start of the content.
     pub(super) fn first(&mut self) -> io::Result<Vec<u8>> {
         if self.kind()? == Kind::Plain {
             let mut bytes = vec![0; HEAD];
@@ -247,12 +248,12 @@ impl Input {
             bytes.truncate(read);
             return Ok(bytes);
         }
-        // Unpacks the start and keeps it.
+        // Decompresses the start and caches it.
         self.bytes(0, 1)?;
         Ok(self.stream.as_ref().map(|stream| stream.first.clone()).unwrap_or_default())
     }
 
-    /// Length of the content. A compressed file is unpacked to its end.
+    /// The length of the content. A compressed file is decompressed to its end.
     pub(super) fn len(&mut self) -> io::Result<u64> {
         let kind = self.kind()?;
         if kind == Kind::Plain {
@@ -260,7 +261,7 @@ impl Input {
         }
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
-            None => self.unpack(kind)?,
+            None => self.decompress(kind)?,
         };
         stream.advance_to(u64::MAX)?;
         Ok(stream.at)
@@ -268,7 +269,7 @@ impl Input {
 
     /// How many lines end before `position`; `None` where counting would take long.
     pub(crate) fn lines_before(&mut self, position: u64) -> io::Result<Option<usize>> {
-        if self.kind()? != Kind::Plain || position > MOST_COUNTED {
+        if self.kind()? != Kind::Plain || position > MAX_COUNTED_BYTES {
             return Ok(None);
         }
         let (mut lines, mut returns, mut at) = (0, 0, 0);
@@ -287,21 +288,21 @@ impl Input {
         Ok(Some(if lines == 0 { returns } else { lines }))
     }
 
-    /// Where the data begins behind a hole, which reads as zeros: the writer went on at its old place after the file was
-    /// truncated. `None` while there are only zeros.
-    pub(crate) fn behind_hole(&mut self) -> io::Result<Option<u64>> {
+    /// The position of the first data after a hole. A hole reads as zeros, and appears when a writer continues at its
+    /// old position after the file was truncated. `None` while there are only zeros.
+    pub(crate) fn hole_end(&mut self) -> io::Result<Option<u64>> {
         match self.kind()? {
-            Kind::Plain => self.behind_plain_hole(),
-            kind => self.unpack(kind)?.behind_zeros(),
+            Kind::Plain => self.plain_hole_end(),
+            kind => self.decompress(kind)?.zeros_end(),
         }
     }
 
-    /// [`Input::behind_hole`] for a file that is not packed.
-    pub(crate) fn behind_plain_hole(&self) -> io::Result<Option<u64>> {
+    /// [`Input::hole_end`] for an uncompressed file.
+    pub(crate) fn plain_hole_end(&self) -> io::Result<Option<u64>> {
         let mut at = match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(0)) {
             Ok(at) => at,
             Err(Errno::NXIO) => return Ok(None),
-            // A file system that knows no holes: they are zeros there.
+            // The file system does not support holes, and stores zeros instead.
             Err(_) => 0,
         };
         let mut window = vec![0; 64 * 1024];
@@ -318,7 +319,7 @@ impl Input {
         }
     }
 
-    fn unpack(&self, kind: Kind) -> io::Result<Stream> {
+    fn decompress(&self, kind: Kind) -> io::Result<Stream> {
         let raw = BufReader::with_capacity(64 * 1024, Positioned { file: Arc::clone(&self.file), at: 0 });
         let decoder: Box<dyn Read + Send> = match kind {
             Kind::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(raw)?),
@@ -333,18 +334,18 @@ impl Input {
 impl Stream {
     fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<bool> {
         let before = buffer.len();
-        let room = buffer.capacity() - before;
-        let result = self.decoder.by_ref().take(room as u64).read_to_end(buffer);
+        let capacity = buffer.capacity() - before;
+        let result = self.decoder.by_ref().take(capacity as u64).read_to_end(buffer);
         self.remember(buffer.get(before..).unwrap_or_default(), self.at);
         self.at += (buffer.len() - before) as u64;
-        Ok(result? < room)
+        Ok(result? < capacity)
     }
 
     /// Keeps the first bytes of the content for the fingerprint.
     fn remember(&mut self, bytes: &[u8], at: u64) {
         if at == self.first.len() as u64 && self.first.len() < HEAD {
-            let most = bytes.len().min(HEAD - self.first.len());
-            self.first.extend_from_slice(bytes.get(..most).unwrap_or_default());
+            let max = bytes.len().min(HEAD - self.first.len());
+            self.first.extend_from_slice(bytes.get(..max).unwrap_or_default());
         }
     }
 
@@ -358,7 +359,7 @@ impl Stream {
         Ok(())
     }
 
-    fn behind_zeros(mut self) -> io::Result<Option<u64>> {
+    fn zeros_end(mut self) -> io::Result<Option<u64>> {
         let mut buffer = Vec::with_capacity(64 * 1024);
         loop {
             let at = self.at;
@@ -373,13 +374,13 @@ impl Stream {
         }
     }
 
-    /// Bytes that are kept of the start.
+    /// A range of the cached first bytes.
     fn start(&self, from: u64, to: u64) -> Option<Vec<u8>> {
         let range = usize::try_from(from).ok()?..usize::try_from(to).ok()?;
         self.first.get(range).map(<[u8]>::to_vec)
     }
 
-    /// The next bytes, which stay to be read; `None` when there are fewer.
+    /// The next `len` bytes without consuming them; `None` if there are fewer.
     fn peek(&mut self, len: usize) -> io::Result<Option<Vec<u8>>> {
         let mut buffer = std::mem::take(&mut self.carry);
         let at = self.at;
@@ -393,7 +394,7 @@ impl Stream {
         Ok(bytes)
     }
 
-    /// Passes by what is before `position`. False when the content ends before; then `at` is its length.
+    /// Skips to `position`. Returns false if the content ends earlier; `at` is then its length.
     fn advance_to(&mut self, position: u64) -> io::Result<bool> {
         match self.skip_to(position) {
             Ok(()) => Ok(true),
@@ -423,12 +424,12 @@ impl Stream {
     }
 }
 
-/// A compressed file has less in it than was read of it before.
+/// A compressed file is shorter than its stored position.
 #[derive(Debug, thiserror::Error)]
 #[error("it holds less than was read of it before")]
 struct Ended;
 
-/// Reads a file from a position on without moving the handle's own.
+/// Reads a file from a position without moving the handle's cursor.
 struct Positioned {
     file: Arc<File>,
     at: u64,
@@ -469,7 +470,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_kinds_by_their_first_bytes() {
+    fn detects_compression_by_magic_bytes() {
         assert_eq!(Kind::of(b"\x1f\x8b\x08\x00"), Some(Kind::Gzip));
         assert_eq!(Kind::of(b"\x28\xb5\x2f\xfd"), Some(Kind::Zstd));
         assert_eq!(Kind::of(b"\xfd7zXZ\0\0"), Some(Kind::Xz));

@@ -1,14 +1,13 @@
-//! Following files: which file is which, how far each is read, and what happens to it meanwhile.
+//! Tails files: tracks their identities and read positions through rotations.
 //!
-//! `identity`, `names` and `rotation` are pure decisions; `life` reads one file, `input` its bytes,
-//! `tracker` keeps all of them, `discovery` finds them, and `hints` says when to look.
+//! `identity`, `names` and `rotation` are pure decisions. `tracked_file` reads one file and `input` its bytes,
+//! `tracker` manages all files, `discovery` finds them, and `notifications` triggers scans.
 
 mod copies;
 mod discovery;
 mod identity;
 mod idle_scan;
 mod input;
-mod matching;
 mod names;
 mod notifications;
 mod rotation;

@@ -1,4 +1,4 @@
-//! What file names say about rotation, and which task reads which file.
+//! Derives rotation from file names, and assigns files to tasks.
 
 use crate::hash::hash;
 use std::{
@@ -6,8 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The name that the files of one rotation have in common: the path without a compression suffix and
-/// without what a rotation adds behind the name (`.1`, `-20260131`, `.2026-01-31`, `.old`).
+/// The name that all files of a rotation share: the path without a compression suffix and without a rotation suffix
+/// (`.1`, `-20260131`, `.2026-01-31`, `.old`).
 ///
 /// A number after a dash counts as rotation only where a name with an extension is left
 /// (`a.log-20260131`), so that `part-00001` and `part-00002` stay different files.
@@ -26,10 +26,10 @@ pub(crate) fn rotation_stem(path: &Path) -> String {
     }
 }
 
-/// What compressing programs put behind a name.
-const PACKED: [&str; 5] = [".gz", ".zst", ".zstd", ".bz2", ".xz"];
+/// The suffixes that compression programs append.
+const COMPRESSION_SUFFIXES: [&str; 5] = [".gz", ".zst", ".zstd", ".bz2", ".xz"];
 
-/// What logrotate's `renamecopy` puts behind the log's name while it copies the log to its rotated name.
+/// The suffix that logrotate's `renamecopy` appends to the log while it copies the log to its rotated name.
 const TEMPORARY: &str = ".tmp";
 
 fn shortened(name: &str) -> &str {
@@ -55,10 +55,10 @@ fn has_extension(name: &str) -> bool {
     name.rfind('.').is_some_and(|dot| dot > 0 && dot + 1 < name.len())
 }
 
-/// The file name without anything that a rotation adds to it, be it behind the name (`a.log.1`) or before its extension
+/// The file name without anything that a rotation adds, either after the name (`a.log.1`) or before its extension
 /// (`a.1.log`, `a-20260131.log`).
 ///
-/// Wider than [`rotation_stem`], as nothing but the question which files to compare depends on it.
+/// It is more lenient than [`rotation_stem`], because it only selects which files are compared.
 pub(crate) fn family(path: &Path) -> String {
     let stem = rotation_stem(path);
     let name = stem.rsplit('/').next().unwrap_or(&stem);
@@ -80,9 +80,9 @@ fn middle_number(name: &str) -> Option<(&str, &str, &str)> {
     (!base.is_empty()).then(|| (base, rest.get(base.len()..).unwrap_or_default(), extension))
 }
 
-/// Whether the file at `path` may be a copy of the one that was read at `original`: of a log that was copied before it was
-/// truncated, or packed after it was renamed. A copy has the longer name (`a.log.1` of `a.log`, `a.log.2.gz` of `a.log.1`).
-/// A new file at the shorter one is never a copy, even where it begins with the same lines.
+/// Whether the file at `path` may be a copy of the one that was read at `original`: of a log that was copied before it
+/// was truncated, or compressed after it was renamed. A copy has the longer name (`a.log.1` of `a.log`, `a.log.2.gz` of
+/// `a.log.1`). A new file with the shorter name is never a copy, even if it starts with the same lines.
 pub(crate) fn may_be_copy(path: &Path, original: &Path) -> bool {
     has_longer_name(path, original) && family(path) == family(original)
 }
@@ -96,16 +96,18 @@ pub(crate) fn has_longer_name(path: &Path, other: &Path) -> bool {
 /// How many rotations back [`earlier_names`] goes.
 const ROTATIONS: u32 = 5;
 
-/// Names that a file of a rotation may have had before: unpacked, with a lower number, the first, or the temporary one.
+/// The names that a rotated file may have had before: uncompressed, with a lower number, the original name, or the
+/// temporary one.
 pub(crate) fn earlier_names(path: &Path) -> Vec<PathBuf> {
     let own = path.to_string_lossy();
     if own.ends_with(TEMPORARY) {
         return Vec::new();
     }
-    let (plain, suffix) = match PACKED.iter().find_map(|suffix| Some((own.strip_suffix(suffix)?, *suffix))) {
-        Some(split) => split,
-        None => (&*own, ""),
-    };
+    let (plain, suffix) =
+        match COMPRESSION_SUFFIXES.iter().find_map(|suffix| Some((own.strip_suffix(suffix)?, *suffix))) {
+            Some(split) => split,
+            None => (&*own, ""),
+        };
     let (directory, name) = plain.split_at(plain.rfind('/').map_or(0, |slash| slash + 1));
     let mut names = vec![plain.to_owned(), rotation_stem(path), format!("{directory}{}", family(path))];
     let numbered = match (name.rsplit_once('.'), middle_number(name)) {
@@ -129,8 +131,8 @@ pub(crate) fn earlier_names(path: &Path) -> Vec<PathBuf> {
     names.into_iter().filter(|name| seen.insert(name.clone())).map(PathBuf::from).collect()
 }
 
-/// The task, of `tasks`, that reads the file. All files of a rotation go to one task: only the one
-/// that has read a file knows it again under its next name.
+/// The index of the task that reads the file. All files of a rotation go to one task, because only the task that read a
+/// file recognizes it under its next name.
 pub(crate) fn task_of(path: &Path, tasks: usize) -> usize {
     (hash(rotation_stem(path).as_bytes()) % tasks.max(1) as u64) as usize
 }

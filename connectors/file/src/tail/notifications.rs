@@ -1,7 +1,7 @@
 //! Wakes the task when the operating system says that a watched directory changed.
 //!
-//! A hint only: events get lost, and network mounts send none, so the tracker looks anyway from time
-//! to time. No event is needed for anything to be right.
+//! An event is only a hint. Events get lost and network mounts send none, so the tracker also scans periodically.
+//! Correctness never depends on an event.
 //!
 //! All tasks of the process share one watcher: each costs a thread, and Linux gives a user only 128 by default.
 
@@ -13,8 +13,8 @@ use std::{
     time::Duration,
 };
 
-/// Most directories that a task watches; the kernel's own limit is shared by all programs of a user.
-const MOST: usize = 256;
+/// The maximum number of directories that a task watches. All programs of a user share the kernel's limit.
+const MAX_WATCHED_DIRECTORIES: usize = 256;
 
 /// The watcher, while a task uses it.
 static SHARED: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
@@ -42,7 +42,7 @@ impl Flag {
 }
 
 struct Shared {
-    /// Its calls wait for its thread, and that thread locks `listeners`. So nobody calls it with `listeners` locked.
+    /// Its methods wait for its thread, which locks `listeners`. Never call them while `listeners` is locked.
     watcher: Mutex<RecommendedWatcher>,
     listeners: Arc<Listeners>,
 }
@@ -67,10 +67,10 @@ impl Shared {
 
     /// The directory's canonical path, or `None` if it can't be watched.
     fn add(&self, directory: &Path, flag: &Arc<Flag>) -> Option<PathBuf> {
-        // Before the lock: a mount that hangs holds up this task alone.
+        // Do this before taking the lock, so that a hanging mount blocks only this task.
         let directory = directory.canonicalize().ok()?;
         let mut watcher = lock(&self.watcher);
-        // Also where others watch it already: the directory may have been made anew.
+        // Watch it even if other tasks already do, because the directory may have been recreated.
         watcher.watch(&directory, RecursiveMode::NonRecursive).ok()?;
         lock(&self.listeners).entry(directory.clone()).or_default().push(Arc::clone(flag));
         Some(directory)
@@ -86,7 +86,7 @@ impl Shared {
         if flags.is_empty() {
             listeners.remove(directory);
             drop(listeners);
-            // A directory that is gone is no longer watched already.
+            // This fails harmlessly if the directory was deleted.
             let _ = watcher.unwatch(directory);
         }
     }
@@ -115,7 +115,7 @@ pub(crate) struct Notifications {
 }
 
 impl Notifications {
-    /// Without a watched directory yet. Where the system has no watches to give, there are no hints.
+    /// Starts without watched directories. If the system has no watches left, there are no hints.
     pub(crate) fn new(wake: Option<Wake>) -> Self {
         let flag = Arc::new(Flag { raised: Mutex::new(false), changed: Condvar::new(), wake });
         Self { flag, shared: Shared::get(), watched: HashMap::new() }
@@ -125,9 +125,9 @@ impl Notifications {
     pub(crate) fn watch(&mut self, directories: &[PathBuf]) {
         let Some(shared) = &self.shared else { return };
         let mut former = std::mem::take(&mut self.watched);
-        for directory in directories.iter().take(MOST) {
+        for directory in directories.iter().take(MAX_WATCHED_DIRECTORIES) {
             if !self.watched.contains_key(directory) {
-                // One that can't be watched is looked at from time to time, as all are.
+                // A directory that cannot be watched is still covered by the periodic scan.
                 let canonical = former.remove(directory).or_else(|| shared.add(directory, &self.flag));
                 self.watched.extend(canonical.map(|canonical| (directory.clone(), canonical)));
             }
@@ -137,10 +137,10 @@ impl Notifications {
         }
     }
 
-    /// Waits for a hint, at most for `most`.
-    pub(crate) fn wait(&self, most: Duration) {
+    /// Waits up to `max` for a hint.
+    pub(crate) fn wait(&self, max: Duration) {
         let raised = lock(&self.flag.raised);
-        drop(self.flag.changed.wait_timeout_while(raised, most, |raised| !*raised));
+        drop(self.flag.changed.wait_timeout_while(raised, max, |raised| !*raised));
     }
 
     /// Returns a function that raises a hint.

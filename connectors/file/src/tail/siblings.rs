@@ -1,14 +1,14 @@
 //! The rotated files beside a single path: `a.log.1` and `a.log.2.gz` beside `a.log`.
 //!
-//! A source without a pattern does not follow these files. It looks at them when its own file was emptied or replaced, because
-//! one of them may hold lines that were not read yet.
+//! A source without a pattern does not follow these files. It checks them when its own file was truncated or replaced,
+//! because one of them may hold unread lines.
 
 use super::{
-    copies::{Likeness, Original},
+    copies::{CopyMatch, Original},
     identity::FileId,
     input::{Input, id_of, open},
     names::may_be_copy,
-    tracked_file::{MOST_ENTRIES, TrackedFile},
+    tracked_file::{MAX_DIRECTORY_ENTRIES, TrackedFile},
 };
 use std::{
     cmp::Reverse,
@@ -31,7 +31,7 @@ impl Siblings {
     /// Lists the directory of `path`. A directory that can't be listed has no siblings.
     pub(super) fn of(path: &Path) -> Self {
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten().take(MOST_ENTRIES);
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten().take(MAX_DIRECTORY_ENTRIES);
         let paths: HashSet<_> = entries.map(|entry| entry.path()).filter(|other| may_be_copy(other, path)).collect();
         let sibling = |path: &PathBuf| {
             let metadata = fs::metadata(path).ok().filter(|metadata| metadata.is_file() && metadata.len() > 0)?;
@@ -58,13 +58,14 @@ impl Siblings {
 
 impl Sibling {
     fn rest_of(&self, original: &Original) -> io::Result<Option<TrackedFile>> {
-        // Unpacked under either class: the rotation has compressed the file, and the position counts plain bytes.
+        // Both connector classes decompress here: the rotation compressed the file, and the position counts plain
+        // bytes.
         let mut input = Input::new(open(&self.path)?, true);
-        if original.compare(&mut input)? != Likeness::Copy(original.progress.clone()) {
+        if original.compare(&mut input)? != CopyMatch::Copy(original.progress.clone()) {
             return Ok(None);
         }
-        let mut life = TrackedFile::new(id_of(&input.metadata()?), original.progress.clone(), true);
-        life.attach(input)?;
-        Ok(Some(life))
+        let mut tracked = TrackedFile::new(id_of(&input.metadata()?), original.progress.clone(), true);
+        tracked.attach(input)?;
+        Ok(Some(tracked))
     }
 }

@@ -1,11 +1,11 @@
-//! One path, and the files that were or are there: the one being read first, its successors behind it.
+//! One path and its queue of files: first the one being read, then its successors.
 
 use super::{
     copies::Original,
     discovery::{Facts, PathKind},
     identity::{Progress, partition_of},
     names::family,
-    rotation::{Step, Waits, step},
+    rotation::{RotationStep, Waits, step},
     siblings::Siblings,
     tracked_file::{ReadError, TrackedFile},
 };
@@ -18,10 +18,10 @@ use std::{
     time::Duration,
 };
 
-/// Most files that wait behind one path: what is beyond was replaced before anyone could read it.
-const MOST_LIVES: usize = 16;
+/// The maximum number of files that are queued for one path. Further files were replaced before they could be read.
+const MAX_FILES_PER_PATH: usize = 16;
 
-/// Something worth telling people, told once until it changes.
+/// An event to report. It is not repeated until it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Notice {
     /// There is no file.
@@ -43,7 +43,7 @@ pub(super) enum Notice {
     Unreadable(String),
     /// The stored position is inside a line.
     InsideLine(u64),
-    /// Bytes are no text of the encoding.
+    /// Some bytes are not valid in the encoding.
     Damaged(String),
 }
 
@@ -61,31 +61,31 @@ pub(super) struct Slot {
     pub stored: Option<Progress>,
     /// Committed progress of the names that a file of this rotation may have had before.
     pub earlier: Vec<Progress>,
-    /// Files, the one being read first.
-    pub lives: VecDeque<TrackedFile>,
+    /// The queued files. The first one is being read.
+    pub tracked_files: VecDeque<TrackedFile>,
     /// Whether it waits for its turn to be read.
     pub ready: bool,
-    /// Not before this time is it tried again after an error.
+    /// The earliest time of a retry after an error.
     pub blocked_until: Duration,
-    /// What was told last.
-    pub told: Option<Notice>,
+    /// The last notice that was reported.
+    pub reported: Option<Notice>,
     /// Why the file can't be read at the moment.
     pub unreadable: Option<String>,
     /// Why lines that were written while the task was stopped may be missing.
     pub gap: Option<String>,
-    /// A file that was here goes on under another path: the next offset of this path, which forgets the file, must not
-    /// be committed before that other path's.
+    /// Whether a file from this path continues under another path. The next offset of this path drops that file, so it
+    /// must not be committed before the offset of the other path.
     pub moved: bool,
 }
 
-/// What a look at a slot led to.
+/// The result of scanning a slot.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// What to tell people.
+    /// The events to report.
     pub notices: Vec<Notice>,
-    /// Progress of files that are done with, for telling their copies.
+    /// The progress of finished files, for recognizing their copies.
     pub retired: Vec<Original>,
-    /// Offsets that are true from now on.
+    /// Offsets that are valid from now on.
     pub checkpoints: Vec<Checkpoint>,
 }
 
@@ -100,47 +100,49 @@ impl Slot {
             path,
             stored: None,
             earlier: Vec::new(),
-            lives: VecDeque::new(),
+            tracked_files: VecDeque::new(),
             ready: false,
             blocked_until: Duration::ZERO,
-            told: None,
+            reported: None,
             unreadable: None,
             gap: None,
             moved: false,
         }
     }
 
-    /// Committed progress that no file here goes on from.
+    /// Committed progress that no file of this path resumes from.
     pub(crate) fn unmatched(&self) -> Option<&Progress> {
-        let goes_on = |stored: &Progress| {
-            self.lives.iter().any(|life| Some(life.id) == stored.id && life.progress().position >= stored.position)
+        let continues = |stored: &Progress| {
+            self.tracked_files
+                .iter()
+                .any(|tracked| Some(tracked.id) == stored.id && tracked.progress().position >= stored.position)
         };
-        self.stored.as_ref().filter(|stored| stored.position > 0 && !goes_on(stored))
+        self.stored.as_ref().filter(|stored| stored.position > 0 && !continues(stored))
     }
 
-    /// "This path is read up to here", true once everything before is acknowledged: the file may have been read under
-    /// another path.
+    /// A checkpoint of this path that is valid once all earlier records are acknowledged, because the file may have
+    /// been read under another path.
     pub(super) fn checkpoint(&self, after: usize, progress: &Progress) -> Checkpoint {
         Checkpoint::new(after, Arc::clone(&self.partition), progress.to_offset())
     }
 
-    /// "This path is read up to here", for lines that were read under this path: those of other paths don't matter.
+    /// A checkpoint for lines that were read under this path. It does not wait for the records of other paths.
     pub(crate) fn checkpoint_of_lines(&mut self, after: usize, progress: &Progress) -> Checkpoint {
         let checkpoint = self.checkpoint(after, progress);
         if std::mem::take(&mut self.moved) { checkpoint } else { checkpoint.of_its_partition() }
     }
 
-    /// Puts a file behind those that are there.
-    pub(super) fn push(&mut self, life: TrackedFile, outcome: &mut Outcome) {
-        if self.lives.len() >= MOST_LIVES {
-            self.lives.truncate(MOST_LIVES - 1);
+    /// Appends a file to the queue.
+    pub(super) fn push(&mut self, tracked: TrackedFile, outcome: &mut Outcome) {
+        if self.tracked_files.len() >= MAX_FILES_PER_PATH {
+            self.tracked_files.truncate(MAX_FILES_PER_PATH - 1);
             outcome.notices.push(Notice::Lost);
         }
-        self.lives.push_back(life);
+        self.tracked_files.push_back(tracked);
     }
 
-    /// Decides about the file in front, and about those behind it once it is done with.
-    pub(super) fn look(
+    /// Decides the next step for the first file, and for its successors once it is finished.
+    pub(super) fn scan(
         &mut self,
         facts: Option<&Facts>,
         now: Duration,
@@ -149,39 +151,39 @@ impl Slot {
     ) -> io::Result<Outcome> {
         let mut outcome = Outcome::default();
         let facts = facts.filter(|facts| facts.kind == PathKind::Regular);
-        while let Some(life) = self.lives.front_mut() {
-            if life.finishing || life.block.is_some() {
+        while let Some(tracked) = self.tracked_files.front_mut() {
+            if tracked.finishing || tracked.block.is_some() {
                 self.ready = true;
                 break;
             }
-            let held = life.held(&self.path, facts)?;
+            let held = tracked.held(&self.path, facts)?;
             let at_path = facts.map(|facts| facts.id);
-            let rewritten = is_rewritten(life, &self.path, facts)?;
-            let decided = match step(&mut life.phase, &held, at_path, now, waits) {
-                _ if rewritten => Step::Restart,
+            let rewritten = is_rewritten(tracked, &self.path, facts)?;
+            let decided = match step(&mut tracked.phase, &held, at_path, now, waits) {
+                _ if rewritten => RotationStep::Restart,
                 decided => decided,
             };
             match decided {
-                Step::Read => self.ready = true,
-                Step::Rest => self.ready |= wants_flush(life, now, idle_flush),
-                Step::Restart => {
+                RotationStep::Read => self.ready = true,
+                RotationStep::Idle => self.ready |= wants_flush(tracked, now, idle_flush),
+                RotationStep::Restart => {
                     let size = held.now.map_or(0, |(size, _)| size);
-                    let from = life.progress().position;
+                    let from = tracked.progress().position;
                     let truncated = Notice::Truncated { from, to: size };
                     outcome.notices.push(if rewritten { Notice::Rewritten } else { truncated });
-                    outcome.retired.push(life.original());
-                    life.restart();
-                    let progress = life.progress().clone();
+                    outcome.retired.push(tracked.original());
+                    tracked.restart();
+                    let progress = tracked.progress().clone();
                     outcome.checkpoints.push(self.checkpoint(0, &progress));
                     self.ready = true;
                 }
-                Step::Retire if held.now.is_none() => {
+                RotationStep::Retire if held.now.is_none() => {
                     outcome.notices.push(Notice::Lost);
                     self.retire(&mut outcome);
                     continue;
                 }
-                Step::Retire => {
-                    life.finishing = true;
+                RotationStep::Retire => {
+                    tracked.finishing = true;
                     self.ready = true;
                 }
             }
@@ -190,7 +192,7 @@ impl Slot {
         Ok(outcome)
     }
 
-    /// Where the look that led to `outcome` found the file emptied, puts the unread rest of its rotated copy in front.
+    /// If the scan behind `outcome` found the file truncated, queues the unread rest of its rotated copy first.
     pub(crate) fn read_copy_first(&mut self, outcome: &mut Outcome) {
         if matches!(outcome.notices.last(), Some(Notice::Truncated { .. } | Notice::Rewritten))
             && let Some(original) = outcome.retired.last()
@@ -200,42 +202,43 @@ impl Slot {
             copy.finishing = true;
             // The offset goes back to 0 only once the copy is read.
             outcome.checkpoints = vec![self.checkpoint(0, copy.progress())];
-            self.lives.push_front(copy);
+            self.tracked_files.push_front(copy);
         }
     }
 
-    /// Ends the file in front; the next one's start is what is true of the path now.
+    /// Finishes the first file. The path's offset becomes the start of the next one.
     pub(crate) fn retire(&mut self, outcome: &mut Outcome) {
-        if let Some(life) = self.lives.pop_front() {
-            outcome.retired.push(life.original());
-            let next = self.lives.front().map(|next| next.progress().clone()).unwrap_or_default();
+        if let Some(tracked) = self.tracked_files.pop_front() {
+            outcome.retired.push(tracked.original());
+            let next = self.tracked_files.front().map(|next| next.progress().clone()).unwrap_or_default();
             outcome.checkpoints.push(self.checkpoint(0, &next));
         }
     }
 }
 
-/// Whether a file at rest has other content than was read of it. Looked at when there is reason to:
-/// it grew, or it changed without growing.
-fn is_rewritten(life: &mut TrackedFile, path: &Path, facts: Option<&Facts>) -> io::Result<bool> {
-    let Some(facts) = facts.filter(|facts| facts.id == life.id) else { return Ok(false) };
-    if !life.changed && facts.modified == life.modified && facts.size == life.seen {
+/// Whether an idle file's content differs from what was read. It is checked only if the file grew, or was modified
+/// without growing.
+fn is_rewritten(tracked: &mut TrackedFile, path: &Path, facts: Option<&Facts>) -> io::Result<bool> {
+    let Some(facts) = facts.filter(|facts| facts.id == tracked.id) else { return Ok(false) };
+    if !tracked.changed && facts.modified == tracked.modified && facts.size == tracked.seen {
         return Ok(false);
     }
-    (life.modified, life.changed) = (facts.modified, false);
-    if life.progress().position == 0 || !life.open(path)? {
+    (tracked.modified, tracked.changed) = (facts.modified, false);
+    if tracked.progress().position == 0 || !tracked.open(path)? {
         return Ok(false);
     }
-    Ok(life.has_all_that_was_read(facts.size) && !life.is_unchanged()?)
+    Ok(tracked.has_all_that_was_read(facts.size) && !tracked.is_unchanged()?)
 }
 
-fn wants_flush(life: &mut TrackedFile, now: Duration, idle_flush: Option<Duration>) -> bool {
-    let due = idle_flush.is_some_and(|wait| life.has_rest() && now.saturating_sub(life.quiet_since) >= wait);
-    life.flushing = due;
+fn wants_flush(tracked: &mut TrackedFile, now: Duration, idle_flush: Option<Duration>) -> bool {
+    let due =
+        idle_flush.is_some_and(|wait| tracked.has_partial_line() && now.saturating_sub(tracked.quiet_since) >= wait);
+    tracked.flushing = due;
     due
 }
 
-/// The path as the text that stands in offsets and keys. A name that is no UTF-8 gets a hash behind
-/// it, so that two of them never become one.
+/// The path as it appears in offsets and keys. A name that is not valid UTF-8 gets a hash suffix, so that two such
+/// names never collide.
 pub(crate) fn name_of(path: &Path) -> String {
     match path.to_str() {
         Some(text) => text.to_owned(),
@@ -246,7 +249,7 @@ pub(crate) fn name_of(path: &Path) -> String {
     }
 }
 
-/// The text for people of why a file could not be read.
+/// The user-facing reason why a file could not be read.
 pub(super) fn reason(error: &ReadError) -> String {
     match error {
         // A rejection by the file policy has no system error code, and states its own reason.

@@ -1,10 +1,10 @@
 //! One file, whatever its current path: its read position, and reading from there.
 
 use super::{
-    copies::{Likeness, Original, Trail, all_of},
+    copies::{CopyMatch, Original, Trail, all_of},
     discovery::Facts,
     identity::{FileId, Fingerprint, HEAD, Progress, TAIL},
-    input::{Behind, HOLE, Input, Kind, id_of, open},
+    input::{HOLE, Input, Kind, ReadEnd, id_of, open},
     rotation::{Held, Phase},
 };
 use crate::text::{
@@ -19,15 +19,15 @@ use std::{
 };
 
 /// Smallest read.
-const LEAST: usize = 4 * 1024;
+const MIN_READ_BYTES: usize = 4 * 1024;
 
 /// Why reading failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
-    /// The system's cause.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The content's.
+    /// The content is invalid.
     #[error(transparent)]
     Line(#[from] LineError),
 }
@@ -38,29 +38,29 @@ pub(super) struct TrackedFile {
     pub id: FileId,
     /// Whether it is at its path.
     pub phase: Phase,
-    /// Size up to which everything has been looked at.
+    /// The size up to which the file was examined.
     pub seen: u64,
     /// Time at which `seen` last moved.
     pub quiet_since: Duration,
-    /// Last change of the content that was looked at.
+    /// The modification time of the examined content.
     pub modified: (i64, i64),
-    /// Its rest is given out even without a line end, then it is done with.
+    /// Whether its unterminated last line is emitted, after which the file is finished.
     pub finishing: bool,
-    /// Its rest is given out even without a line end, once.
+    /// Whether its unterminated last line is emitted once.
     pub flushing: bool,
     /// Turn in which it was last used.
     pub used: u64,
-    /// Lines that were read but not yet given out.
+    /// Lines that were read but not yet emitted.
     pub block: Option<Block>,
     progress: Progress,
-    unpack: bool,
+    decompress: bool,
     input: Option<Input>,
     kind: Kind,
     /// Whether a compressed file was last seen to end in the middle.
     pub torn: bool,
-    /// Whether a read found other bytes before the position than were read: the next look must compare.
+    /// Whether a read found different bytes before the position. The next scan must compare the content.
     pub changed: bool,
-    /// The first bytes found that are no text of the file's encoding, as a text for people.
+    /// A message about the first bytes that are not valid in the file's encoding.
     pub damage: Option<String>,
     /// The first bytes, [`HEAD`] at most: kept while the file is open.
     first: Vec<u8>,
@@ -69,15 +69,15 @@ pub(super) struct TrackedFile {
     trail: Trail,
     /// Encoding that the file's byte order mark names.
     marked: Option<Encoding>,
-    /// Whether the start was long enough to look for the mark.
-    looked_for_mark: bool,
-    /// Where to look on for the end of a line to truncate.
+    /// Whether the file was long enough to check for a byte order mark.
+    checked_for_mark: bool,
+    /// Where to resume the search for the end of a line that is being truncated.
     scanned: u64,
 }
 
 impl TrackedFile {
     /// A file, read up to `progress`.
-    pub(super) fn new(id: FileId, progress: Progress, unpack: bool) -> Self {
+    pub(super) fn new(id: FileId, progress: Progress, decompress: bool) -> Self {
         Self {
             id,
             phase: Phase::Following,
@@ -89,7 +89,7 @@ impl TrackedFile {
             used: 0,
             block: None,
             progress: Progress { id: Some(id), ..progress },
-            unpack,
+            decompress,
             input: None,
             kind: Kind::Plain,
             torn: false,
@@ -99,7 +99,7 @@ impl TrackedFile {
             hole: 0,
             trail: Trail::default(),
             marked: None,
-            looked_for_mark: false,
+            checked_for_mark: false,
             scanned: 0,
         }
     }
@@ -114,7 +114,7 @@ impl TrackedFile {
         self.input.is_some()
     }
 
-    /// The file as one that others may be copies of.
+    /// What is needed to recognize copies of this file.
     pub(crate) fn original(&self) -> Original {
         Original {
             progress: self.progress.clone(),
@@ -145,37 +145,36 @@ impl TrackedFile {
             && Fingerprint::of(&first) == head
         {
             if self.hole == 0 && first.starts_with(HOLE) {
-                self.hole = input.behind_hole().ok().flatten().unwrap_or(0);
+                self.hole = input.hole_end().ok().flatten().unwrap_or(0);
             }
             self.first = first;
         }
         self.input = Some(input);
     }
 
-    /// The rules for this file: a byte order mark says more of its encoding than the configuration.
+    /// The rules for this file. A byte order mark overrides the configured encoding.
     pub(super) fn rules(&mut self, declared: &LineRules) -> LineRules {
-        if !self.looked_for_mark
+        if !self.checked_for_mark
             && let Some(input) = &mut self.input
         {
             let start = if self.first.len() >= 3 { self.first.clone() } else { input.first().unwrap_or_default() };
             self.marked = Encoding::of_mark(&start);
-            self.looked_for_mark = self.marked.is_some() || start.len() >= 3;
+            self.checked_for_mark = self.marked.is_some() || start.len() >= 3;
         }
         LineRules { encoding: self.marked.unwrap_or(declared.encoding), ..*declared }
     }
 
-    /// Opens the file at `path`, or under whatever name in the same directory it has now. False when
-    /// it is not to be found.
+    /// Opens the file at `path`, or under its current name in the same directory. Returns false if it is not found.
     pub(super) fn open(&mut self, path: &Path) -> io::Result<bool> {
         if self.input.is_none()
             && let Some((_, file)) = find(path, self.id)?
         {
-            self.take(Input::new(file, self.unpack));
+            self.take(Input::new(file, self.decompress));
         }
         Ok(self.input.is_some())
     }
 
-    /// The facts that rotation is decided by. `at_path` is what the path leads to.
+    /// The input of the rotation decision. `at_path` is the file that is at the path now.
     pub(super) fn held(&mut self, path: &Path, at_path: Option<&Facts>) -> io::Result<Held> {
         let here = at_path.filter(|facts| facts.id == self.id);
         if here.is_none() {
@@ -185,7 +184,7 @@ impl TrackedFile {
             Some(input) => Some(input.metadata().map(|metadata| (metadata.len(), metadata.nlink()))?),
             None => here.map(|facts| (facts.size, 1)),
         };
-        // Sizes and positions of a packed file are not of one kind: it is looked at when it changes.
+        // The size of a compressed file is not comparable with its position, so the file is read whenever it changes.
         if let Some(input) = &mut self.input {
             self.kind = input.kind()?;
         }
@@ -193,20 +192,20 @@ impl TrackedFile {
         Ok(Held { id: self.id, position, seen: self.seen, now })
     }
 
-    /// Whether this file has unread lines and now begins as `copy` does. [`TrackedFile::original`] can't tell that while nothing is
-    /// read, or while the last read was before the file was emptied.
-    pub(crate) fn is_about_to_give(&self, copy: &mut Input) -> io::Result<bool> {
+    /// Whether this file has unread lines and now starts like `copy`. [`TrackedFile::original`] cannot show that while
+    /// nothing is read, or if the last read preceded a truncation.
+    pub(crate) fn is_about_to_emit(&self, copy: &mut Input) -> io::Result<bool> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain && !self.is_at_end()) else {
             return Ok(false);
         };
         let len = usize::try_from(own.metadata()?.len()).unwrap_or(HEAD).min(HEAD);
         let Some(first) = own.plain_bytes(0, len)? else { return Ok(false) };
-        let hole = if first.starts_with(HOLE) { own.behind_plain_hole()?.unwrap_or(0) } else { 0 };
+        let hole = if first.starts_with(HOLE) { own.plain_hole_end()?.unwrap_or(0) } else { 0 };
         let progress = Progress { head: Fingerprint::of(&first), ..Progress::default() };
-        Ok(Original { progress, first, hole, trail: Trail::default() }.begins_as(copy)? != Likeness::Different)
+        Ok(Original { progress, first, hole, trail: Trail::default() }.begins_as(copy)? != CopyMatch::Different)
     }
 
-    /// Whether all that `copy` has was read here: it ends before the position, with the same bytes.
+    /// Whether all of `copy` was read from this file: it ends before the position, and has the same bytes.
     pub(super) fn holds(&self, copy: &mut Input) -> io::Result<bool> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain) else { return Ok(false) };
         let len = copy.len()?;
@@ -218,8 +217,8 @@ impl TrackedFile {
         Ok(copy.bytes(at, tail)? == own.plain_bytes(at, tail)?)
     }
 
-    /// Where all of `copy` ends in this file, if this one was deleted and `copy` holds the same: then lines up to there can
-    /// come from either, and only the copy is there after a stop.
+    /// The position in this file at which `copy` ends, if this file was deleted and `copy` has the same content. The
+    /// lines up to there can be read from either, but only the copy survives a restart.
     pub(crate) fn is_survived_by(&self, copy: &mut Input) -> io::Result<Option<Progress>> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain) else { return Ok(None) };
         let metadata = own.metadata()?;
@@ -231,7 +230,8 @@ impl TrackedFile {
             return Ok(None);
         }
         let whole = all_of(copy)?;
-        // A plain copy may still grow, and half a line at its end waits there: it must be whole, and all of it read here.
+        // A plain copy may still grow, and a partial line at its end would wait there. So it must be complete, and
+        // fully read from this file.
         let is_done = whole.position == metadata.len() && whole.position == self.progress.position;
         if copy.kind()? == Kind::Plain && !is_done {
             return Ok(None);
@@ -240,7 +240,7 @@ impl TrackedFile {
         Ok(tail.is_some_and(|tail| Fingerprint::of(&tail) == whole.tail).then_some(whole))
     }
 
-    /// Leaves what is before `progress` to a copy, and goes on there.
+    /// Skips to `progress`, because the lines before it are read from a copy.
     pub(crate) fn pass_to(&mut self, progress: Progress) {
         (self.seen, self.scanned, self.block) = (progress.position, 0, None);
         self.progress = Progress { id: Some(self.id), ..progress };
@@ -249,32 +249,32 @@ impl TrackedFile {
         }
     }
 
-    /// Whether all there is was looked at.
+    /// Whether the whole file was examined.
     pub(crate) fn is_at_end(&self) -> bool {
         let size = self.input.as_ref().and_then(|input| input.metadata().ok()).map(|metadata| metadata.len());
         self.block.is_none() && size.is_none_or(|size| size == self.seen)
     }
 
-    /// Whether half a line waits for its end.
-    pub(crate) fn has_rest(&self) -> bool {
+    /// Whether an unterminated line is pending.
+    pub(crate) fn has_partial_line(&self) -> bool {
         self.rest() > 0
     }
 
-    /// Bytes of half a line that waits for its end.
+    /// The length of the pending unterminated line.
     pub(super) fn rest(&self) -> u64 {
         if self.kind == Kind::Plain { self.seen.saturating_sub(self.progress.position) } else { 0 }
     }
 
-    /// Whether a file of that size can hold what was read; of a compressed one it is not known.
+    /// Whether a file of this size can contain everything that was read. That is unknown for a compressed file.
     pub(crate) fn has_all_that_was_read(&self, size: u64) -> bool {
         self.kind != Kind::Plain || size >= self.progress.position
     }
 
-    /// Whether the content is still what was read, as far as it was.
+    /// Whether the content up to the read position is unchanged.
     pub(crate) fn is_unchanged(&mut self) -> io::Result<bool> {
         let Some(input) = &mut self.input else { return Ok(true) };
-        // What a compressed file's decoder knows is from before the change.
-        input.restart(self.unpack);
+        // The decoder's state predates the change.
+        input.restart(self.decompress);
         fits(input, &self.progress)
     }
 
@@ -283,31 +283,31 @@ impl TrackedFile {
         self.kind = Kind::Plain;
         self.progress = Progress { id: Some(self.id), ..Progress::default() };
         (self.seen, self.scanned, self.hole, self.block) = (0, 0, 0, None);
-        (self.changed, self.damage, self.marked, self.looked_for_mark) = (false, None, None, false);
+        (self.changed, self.damage, self.marked, self.checked_for_mark) = (false, None, None, false);
         self.first.clear();
         self.trail.clear();
         if let Some(input) = &mut self.input {
-            input.restart(self.unpack);
+            input.restart(self.decompress);
         }
     }
 
-    /// Says that `block` gave out lines: the progress is now where it is.
+    /// Advances the progress past the lines that `block` has emitted.
     pub(crate) fn advance(&mut self, part: u32) {
         let Some(block) = &self.block else { return };
-        self.trail.begin(self.progress.position, block.given_out(self.progress.position).unwrap_or_default());
+        self.trail.begin(self.progress.position, block.emitted(self.progress.position).unwrap_or_default());
         self.progress.position = block.position();
         self.progress.part = part;
-        self.progress.tail = Fingerprint::of(block.behind(TAIL));
+        self.progress.tail = Fingerprint::of(block.preceding(TAIL));
         self.scanned = 0;
         let known = self.first.len().max(self.progress.head.len);
         if known < HEAD && self.progress.position > known as u64 {
-            let most = HEAD.min(usize::try_from(self.progress.position).unwrap_or(HEAD));
-            // From what was read, not from the file: that may be another one by now.
-            match block.given_out(known as u64) {
+            let max = HEAD.min(usize::try_from(self.progress.position).unwrap_or(HEAD));
+            // Use the bytes that were read, because the file may have been replaced since.
+            match block.emitted(known as u64) {
                 Some(bytes) if self.first.len() == known => {
-                    self.first.extend_from_slice(bytes.get(..bytes.len().min(most - known)).unwrap_or_default());
+                    self.first.extend_from_slice(bytes.get(..bytes.len().min(max - known)).unwrap_or_default());
                 }
-                _ => self.first = self.input.as_mut().and_then(|input| input.bytes(0, most).ok()?).unwrap_or_default(),
+                _ => self.first = self.input.as_mut().and_then(|input| input.bytes(0, max).ok()?).unwrap_or_default(),
             }
             if !self.first.is_empty() {
                 self.progress.head = Fingerprint::of(&self.first);
@@ -318,7 +318,7 @@ impl TrackedFile {
         }
     }
 
-    /// The first bytes that are no text of the encoding, once for a file.
+    /// The first bytes that are not valid in the encoding. Returned once for each file.
     pub(crate) fn new_damage(&mut self) -> Option<String> {
         let damage = self.block.as_mut()?.take_damage()?;
         if self.damage.is_some() {
@@ -341,7 +341,7 @@ impl TrackedFile {
         Some(text)
     }
 
-    /// Ends the block: all its lines are given out.
+    /// Releases the block after all its lines were emitted.
     pub(crate) fn finish_block(&mut self) {
         if let (Some(block), Some(input)) = (self.block.take(), &mut self.input)
             && !block.rest().is_empty()
@@ -354,10 +354,10 @@ impl TrackedFile {
     pub(super) fn read(&mut self, rules: &LineRules, buffers: &mut Buffers) -> Result<bool, ReadError> {
         let Some(input) = &mut self.input else { return Ok(false) };
         let metadata = input.metadata()?;
-        let packed = input.kind()? != Kind::Plain;
+        let compressed = input.kind()? != Kind::Plain;
         if self.progress.position == 0 && input.first().is_ok_and(|first| first.starts_with(HOLE)) {
-            // A writer that does not append went on at its old place after the file was emptied.
-            match input.behind_hole()? {
+            // A writer that does not append has continued at its old position after the file was truncated.
+            match input.hole_end()? {
                 Some(data) => (self.progress.position, self.hole) = (data, data),
                 None => {
                     self.seen = metadata.len();
@@ -366,38 +366,38 @@ impl TrackedFile {
             }
         }
         let position = self.progress.position;
-        let left = if packed { BUFFER as u64 } else { metadata.len().saturating_sub(position) };
-        let room = usize::try_from(left).unwrap_or(BUFFER).saturating_add(1).clamp(LEAST, BUFFER);
-        let mut buffer = buffers.take(room);
+        let left = if compressed { BUFFER as u64 } else { metadata.len().saturating_sub(position) };
+        let capacity = usize::try_from(left).unwrap_or(BUFFER).saturating_add(1).clamp(MIN_READ_BYTES, BUFFER);
+        let mut buffer = buffers.take(capacity);
         input.begin(position, &mut buffer)?;
         loop {
             let behind = input.read(position, &mut buffer)?;
-            if !packed && position == self.hole && buffer.starts_with(HOLE) {
-                // The hole was made, or has grown, since the look at the start.
+            if !compressed && position == self.hole && buffer.starts_with(HOLE) {
+                // The hole has appeared or grown since the start of the file was examined.
                 buffers.put_back(buffer);
                 self.restart();
                 return self.read(rules, buffers);
             }
-            if !packed && !buffer.is_empty() && is_replaced(input, &self.progress)? {
+            if !compressed && !buffer.is_empty() && is_replaced(input, &self.progress)? {
                 self.changed = true;
                 buffers.put_back(buffer);
                 return Ok(false);
             }
-            let ended = behind != Behind::More;
-            self.torn = behind == Behind::Torn;
-            let last = behind == Behind::End && (packed || self.finishing || self.flushing);
+            let ended = behind != ReadEnd::More;
+            self.torn = behind == ReadEnd::Torn;
+            let last = behind == ReadEnd::End && (compressed || self.finishing || self.flushing);
             let lines = if last { buffer.len() } else { last_line_end(&buffer, rules.encoding.unit()) };
             if lines > 0 {
                 input.end(position + lines as u64, buffer.get(lines..).unwrap_or_default());
-                // Bytes behind the last line end are read again: it costs less than to keep them.
-                self.seen = if packed { metadata.len() } else { position + buffer.len() as u64 };
+                // The bytes after the last line end are read again, which is cheaper than keeping them.
+                self.seen = if compressed { metadata.len() } else { position + buffer.len() as u64 };
                 let raw = buffers.freeze(buffer).slice(..lines);
                 self.block = Some(Block::of_lines(raw, position, rules, true));
                 return Ok(true);
             }
             if ended && buffer.len() <= rules.max_line {
                 input.end(position, &buffer);
-                self.seen = if packed { metadata.len() } else { position + buffer.len() as u64 };
+                self.seen = if compressed { metadata.len() } else { position + buffer.len() as u64 };
                 buffers.put_back(buffer);
                 return Ok(false);
             }
@@ -405,13 +405,13 @@ impl TrackedFile {
                 return self.read_over_long(rules, buffers, buffer, metadata.len());
             }
             if ended {
-                // Over the limit by no more than what may still turn out to be the line end.
-                self.seen = if packed { metadata.len() } else { position + buffer.len() as u64 };
+                // The line exceeds the limit only by bytes that may still turn out to be its terminator.
+                self.seen = if compressed { metadata.len() } else { position + buffer.len() as u64 };
                 input.end(position, &buffer);
                 buffers.put_back(buffer);
                 return Ok(false);
             }
-            buffer.reserve(buffer.len().clamp(LEAST, rules.max_line.max(BUFFER)));
+            buffer.reserve(buffer.len().clamp(MIN_READ_BYTES, rules.max_line.max(BUFFER)));
         }
     }
 
@@ -431,7 +431,7 @@ impl TrackedFile {
         }
         match self.find_end(rules, position, &buffer)? {
             Some(next) => {
-                // A little more than the limit, so that the cut can see where a character ends.
+                // Keep a few bytes over the limit, so that the cut can find a character boundary.
                 buffer.truncate(rules.max_line + 4);
                 self.seen = next;
                 self.block = Some(Block::of_truncated(buffers.freeze(buffer), position, rules, next));
@@ -449,15 +449,15 @@ impl TrackedFile {
     fn find_end(&mut self, rules: &LineRules, position: u64, start: &[u8]) -> io::Result<Option<u64>> {
         let Some(input) = &mut self.input else { return Ok(None) };
         let unit = rules.encoding.unit();
-        let packed = input.kind()? != Kind::Plain;
-        let at_end = packed || self.finishing || self.flushing;
-        let mut at = if packed { position } else { self.scanned.max(position) };
+        let compressed = input.kind()? != Kind::Plain;
+        let at_end = compressed || self.finishing || self.flushing;
+        let mut at = if compressed { position } else { self.scanned.max(position) };
         let mut window = Vec::with_capacity(BUFFER.max(start.len()));
-        if packed {
+        if compressed {
             window.extend_from_slice(start);
         }
         loop {
-            let ended = input.read(at, &mut window)? != Behind::More;
+            let ended = input.read(at, &mut window)? != ReadEnd::More;
             if let Some(end) = find_line_end(&window, 0, unit, ended && at_end) {
                 let next = at + end.next as u64;
                 input.end(next, window.get(end.next..).unwrap_or_default());
@@ -479,8 +479,8 @@ impl TrackedFile {
     }
 }
 
-/// Whether what stands before the position is not what was read: the file was emptied and has grown past the position
-/// since. Where it is shorter, what was read behind the position was there before.
+/// Whether the bytes before the position differ from what was read: the file was truncated and has since grown past the
+/// position. If the file is now shorter, the bytes that were read after the position predate the truncation.
 fn is_replaced(input: &mut Input, progress: &Progress) -> io::Result<bool> {
     let Progress { position, tail, .. } = progress;
     if tail.len == 0 {
@@ -490,19 +490,19 @@ fn is_replaced(input: &mut Input, progress: &Progress) -> io::Result<bool> {
     Ok(before.is_some_and(|before| Fingerprint::of(&before) != *tail))
 }
 
-/// Whether the file begins with all that `progress` was made over.
+/// Whether the file starts with the content that `progress` describes.
 pub(super) fn fits(input: &mut Input, progress: &Progress) -> io::Result<bool> {
     let plain = input.kind()? == Kind::Plain;
     if plain && input.metadata()?.len() < progress.position {
         return Ok(false);
     }
-    // Of a packed file only the start is within reach without unpacking all of it.
+    // Only the start of a compressed file can be checked without decompressing all of it.
     let tail = if plain { progress.tail } else { Fingerprint::default() };
     Progress { tail, ..progress.clone() }.fits(&mut |at, len| input.bytes(at, len))
 }
 
-/// Most entries of a directory that are looked through for a renamed file.
-pub(crate) const MOST_ENTRIES: usize = 100_000;
+/// The maximum number of directory entries that are searched for a renamed file.
+pub(crate) const MAX_DIRECTORY_ENTRIES: usize = 100_000;
 
 /// The file with that identity: at `path`, or elsewhere in the same directory.
 pub(crate) fn find(path: &Path, id: FileId) -> io::Result<Option<(PathBuf, File)>> {
@@ -513,7 +513,7 @@ pub(crate) fn find(path: &Path, id: FileId) -> io::Result<Option<(PathBuf, File)
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let Ok(entries) = fs::read_dir(directory) else { return Ok(None) };
-    for entry in entries.flatten().take(MOST_ENTRIES) {
+    for entry in entries.flatten().take(MAX_DIRECTORY_ENTRIES) {
         let same = entry.metadata().is_ok_and(|metadata| metadata.is_file() && id_of(&metadata) == id);
         if same && let Ok(file) = open(&entry.path()) {
             return Ok((id_of(&file.metadata()?) == id).then(|| (entry.path(), file)));

@@ -1,9 +1,10 @@
-//! All files of a task: found, told apart, and read in turns.
+//! Finds, identifies and reads all files of a task, in turns.
 //!
-//! The task calls [`Tracker::look`] when a hint or the clock says so and [`Tracker::read`] for a
-//! batch; the look is in `look`, texts for people are in `tell`. Memory is bounded (invariant 9): a file at rest keeps no bytes, handles and files have
-//! limits, and a turn reads one buffer.
+//! The task calls [`Tracker::scan`] after a notification or an interval, and [`Tracker::read`] for a batch. `scan` has
+//! the scan and `report` the messages. Memory is bounded (invariant 9): an idle file keeps no bytes, handles and files
+//! have limits, and a turn reads one buffer.
 
+mod matching;
 mod report;
 mod scan;
 
@@ -30,38 +31,38 @@ use std::{
 
 /// How files are followed.
 pub(crate) struct Settings {
-    /// Name of the key that holds the path, for error texts.
+    /// The key that holds the path, for error messages.
     pub key: &'static str,
-    /// Where to look.
+    /// Where files are searched.
     pub discovery: Discovery,
-    /// How lines are made.
+    /// How the input is split into lines.
     pub rules: LineRules,
-    /// Whether compressed files are unpacked.
-    pub unpack: bool,
-    /// Times of rotation.
+    /// Whether compressed files are decompressed.
+    pub decompress: bool,
+    /// How long rotated files are watched.
     pub waits: Waits,
-    /// Half a line is given out when nothing was added for so long.
+    /// An unterminated line is emitted when nothing was appended for this long.
     pub idle_flush: Option<Duration>,
-    /// Most open files.
+    /// The maximum number of open files.
     pub max_open: usize,
-    /// Time between two tries of a file that can't be read.
+    /// The delay before an unreadable file is retried.
     pub retry: Duration,
 }
 
-/// Where a batch ends.
+/// The limits of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Most records.
+    /// The maximum number of records.
     pub records: usize,
-    /// Bytes of text after which no more are taken.
+    /// The bytes of text at which the batch is full.
     pub bytes: usize,
 }
 
-/// A file that is done with, remembered for telling its copies.
+/// A finished file, remembered to recognize its copies.
 pub(super) struct Retired {
     /// The path it had.
     pub path: PathBuf,
-    /// What a copy is known by.
+    /// What identifies a copy of it.
     pub original: Original,
 }
 
@@ -73,48 +74,48 @@ pub(super) struct Waiting {
     since: Duration,
 }
 
-/// Makes the record of a line.
+/// Builds the record of a line.
 pub(crate) type MakeRecord = Box<dyn Fn(&Str, Line) -> SourceRecord + Send>;
 
 /// How a turn ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
-    /// A buffer's lines are given out; there may be more.
+    /// The lines of one buffer were emitted. More may follow.
     Done,
-    /// The batch was full before the buffer's lines were.
+    /// The batch filled up before all lines of the buffer were emitted.
     Cut,
     /// Nothing is left for now.
-    Rest,
+    Idle,
 }
 
-/// Most retired files that are remembered for telling their copies.
+/// The maximum number of retired files that are remembered.
 const RETIRED: usize = 256;
 /// The files of a task.
 pub(crate) struct Tracker {
-    pub(super) settings: Settings,
+    settings: Settings,
     context: Arc<dyn SourceTaskContext>,
     make: MakeRecord,
-    pub(super) slots: BTreeMap<PathBuf, Slot>,
-    pub(super) retired: VecDeque<Retired>,
+    slots: BTreeMap<PathBuf, Slot>,
+    retired: VecDeque<Retired>,
     waiting: HashMap<FileId, Waiting>,
     queue: VecDeque<PathBuf>,
     checkpoints: Vec<Checkpoint>,
     failure: Option<ConnectorError>,
     buffers: Buffers,
     turn: u64,
-    told: HashSet<String>,
-    look_soon: bool,
-    /// Since when there is no file at the only path.
+    reported: HashSet<String>,
+    scan_soon: bool,
+    /// Since when the single path has had no file.
     missing_since: Option<Duration>,
     problems: Vec<Problem>,
-    /// Records of the last batch: about as many are expected of the next.
+    /// The number of records in the last batch, as a capacity hint for the next.
     last_count: usize,
     /// The result of the last complete scan.
     found: Option<Found>,
 }
 
 impl Tracker {
-    /// Without files yet.
+    /// Creates a tracker without files.
     pub(crate) fn new(settings: Settings, context: Arc<dyn SourceTaskContext>, make: MakeRecord) -> Self {
         Self {
             settings,
@@ -128,8 +129,8 @@ impl Tracker {
             failure: None,
             buffers: Buffers::default(),
             turn: 0,
-            told: HashSet::new(),
-            look_soon: false,
+            reported: HashSet::new(),
+            scan_soon: false,
             missing_since: None,
             problems: Vec::new(),
             last_count: 0,
@@ -137,13 +138,13 @@ impl Tracker {
         }
     }
 
-    /// Whether the next look should not wait: a file is done with and its successor is due.
-    pub(crate) fn wants_look(&self) -> bool {
-        self.look_soon
+    /// Whether the next scan is due at once, because a file is finished and its successor waits.
+    pub(crate) fn wants_scan(&self) -> bool {
+        self.scan_soon
     }
 
-    /// Lets go of what only busy times need.
-    pub(crate) fn rest(&mut self) {
+    /// Frees the read buffers once the task is idle.
+    pub(crate) fn release_idle_memory(&mut self) {
         self.buffers.release();
     }
 
@@ -151,12 +152,15 @@ impl Tracker {
     pub(crate) fn suspend(&mut self, interval: Duration, hints: &Notifications) -> Option<Arc<IdleScan>> {
         // An unterminated line is flushed or reported after a while, and only the task's own scan does that (invariant 11).
         let is_idle = |slot: &Slot| {
-            slot.lives.len() <= 1
+            slot.tracked_files.len() <= 1
                 && slot.unreadable.is_none()
-                && slot.lives.iter().all(|life| life.phase == Phase::Following && !life.has_rest())
+                && slot
+                    .tracked_files
+                    .iter()
+                    .all(|tracked| tracked.phase == Phase::Following && !tracked.has_partial_line())
         };
         let has_work =
-            self.look_soon || self.failure.is_some() || !self.queue.is_empty() || !self.checkpoints.is_empty();
+            self.scan_soon || self.failure.is_some() || !self.queue.is_empty() || !self.checkpoints.is_empty();
         let has_timers = !self.waiting.is_empty() || self.missing_since.is_some() || !self.problems.is_empty();
         if has_work || has_timers || hints.is_raised() || !self.slots.values().all(is_idle) {
             return None;
@@ -178,12 +182,12 @@ impl Tracker {
             let Some(path) = self.queue.pop_front() else { break };
             match self.take_turn(&path, now, limits, &mut batch, &mut bytes) {
                 Ok(Turn::Done) => self.queue.push_back(path),
-                // First again, so that no more than one file has lines waiting in memory.
+                // It goes first again, so that at most one file has lines waiting in memory.
                 Ok(Turn::Cut) => self.queue.push_front(path),
-                Ok(Turn::Rest) => {}
+                Ok(Turn::Idle) => {}
                 Err(error) => {
                     let failed = self.failed(&path, &error, now);
-                    // What was read before the failure is handed over before it is told.
+                    // Return the lines that were read before the failure, and report it afterwards.
                     match failed {
                         Some(error) if batch.records.is_empty() => {
                             self.checkpoints = batch.checkpoints;
@@ -210,37 +214,37 @@ impl Tracker {
         batch: &mut SourceBatch,
         bytes: &mut usize,
     ) -> std::result::Result<Turn, ReadError> {
-        let Some(slot) = self.slots.get_mut(path) else { return Ok(Turn::Rest) };
-        let Some(life) = slot.lives.front_mut() else {
+        let Some(slot) = self.slots.get_mut(path) else { return Ok(Turn::Idle) };
+        let Some(tracked) = slot.tracked_files.front_mut() else {
             slot.ready = false;
-            return Ok(Turn::Rest);
+            return Ok(Turn::Idle);
         };
         self.turn += 1;
-        life.used = self.turn;
-        if life.block.is_none() {
-            let seen = life.seen;
-            let open = life.open(path)?;
-            let rules = life.rules(&self.settings.rules);
-            if !open || !life.read(&rules, &mut self.buffers)? {
-                if life.seen != seen {
-                    life.quiet_since = now;
+        tracked.used = self.turn;
+        if tracked.block.is_none() {
+            let seen = tracked.seen;
+            let open = tracked.open(path)?;
+            let rules = tracked.rules(&self.settings.rules);
+            if !open || !tracked.read(&rules, &mut self.buffers)? {
+                if tracked.seen != seen {
+                    tracked.quiet_since = now;
                 }
-                if life.changed {
-                    self.look_soon = true;
+                if tracked.changed {
+                    self.scan_soon = true;
                     slot.ready = false;
-                    return Ok(Turn::Rest);
+                    return Ok(Turn::Idle);
                 }
-                let (torn, finished) = (life.torn, life.finishing);
-                (slot.ready, life.flushing) = (false, false);
-                self.after_rest(path, torn, finished);
-                return Ok(Turn::Rest);
+                let (torn, finished) = (tracked.torn, tracked.finishing);
+                (slot.ready, tracked.flushing) = (false, false);
+                self.after_drained(path, torn, finished);
+                return Ok(Turn::Idle);
             }
         }
-        let rules = life.rules(&self.settings.rules);
-        let mut part = life.progress().part;
+        let rules = tracked.rules(&self.settings.rules);
+        let mut part = tracked.progress().part;
         let before = batch.records.len();
-        let given_out = loop {
-            let Some(block) = &mut life.block else { break Ok(Turn::Done) };
+        let emitted = loop {
+            let Some(block) = &mut tracked.block else { break Ok(Turn::Done) };
             if batch.records.len() >= limits.records || *bytes >= limits.bytes {
                 break Ok(if block.rest().is_empty() { Turn::Done } else { Turn::Cut });
             }
@@ -253,38 +257,38 @@ impl Tracker {
                 Err(error) => break Err(error),
             }
         };
-        life.advance(part);
-        let damage = life.new_damage();
+        tracked.advance(part);
+        let damage = tracked.new_damage();
         if batch.records.len() > before {
-            let progress = life.progress().clone();
+            let progress = tracked.progress().clone();
             batch.checkpoints.push(slot.checkpoint_of_lines(batch.records.len(), &progress));
         }
-        if matches!(given_out, Ok(Turn::Done))
-            && let Some(life) = slot.lives.front_mut()
+        if matches!(emitted, Ok(Turn::Done))
+            && let Some(tracked) = slot.tracked_files.front_mut()
         {
-            life.finish_block();
+            tracked.finish_block();
         }
         slot.unreadable = None;
         let notices = damage.map(Notice::Damaged).into_iter().collect();
         self.settle(path, Outcome { notices, ..Outcome::default() });
-        Ok(given_out?)
+        Ok(emitted?)
     }
 
-    /// A file gave all it has for now.
-    fn after_rest(&mut self, path: &Path, torn: bool, finished: bool) {
+    /// Updates a file that has no more lines for now.
+    fn after_drained(&mut self, path: &Path, torn: bool, finished: bool) {
         let mut outcome = Outcome::default();
         if torn {
             outcome.notices.push(Notice::Torn);
         }
         if finished && let Some(slot) = self.slots.get_mut(path) {
             slot.retire(&mut outcome);
-            self.look_soon = true;
+            self.scan_soon = true;
         }
-        // Offsets found true here go with the next batch, behind all of this one (invariant 7).
+        // These offsets go with the next batch, after all records of this one (invariant 7).
         self.settle(path, outcome);
     }
 
-    /// Keeps and tells what a look or a turn led to.
+    /// Stores and reports the outcome of a scan or a turn.
     fn settle(&mut self, path: &Path, outcome: Outcome) {
         let Some(slot) = self.slots.get_mut(path) else { return };
         for original in outcome.retired.into_iter().filter(|original| original.progress.position > 0) {
@@ -295,15 +299,15 @@ impl Tracker {
         }
         self.checkpoints.extend(outcome.checkpoints);
         for notice in outcome.notices {
-            let again = matches!(notice, Notice::Missing | Notice::Torn) && slot.told.as_ref() == Some(&notice);
+            let again = matches!(notice, Notice::Missing | Notice::Torn) && slot.reported.as_ref() == Some(&notice);
             if !again {
                 self.context.warn(&text(&notice, self.settings.key, &slot.name));
-                slot.told = Some(notice);
+                slot.reported = Some(notice);
             }
         }
     }
 
-    /// A file can't be read. Alone, it fails the task; among others, it is told and tried again.
+    /// Handles an unreadable file. A single path fails the task; a file of a pattern is reported and retried.
     fn failed(&mut self, path: &Path, error: &ReadError, now: Duration) -> Option<ConnectorError> {
         let key = self.settings.key;
         let slot = self.slots.get_mut(path)?;
@@ -319,9 +323,9 @@ impl Tracker {
                 slot.blocked_until = now + self.settings.retry;
                 slot.unreadable = Some(text.clone());
                 let notice = Notice::Unreadable(cause);
-                if slot.told.as_ref() != Some(&notice) {
+                if slot.reported.as_ref() != Some(&notice) {
                     self.context.warn(&text);
-                    slot.told = Some(notice);
+                    slot.reported = Some(notice);
                 }
                 None
             }

@@ -1,7 +1,7 @@
-//! A run of bytes from a file, given out line by line.
+//! A range of a file's bytes, which is emitted line by line.
 //!
-//! The bytes are checked to be UTF-8 once, as a whole; each line is then a slice of the shared buffer
-//! without a copy and without a second check. Only where that check fails are lines looked at alone.
+//! The bytes are validated as UTF-8 once, as a whole. Each line is then a slice of the shared buffer, without a copy or
+//! a second check. Lines are validated individually only if that check fails.
 
 use super::{Encoding, InvalidText, find_line_end};
 use bytes::Bytes;
@@ -18,23 +18,23 @@ pub(crate) enum LongLines {
     Fail,
 }
 
-/// How lines are made.
+/// How the input is split into lines.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineRules {
     /// Encoding of the file.
     pub encoding: Encoding,
-    /// What invalid text becomes.
+    /// How invalid text is handled.
     pub invalid: InvalidText,
-    /// Most bytes of a line, its end not counted.
+    /// The maximum length of a line in bytes, without its terminator.
     pub max_line: usize,
-    /// What longer ones become.
+    /// How longer lines are handled.
     pub long: LongLines,
 }
 
-/// What is special about a line.
+/// Marks a line that exceeded the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// Piece of that number of a line that was too long.
+    /// The part with this number of a line that was split.
     Part(u32),
     /// The line was cut at the limit.
     Truncated,
@@ -45,11 +45,11 @@ pub(crate) enum Mark {
 pub(crate) struct Line {
     /// Text without the line end.
     pub text: Str,
-    /// What is special about it.
+    /// Set if the line was split or truncated.
     pub mark: Option<Mark>,
 }
 
-/// A line that the rules refuse.
+/// A line that the rules reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LineError {
     /// Longer than the limit.
@@ -62,13 +62,13 @@ pub(crate) enum LineError {
         /// The limit.
         limit: usize,
     },
-    /// Not text of any encoding.
+    /// The line is not text in any encoding.
     #[error("the line at byte {at} is binary, not text: exclude the file, or set `invalid.text` to replace")]
     Binary {
         /// Where the line starts.
         at: u64,
     },
-    /// Not text of the encoding.
+    /// The line is not valid in the declared encoding.
     #[error(
         "the line at byte {at} is not valid text in the declared `encoding`; it is likely to be {likely}: set \
          `encoding` to what it is, or `invalid.text` to replace"
@@ -81,7 +81,7 @@ pub(crate) enum LineError {
     },
 }
 
-/// Bytes that start at the start of a line, or of a piece of one.
+/// Bytes that begin at the start of a line, or of a part of a split line.
 pub(crate) struct Block {
     raw: Bytes,
     /// The same bytes, when they are UTF-8 as a whole.
@@ -89,16 +89,16 @@ pub(crate) struct Block {
     /// Position of the first byte in the file.
     base: u64,
     cursor: usize,
-    /// Whether the bytes end where a line does, be it only because the file ends there.
+    /// Whether the bytes end with a line, or with the end of the file.
     at_end: bool,
     /// Where the next line starts, when these are the first bytes of a line to truncate.
     jump: Option<u64>,
     jumped: bool,
-    /// The first bytes that are no text of the encoding.
+    /// The first bytes that are not valid in the encoding.
     damage: Option<Damage>,
 }
 
-/// Bytes that are no text of the encoding.
+/// Bytes that are not valid in the encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Damage {
     /// Where the line that has them starts.
@@ -112,15 +112,15 @@ pub(crate) struct Damage {
 }
 
 impl Block {
-    /// Lines. With `at_end` the last one ends where the bytes do; without, it is an over-long one that
-    /// goes on behind them, and its last bytes are not given out.
+    /// A block of lines. With `at_end`, the last line ends with the bytes. Without it, the last line is over-long and
+    /// continues after them, and its last bytes are not emitted.
     pub(crate) fn of_lines(raw: Bytes, base: u64, rules: &LineRules, at_end: bool) -> Self {
         let text = (rules.encoding == Encoding::Utf8).then(|| Str::from_utf8(raw.clone()).ok()).flatten();
         let mark = rules.encoding.byte_order_mark();
         let cursor = if base == 0 && !mark.is_empty() && raw.starts_with(mark) { mark.len() } else { 0 };
         let mut block = Self { raw, text, base, cursor, at_end, jump: None, jumped: false, damage: None };
         if rules.encoding.unit().size() == 1 {
-            block.look_for_wide_text(rules);
+            block.detect_wide_text(rules);
         }
         block
     }
@@ -130,13 +130,13 @@ impl Block {
         Self { jump: Some(next), ..Self::of_lines(raw, base, rules, true) }
     }
 
-    /// The first bytes that are no text of the encoding, among the lines given out so far; told once.
+    /// The first invalid bytes among the lines emitted so far. Returned only once.
     pub(crate) fn take_damage(&mut self) -> Option<Damage> {
         self.damage.take()
     }
 
-    /// Text of two-byte units is valid in most other encodings, and full of zeros there.
-    fn look_for_wide_text(&mut self, rules: &LineRules) {
+    /// Detects UTF-16 text, which is valid in most other encodings but full of zeros there.
+    fn detect_wide_text(&mut self, rules: &LineRules) {
         let Some(zero) = memchr::memchr(0, &self.raw) else { return };
         if let Some(likely) = likely_wide(&self.raw) {
             let at = self.base + zero as u64;
@@ -144,26 +144,26 @@ impl Block {
         }
     }
 
-    /// Position behind the last line given out.
+    /// The position after the last emitted line.
     pub(crate) fn position(&self) -> u64 {
         self.base + self.cursor as u64
     }
 
-    /// At most `most` bytes before the position; none where they are not in the block.
-    pub(crate) fn behind(&self, most: usize) -> &[u8] {
+    /// Up to `max` bytes before the position, as far as they are in the block.
+    pub(crate) fn preceding(&self, max: usize) -> &[u8] {
         if self.jumped {
             return &[];
         }
-        self.raw.get(self.cursor.saturating_sub(most)..self.cursor).unwrap_or_default()
+        self.raw.get(self.cursor.saturating_sub(max)..self.cursor).unwrap_or_default()
     }
 
-    /// The bytes from `position` of the file on that were given out; `None` where they are not in the block.
-    pub(crate) fn given_out(&self, position: u64) -> Option<&[u8]> {
+    /// The emitted bytes from file position `position` on; `None` if they are not in the block.
+    pub(crate) fn emitted(&self, position: u64) -> Option<&[u8]> {
         let from = usize::try_from(position.checked_sub(self.base)?).ok()?;
         self.raw.get(from..self.cursor).filter(|_| !self.jumped)
     }
 
-    /// The next line. `part` is how many pieces of it were given out before; it is kept up to date.
+    /// The next line. `part` counts its parts that were already emitted, and is updated.
     pub(crate) fn next(&mut self, rules: &LineRules, part: &mut u32) -> Result<Option<Line>, LineError> {
         let start = self.cursor;
         if start >= self.raw.len() {
@@ -190,14 +190,14 @@ impl Block {
     fn truncated(&mut self, rules: &LineRules, start: usize, next: u64) -> Result<Line, LineError> {
         let end = rules.encoding.boundary(&self.raw, self.raw.len().min(start + rules.max_line));
         let text = self.line(rules, start, end)?;
-        // The position is behind bytes that were never in this block.
+        // The position skips bytes that were never in this block.
         self.base = next - self.raw.len() as u64;
         self.cursor = self.raw.len();
         self.jumped = true;
         Ok(Line { text, mark: Some(Mark::Truncated) })
     }
 
-    /// Bytes that were not given out: the rest of a line whose end is not here.
+    /// The bytes that were not emitted: the start of a line that ends after this block.
     pub(crate) fn rest(&self) -> &[u8] {
         self.raw.get(self.cursor..).unwrap_or_default()
     }
@@ -245,7 +245,7 @@ fn valid_up_to(bytes: &[u8]) -> usize {
     std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len)
 }
 
-/// The encoding that bytes are likely to be in which are no text of the declared one. A hint for people.
+/// Guesses the encoding of bytes that are not valid in the declared one. The result is only a hint in messages.
 fn likely(line: &[u8]) -> Option<&'static str> {
     if let Some(wide) = likely_wide(line) {
         return Some(wide);
@@ -258,12 +258,12 @@ fn likely(line: &[u8]) -> Option<&'static str> {
     Some(detector.guess(None, chardetng::Utf8Detection::Allow).name())
 }
 
-/// Tells text of two-byte units by its zeros, which are at every other place where most characters are Latin.
+/// Detects UTF-16 by its zeros, which are every other byte if most characters are Latin.
 fn likely_wide(bytes: &[u8]) -> Option<&'static str> {
     let start = bytes.get(..bytes.len().min(256)).unwrap_or(bytes);
     let zeros = |from: usize| start.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd, most) = (zeros(0), zeros(1), start.len() / 4);
-    match (even > most.max(1), odd > most.max(1)) {
+    let (even, odd, max) = (zeros(0), zeros(1), start.len() / 4);
+    match (even > max.max(1), odd > max.max(1)) {
         (true, false) => Some("utf-16be"),
         (false, true) => Some("utf-16le"),
         _ => None,
@@ -294,7 +294,7 @@ mod tests {
         let mut block = Block::of_lines(raw.clone(), 10, &rules, false);
         let line = block.next(&rules, &mut 0).unwrap().unwrap().text;
         assert_eq!((line.as_str(), line.as_bytes().as_ptr()), ("one", raw.as_ptr()));
-        assert_eq!((block.position(), block.behind(2)), (14, b"e\n".as_slice()));
+        assert_eq!((block.position(), block.preceding(2)), (14, b"e\n".as_slice()));
     }
 
     #[test]
@@ -351,7 +351,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_break_it(bytes in proptest::collection::vec(any::<u8>(), 0..60), max in 1usize..20, kind in 0usize..5) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..60), max in 1usize..20, kind in 0usize..5) {
             let encoding = ["utf-8", "utf-16le", "utf-16be", "latin1", "shift_jis"][kind];
             for long in [LongLines::Split, LongLines::Truncate] {
                 let rules = rules(Encoding::named(encoding).unwrap(), max, long);

@@ -1,14 +1,14 @@
-//! Read buffers that are used again once no line points into them.
+//! Read buffers that are reused once no line refers to them.
 //!
-//! Fresh megabytes cost more in page faults than reading costs in copies; a few buffers per task go
-//! round instead. What the pool keeps is bounded (invariant 9) and given back when the task is idle.
+//! The page faults of fresh buffers cost more than the reads themselves, so each task reuses a few. The pool is bounded
+//! (invariant 9), and is released when the task is idle.
 
 use bytes::Bytes;
 
 /// Size of a full read buffer.
 pub(crate) const BUFFER: usize = 512 * 1024;
 
-/// Most buffers kept for reuse.
+/// The maximum number of buffers that are kept for reuse.
 const KEPT: usize = 8;
 
 /// The pool of one task.
@@ -18,23 +18,23 @@ pub(crate) struct Buffers {
 }
 
 impl Buffers {
-    /// An empty buffer with room for at least `room` bytes.
-    pub(crate) fn take(&mut self, room: usize) -> Vec<u8> {
-        if room > BUFFER / 2 && room <= BUFFER {
+    /// An empty buffer with a capacity of at least `capacity` bytes.
+    pub(crate) fn take(&mut self, capacity: usize) -> Vec<u8> {
+        if capacity > BUFFER / 2 && capacity <= BUFFER {
             if let Some(index) = self.lent.iter().position(Bytes::is_unique) {
                 let mut bytes = self.lent.swap_remove(index);
-                // Shortened first, so that turning it into a vector moves no bytes. Not to nothing:
-                // an empty `Bytes` lets go of its memory.
+                // Shorten it first, so that the conversion to a vector moves no bytes. Keep one byte, because an empty
+                // `Bytes` releases its memory.
                 bytes.truncate(1);
                 let mut buffer = Vec::from(bytes);
                 buffer.clear();
-                if buffer.capacity() >= room {
+                if buffer.capacity() >= capacity {
                     return buffer;
                 }
             }
             return Vec::with_capacity(BUFFER);
         }
-        Vec::with_capacity(room)
+        Vec::with_capacity(capacity)
     }
 
     /// Freezes a buffer for sharing; a full-size one is remembered.
@@ -58,7 +58,7 @@ impl Buffers {
         }
     }
 
-    /// Lets go of all memory.
+    /// Frees all buffers.
     pub(crate) fn release(&mut self) {
         self.lent = Vec::new();
     }

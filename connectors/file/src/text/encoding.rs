@@ -1,12 +1,11 @@
-//! What the bytes of a line mean. Encodings are declared, or named by a byte order mark, never guessed; what may be meant
-//! instead is said to people.
+//! Text encodings. An encoding is declared or named by a byte order mark. A guess only ever appears in messages.
 
 use super::Unit;
 use bytes::Bytes;
 use levada_connector_api::{ConfigEnum, Str};
 use std::borrow::Cow;
 
-/// What is done with bytes that are no text of the declared encoding.
+/// What to do with bytes that are not valid in the declared encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum InvalidText {
     /// They become U+FFFD.
@@ -31,7 +30,7 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
-    /// The encoding of that name, any case.
+    /// Finds an encoding by name, ignoring case.
     pub(crate) fn named(name: &str) -> Result<Self, String> {
         match name.trim().to_ascii_lowercase().as_str() {
             "utf-8" | "utf8" => return Ok(Self::Utf8),
@@ -56,7 +55,7 @@ impl Encoding {
             .find(|encoding| start.starts_with(encoding.byte_order_mark()))
     }
 
-    /// Its name for people.
+    /// Its name in messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Utf8 => "utf-8",
@@ -67,7 +66,7 @@ impl Encoding {
         }
     }
 
-    /// [`Encoding::named`] as a check of a key.
+    /// Validates a name in the configuration with [`Encoding::named`].
     pub(crate) fn check(name: &str) -> Result<(), String> {
         Self::named(name).map(|_| ())
     }
@@ -81,7 +80,7 @@ impl Encoding {
         }
     }
 
-    /// The byte order mark that a file may start with; it is no part of the text.
+    /// The byte order mark that a file may start with. It is not part of the text.
     pub(crate) const fn byte_order_mark(self) -> &'static [u8] {
         match self {
             Self::Utf8 => b"\xef\xbb\xbf",
@@ -91,8 +90,8 @@ impl Encoding {
         }
     }
 
-    /// The text of a line, and whether some of its bytes are no text of this encoding and became U+FFFD. Text that is
-    /// UTF-8 already is shared, not copied.
+    /// Decodes a line, and returns whether invalid bytes were replaced with U+FFFD. Text that is already UTF-8 is
+    /// shared, not copied.
     pub(crate) fn decode(self, line: Bytes) -> (Str, bool) {
         let owned = |(text, malformed): (Cow<'_, str>, bool)| (Str::from(text.into_owned()), malformed);
         match self {
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_text_is_repaired_and_told() {
+    fn invalid_text_is_replaced_and_reported() {
         let line = Bytes::from_static(b"a\xff\xe2\x82b");
         assert_eq!(Encoding::Utf8.decode(line), ("a\u{fffd}\u{fffd}b".into(), true));
     }

@@ -38,8 +38,8 @@ pub(crate) struct LineEnd {
     pub next: usize,
 }
 
-/// The end of the line that starts at `from`. A `\r` as the last code unit is no line end yet, since
-/// a `\n` may follow it, unless nothing will (`at_end`).
+/// The end of the line that starts at `from`. A final `\r` does not end a line yet, because a `\n` may follow, unless
+/// the input is `at_end`.
 pub(crate) fn find_line_end(bytes: &[u8], from: usize, unit: Unit, at_end: bool) -> Option<LineEnd> {
     if unit != Unit::One {
         return find_wide(bytes, from, unit, at_end);
@@ -137,7 +137,7 @@ mod tests {
 
         #[test]
         fn two_byte_units_split_like_one_byte_ones(text in "[ab\\r\\n\u{a0a}\u{d0d}\u{1f600}]{0,40}") {
-            // In UTF-16 U+0A0A holds two bytes 0x0a that are no line end.
+            // In UTF-16, U+0A0A consists of two 0x0a bytes that do not end a line.
             let expected: Vec<Vec<u16>> = {
                 let bytes = text.as_bytes();
                 split(bytes, Unit::One, false).0.iter()

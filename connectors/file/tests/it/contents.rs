@@ -1,4 +1,4 @@
-//! What is in the files: encodings, compression, long lines, invalid text, unended lines.
+//! File contents: encodings, compression, long lines, invalid text and unterminated lines.
 
 use crate::world::{World, lines, texts};
 use flate2::{Compression, write::GzEncoder};
@@ -37,7 +37,7 @@ fn encodings_are_read_with_positions_in_bytes() {
 }
 
 #[test]
-fn invalid_text_is_replaced_or_refused() {
+fn invalid_text_is_replaced_or_rejected() {
     let world = World::new();
     world.write("in", b"good\nb\xffd\ngood\n");
     assert_eq!(world.stream("in", &[]).take_texts(3), ["good", "b\u{fffd}d", "good"]);
@@ -49,7 +49,7 @@ fn invalid_text_is_replaced_or_refused() {
 }
 
 #[test]
-fn a_byte_order_mark_says_more_than_the_configuration() {
+fn a_byte_order_mark_overrides_the_configured_encoding() {
     let world = World::new();
     let text = "\u{feff}a\u{10d}\r\nb\n";
     world.write("le", text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
@@ -70,15 +70,15 @@ fn a_byte_order_mark_says_more_than_the_configuration() {
 }
 
 #[test]
-fn text_in_another_encoding_is_a_finding_with_its_place() {
+fn text_in_another_encoding_is_reported_with_its_position() {
     let world = World::new();
     world.write("in", b"good\nse\xf1or, \x80 5\nb\xe9\n");
     let mut run = world.stream("in", &[]);
     assert_eq!(run.take_texts(3), ["good", "se\u{fffd}or, \u{fffd} 5", "b\u{fffd}"]);
-    let told = "line 2 (byte 7) is not valid text in utf-8; it is likely to be in windows-1252";
+    let reported = "line 2 (byte 7) is not valid text in utf-8; it is likely to be in windows-1252";
     assert_eq!(run.context.warnings().len(), 1, "once for a file");
-    assert!(run.context.warnings()[0].contains(told), "{:?}", run.context.warnings());
-    run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains(told)));
+    assert!(run.context.warnings()[0].contains(reported), "{:?}", run.context.warnings());
+    run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains(reported)));
     world.write("binary", b"\x01\x02\x03\xff\xfe\x04\x05\x06\n");
     let mut run = world.stream("binary", &[]);
     run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("is binary, not text")));
@@ -89,7 +89,7 @@ fn text_in_another_encoding_is_a_finding_with_its_place() {
 }
 
 #[test]
-fn half_a_line_that_waits_is_a_finding() {
+fn a_pending_partial_line_is_reported() {
     let world = World::new();
     world.write("in", "whole\nhalf");
     let mut run = world.files("in", &[]);
@@ -128,7 +128,7 @@ fn compressed_files_are_read_whole() {
 }
 
 #[test]
-fn a_hole_at_the_start_is_no_text() {
+fn skips_a_hole_at_the_start() {
     // What `copytruncate` leaves of a log whose writer does not append.
     let world = World::new();
     let mut content = vec![0; 700_000];
@@ -176,7 +176,7 @@ fn a_copy_that_ends_inside_the_only_batch_is_not_sent_again() {
 
 #[test]
 fn a_copy_that_appears_before_its_original_is_read_is_not_sent_too() {
-    // The source looks between the copy and the truncation.
+    // The source scans between the copy and the truncation.
     let world = World::new();
     world.write("a.log", lines("old", 400));
     world.write("a.log.1", lines("old", 400));
@@ -201,10 +201,10 @@ fn a_copy_whose_compressor_writes_nothing_at_first_is_not_sent_again() {
 }
 
 #[test]
-fn a_compressed_file_in_the_making_is_waited_for() {
+fn waits_for_an_incomplete_compressed_file() {
     let world = World::new();
-    let packed = gzip(lines("x", 1000).as_bytes());
-    let (start, rest) = packed.split_at(packed.len() / 2);
+    let compressed = gzip(lines("x", 1000).as_bytes());
+    let (start, rest) = compressed.split_at(compressed.len() / 2);
     world.write("a.gz", start);
     let mut run = world.files("a.gz", &[]);
     let mut seen = run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("compressed")));
@@ -216,7 +216,7 @@ fn a_compressed_file_in_the_making_is_waited_for() {
 }
 
 #[test]
-fn long_lines_are_split_truncated_or_refused() {
+fn long_lines_are_split_truncated_or_rejected() {
     let world = World::new();
     let long = "0123456789".repeat(120_000);
     world.write("in", format!("short\n{long}\nafter\n"));
@@ -276,7 +276,7 @@ fn half_a_line_waits_for_its_end_or_for_the_idle_flush() {
 }
 
 #[test]
-fn an_endless_line_that_grows_is_not_given_out_early() {
+fn a_growing_unterminated_line_is_not_emitted_early() {
     let world = World::new();
     world.write("in", "x".repeat(300));
     let mut run = world.files("in", &[("max.line.bytes", "100"), ("long.lines", "truncate")]);

@@ -96,7 +96,7 @@ fn files_have_the_names_and_formats_of_the_s3_sink() {
 }
 
 #[test]
-fn records_that_a_transform_sends_to_several_topics_are_in_the_files_of_theirs() {
+fn rerouted_records_go_to_the_files_of_their_new_topics() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = start(&world, &group, &[]);
@@ -148,7 +148,7 @@ fn each_record_is_in_one_file_whenever_the_task_is_ended() {
                     thread::sleep(Duration::from_millis(12));
                 }
             }
-            // Ended with files in every state; what nobody holds is left for the next start.
+            // Stop with files in every state. The next start removes the unlocked ones.
             run.stop();
         }
         let mut run = start(&world, &group, &[]);
@@ -165,7 +165,7 @@ fn each_record_is_in_one_file_whenever_the_task_is_ended() {
 }
 
 #[test]
-fn records_that_are_put_again_for_want_of_disk_are_written_once() {
+fn records_retried_after_a_full_disk_are_written_once() {
     let world = World::new();
     let spill = world.text("spill");
     let keys = [
@@ -219,7 +219,7 @@ fn what_a_crash_left_is_removed_and_what_others_wrote_is_kept() {
 }
 
 #[test]
-fn a_directory_that_cant_be_used_is_named() {
+fn reports_an_unusable_directory() {
     let world = World::new();
     world.write("file", "");
     let errors = |path: &str| {
@@ -271,7 +271,7 @@ fn the_last_file_before_a_crash_is_written_although_no_more_records_come() {
     run.stop();
     let mut run = start(&world, &GroupOffsets::from([(place, (offset, boundary))]), &[]);
     run.put(&numbered(0..3)).unwrap();
-    // The runtime does not call `committed` after an empty answer.
+    // The runtime does not call `committed` if `pre_commit` returned no offsets.
     let end = Instant::now() + Duration::from_secs(120);
     while run.pre_commit().unwrap().is_empty() {
         assert!(Instant::now() < end, "the file was not written");
@@ -317,7 +317,7 @@ fn a_key_of_another_schema_begins_another_file() {
 }
 
 #[test]
-fn a_key_that_cant_be_written_is_not_passed_over_while_its_value_stays() {
+fn an_unwritable_key_is_not_skipped_while_its_value_is_kept() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = start(&world, &group, &[("store.kafka.keys", "true")]);

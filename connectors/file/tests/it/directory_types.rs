@@ -47,7 +47,7 @@ fn typed(offset: i64, schema: &Arc<Schema>, values: Vec<Value>) -> SinkRecord {
     SinkRecord { value_schema: Some(Arc::clone(schema)), ..record("t", 0, offset, value) }
 }
 
-/// Rows as a CDC source gives them, whose amounts are 12.5 at scale 1, and 0.0125 at scale 4.
+/// Rows of a CDC source, whose amounts are 12.5 at scale 1, and 0.0125 at scale 4.
 fn orders(scales: [i32; 3]) -> Vec<SinkRecord> {
     let named = |kind, name: &str| Arc::new(Schema::new(kind).named(format!("io.debezium.{name}")));
     let parts = [("scale", SchemaType::Int32), ("value", SchemaType::Bytes)];

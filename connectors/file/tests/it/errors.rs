@@ -1,4 +1,4 @@
-//! What goes wrong, and what is said of it.
+//! Failures, and how they are reported.
 
 use crate::world::World;
 use levada_connector_api::{ConnectorError, ErrorKind, Severity, testkit::SourceRun};
@@ -10,7 +10,7 @@ fn first_error(mut run: SourceRun) -> ConnectorError {
 }
 
 #[test]
-fn a_directory_is_named_with_the_mend() {
+fn a_directory_is_reported_with_the_fix() {
     let world = World::new();
     fs::create_dir(world.path("logs")).unwrap();
     for run in [world.stream("logs", &[]), world.files("logs", &[])] {
@@ -22,7 +22,7 @@ fn a_directory_is_named_with_the_mend() {
 }
 
 #[test]
-fn what_is_not_there_stands_in_the_health() {
+fn missing_files_are_reported_in_the_health() {
     let world = World::new();
     for (run, severity, text) in [
         (world.stream("typo.log", &[]), Severity::Stalled, "does not exist"),
@@ -42,7 +42,7 @@ fn what_is_not_there_stands_in_the_health() {
 }
 
 #[test]
-fn a_pipe_is_refused_without_hanging() {
+fn a_pipe_is_rejected_without_hanging() {
     let error = first_error(World::new().stream("../../../../../../../../dev/null", &[]));
     assert!(error.message.contains("pipe or a device"), "{error}");
 }
@@ -53,7 +53,7 @@ fn an_unreadable_file_fails_the_task_until_it_is_readable() {
     world.write("secret.log", "line\n");
     fs::set_permissions(world.path("secret.log"), fs::Permissions::from_mode(0o000)).unwrap();
     if fs::read(world.path("secret.log")).is_ok() {
-        // Root reads everything; there is nothing to see here then.
+        // Root can read every file, so the test does not apply.
         return;
     }
     let mut run = world.stream("secret.log", &[]);
@@ -65,7 +65,7 @@ fn an_unreadable_file_fails_the_task_until_it_is_readable() {
 }
 
 #[test]
-fn corrupt_compressed_data_is_told_and_other_files_go_on() {
+fn corrupt_compressed_data_is_reported_and_other_files_continue() {
     let world = World::new();
     world.write("bad.gz", b"\x1f\x8b\x08\x00 this is no deflate stream at all, whatever it claims");
     world.write("good.log", "line\n");
@@ -77,7 +77,7 @@ fn corrupt_compressed_data_is_told_and_other_files_go_on() {
 }
 
 #[test]
-fn too_many_files_are_an_error_with_the_mend() {
+fn too_many_files_are_an_error_with_the_fix() {
     let world = World::new();
     for n in 0..5 {
         world.write(&format!("{n}.log"), "");
@@ -87,7 +87,7 @@ fn too_many_files_are_an_error_with_the_mend() {
 }
 
 #[test]
-fn broken_keys_are_all_told_at_once() {
+fn reports_all_invalid_keys_at_once() {
     let world = World::new();
     let broken = [("topic", ""), ("encoding", "klingon"), ("max.line.bytes", "0"), ("batch.size", "many")];
     let error = world.try_run(&mut FileSource::default(), "path", "[", &broken).err().unwrap();

@@ -1,4 +1,4 @@
-//! The real logrotate, each of its ways, while lines come all the time.
+//! The real logrotate in each of its modes, while lines are written continuously.
 
 use crate::world::World;
 use flate2::read::MultiGzDecoder;
@@ -23,11 +23,11 @@ const ROTATIONS: usize = 6;
 enum Writer {
     /// Opens the new file when there is one, as on a signal.
     Reopens,
-    /// The same, and makes it.
+    /// Like `Reopens`, but creates the file itself.
     Creates,
     /// Keeps it open and appends.
     Appends,
-    /// Keeps it open and writes at its own place, as behind the shell's `>`.
+    /// Keeps it open and writes at its own position, as with the shell's `>`.
     Keeps,
 }
 
@@ -58,7 +58,7 @@ fn write_lines(path: &Path, writer: Writer, written: &AtomicUsize, stop: &Atomic
     }
 }
 
-fn unpacked(path: &Path) -> Vec<u8> {
+fn decompressed(path: &Path) -> Vec<u8> {
     let mut content = Vec::new();
     let file = File::open(path).unwrap();
     match path.extension().and_then(|extension| extension.to_str()) {
@@ -78,7 +78,7 @@ fn lines_in(directory: &Path, found: &mut Vec<(String, String)>) {
         if path.is_dir() {
             lines_in(&path, found);
         } else if path.file_name().unwrap().to_str().unwrap().contains("log") {
-            let content = String::from_utf8(unpacked(&path)).unwrap();
+            let content = String::from_utf8(decompressed(&path)).unwrap();
             let name = path.file_name().unwrap().to_str().unwrap();
             found.extend(content.lines().map(|line| (line.trim_start_matches('\0').to_owned(), name.to_owned())));
         }
@@ -143,18 +143,18 @@ fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
         let mut there = Vec::new();
         lines_in(&world.path("logs"), &mut there);
         assert!(there.len() > 300, "the writer wrote {} lines", there.len());
-        // A pause does not mean the end: on a busy machine the source looks at its files less often.
+        // A pause does not mean the end: on a busy machine the source scans less often.
         let deadline = Instant::now() + Duration::from_secs(60);
         while let Some(missing) = there.iter().find(|(line, _)| !seen.contains_key(line)) {
             assert!(Instant::now() < deadline, "a line never came: {missing:?}");
             poll(&mut seen);
         }
-        // Lines that come twice would come now.
+        // Any duplicate lines would arrive now.
         let end = Instant::now() + Duration::from_millis(1500);
         while Instant::now() < end {
             poll(&mut seen);
         }
-        // What is committed knows all files again.
+        // The committed offsets must identify all files after a restart.
         run.stop();
         let mut run = world.files(pattern, &keys);
         for _ in 0..20 {
@@ -164,9 +164,9 @@ fn each_line_once(pattern: &str, directives: &str, writer: Writer) {
     });
     let twice: Vec<_> = seen.iter().filter(|(_, times)| **times > 1).collect();
     assert!(twice.is_empty(), "{} lines came more than once: {:?}", twice.len(), &twice[..twice.len().min(5)]);
-    // Packing at once deletes what the writer adds before it opens the new file.
-    let packs_at_once = directives.ends_with("\ncompress");
-    if matches!(writer, Writer::Reopens | Writer::Creates) && !packs_at_once {
+    // Immediate compression deletes what the writer appends before it opens the new file.
+    let compresses_at_once = directives.ends_with("\ncompress");
+    if matches!(writer, Writer::Reopens | Writer::Creates) && !compresses_at_once {
         assert_eq!(seen.len(), written.load(Ordering::SeqCst), "no line is lost where no file is emptied");
     }
 }
@@ -183,15 +183,15 @@ macro_rules! ways {
 
 ways! {
     renamed: "logs/a.log*", Reopens, "create";
-    renamed_and_packed_at_once: "logs/a.log*", Reopens, "create\ncompress";
-    renamed_and_packed_later: "logs/a.log*", Reopens, "create\ncompress\ndelaycompress";
-    renamed_with_a_date_and_packed_later: "logs/a.log*", Creates,
+    renamed_and_compressed_at_once: "logs/a.log*", Reopens, "create\ncompress";
+    renamed_and_compressed_later: "logs/a.log*", Reopens, "create\ncompress\ndelaycompress";
+    renamed_with_a_date_and_compressed_later: "logs/a.log*", Creates,
         "nocreate\ndateext\ndateformat -%Y%m%d-%s\ncompress\ndelaycompress\ncompresscmd /usr/bin/zstd\ncompressext .zst";
     moved_to_another_directory: "logs/**/a.log*", Reopens, "create\nolddir OLD\ncompress\ndelaycompress";
     renamed_before_the_extension: "logs/a*log*", Reopens, "create\nextension .log\ncompress\ndelaycompress";
     copied_and_emptied: "logs/a.log*", Appends, "copytruncate";
-    copied_emptied_and_packed: "logs/a.log*", Appends, "copytruncate\ncompress";
-    copied_emptied_and_packed_later: "logs/a.log*", Appends, "copytruncate\ncompress\ndelaycompress\ncompresscmd /usr/bin/xz\ncompressext .xz";
+    copied_emptied_and_compressed: "logs/a.log*", Appends, "copytruncate\ncompress";
+    copied_emptied_and_compressed_later: "logs/a.log*", Appends, "copytruncate\ncompress\ndelaycompress\ncompresscmd /usr/bin/xz\ncompressext .xz";
     emptied_under_a_writer_that_does_not_append: "logs/a.log*", Keeps, "copytruncate\ncompress\ncompresscmd /usr/bin/bzip2\ncompressext .bz2";
     copied: "logs/a.log*", Appends, "copy";
 }

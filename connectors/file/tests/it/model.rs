@@ -1,5 +1,5 @@
-//! Random histories of a rotated log, against what must come out of it: every line, once, and in
-//! order within its file; doubled only by a crash, and then only what was not committed.
+//! Random histories of a rotated log. Every line must arrive once, and in order within its file. Only a crash may
+//! duplicate lines, and only uncommitted ones.
 
 use crate::world::World;
 use levada_connector_api::{Value, testkit::SourceRun};
@@ -12,14 +12,14 @@ use std::{
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Adds lines, the last one perhaps only in half.
+    /// Appends lines, of which the last may be incomplete.
     Append(usize, bool),
     /// Shifts `a.log.1` to `a.log.2` and so on, and `a.log` to `a.log.1`.
     Rotate,
     /// Copies `a.log` away and empties it, once all of it was read.
     CopyTruncate,
-    /// Packs the oldest file.
-    Pack,
+    /// Compresses the oldest file.
+    Compress,
     Poll,
     Commit,
     /// Commits and stops; the next poll starts again.
@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (1usize..5, any::<bool>()).prop_map(|(count, half)| Step::Append(count, half)),
         2 => Just(Step::Rotate),
         1 => Just(Step::CopyTruncate),
-        1 => Just(Step::Pack),
+        1 => Just(Step::Compress),
         5 => Just(Step::Poll),
         2 => Just(Step::Commit),
         1 => Just(Step::Stop),
@@ -41,7 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-struct Story {
+struct Scenario {
     world: World,
     run: Option<SourceRun>,
     written: usize,
@@ -53,7 +53,7 @@ struct Story {
     seen: BTreeMap<String, usize>,
 }
 
-impl Story {
+impl Scenario {
     fn new() -> Self {
         let world = World::new();
         world.write("a.log", "");
@@ -125,7 +125,7 @@ impl Story {
         match step {
             Step::Append(count, half) => self.append(*count, *half),
             Step::Rotate => {
-                // A writer ends its line before it lets go of a file.
+                // A writer ends its line before it closes a file.
                 self.append(1, false);
                 for number in (1..=self.rotations).rev() {
                     for suffix in ["", ".gz"] {
@@ -145,12 +145,12 @@ impl Story {
                 self.copies += 1;
                 fs::copy(self.world.path("a.log"), self.world.path(&format!("a.log-2026010{}", self.copies))).unwrap();
                 self.world.write("a.log", "");
-                // The writer does not write before the reader looks: what it could not see is lost by nature.
+                // The writer waits for a scan, because lines that the reader could never see are unavoidably lost.
                 for _ in 0..3 {
                     self.poll();
                 }
             }
-            Step::Pack => {
+            Step::Compress => {
                 let name = format!("a.log.{}", self.rotations);
                 if let Ok(content) = fs::read(self.world.path(&name)) {
                     self.drain();
@@ -174,9 +174,9 @@ impl Story {
     }
 }
 
-/// Plays a history to its end and compares what came with what was written.
+/// Plays a history to its end, and compares the records with the written lines.
 fn play(steps: &[Step]) -> Result<(), TestCaseError> {
-    let mut story = Story::new();
+    let mut story = Scenario::new();
     for step in steps {
         story.step(step);
     }
@@ -193,15 +193,16 @@ fn play(steps: &[Step]) -> Result<(), TestCaseError> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn no_history_of_a_log_loses_or_doubles_a_line(steps in proptest::collection::vec(step(), 1..25)) {
+    fn no_history_of_a_log_loses_or_duplicates_a_line(steps in proptest::collection::vec(step(), 1..25)) {
         play(&steps)?;
     }
 }
 
-/// The packed file is first seen when another file has the name of its original already, and the source stops right then.
+/// The compressed file is first seen when another file already has the name of its original, and the source stops right
+/// then.
 #[test]
-fn a_file_packed_and_rotated_before_a_stop_is_not_sent_again() {
-    use Step::{Append, CopyTruncate, Pack, Poll, Rotate, Stop};
-    let packed = [Rotate, Rotate, Append(4, false), Pack, Append(2, false), Rotate, Append(2, false), Rotate];
-    play(&[&packed[..], &[Poll, Stop, Append(4, true), CopyTruncate]].concat()).unwrap();
+fn a_file_compressed_and_rotated_before_a_stop_is_not_resent() {
+    use Step::{Append, Compress, CopyTruncate, Poll, Rotate, Stop};
+    let compressed = [Rotate, Rotate, Append(4, false), Compress, Append(2, false), Rotate, Append(2, false), Rotate];
+    play(&[&compressed[..], &[Poll, Stop, Append(4, true), CopyTruncate]].concat()).unwrap();
 }

@@ -1,4 +1,4 @@
-//! The sinks' file is moved away, deleted or packed while they write: no line is lost, and `exactly.once` holds.
+//! The sink's file is renamed, deleted or compressed during writes. No line is lost, and `exactly.once` holds.
 
 use crate::world::World;
 use levada_connector_api::{
@@ -30,7 +30,7 @@ fn start(world: &World, class: &str, group: &GroupOffsets, buffer: &str) -> Sink
     SinkRun::start(&mut *sink, keys, &[partition()], group).unwrap()
 }
 
-/// Commits as the runtime does: again for as long as the task asks for it.
+/// Commits like the runtime: repeatedly, for as long as the task requests it.
 fn commit(run: &mut SinkRun, group: &mut GroupOffsets) {
     loop {
         let asked = run.context.requested_commits();
@@ -48,7 +48,7 @@ fn read(world: &World, name: &str) -> String {
 const CLASSES: [&str; 2] = ["FileSink", "FileStreamSink"];
 
 #[test]
-fn lines_go_on_in_a_new_file() {
+fn writing_continues_in_a_new_file() {
     for class in CLASSES {
         let world = World::new();
         let mut group = GroupOffsets::new();
@@ -78,8 +78,8 @@ fn lines_go_on_in_a_new_file() {
 }
 
 #[test]
-fn a_crash_at_any_moment_of_a_rotation_doubles_and_loses_nothing() {
-    // The number of commits that come through after the file was moved, before the crash.
+fn a_crash_during_a_rotation_duplicates_and_loses_nothing() {
+    // The number of commits that succeed between the rename and the crash.
     for commits in 0..3 {
         let world = World::new();
         let mut group = GroupOffsets::new();
@@ -119,7 +119,7 @@ fn a_file_moved_while_stopped_is_no_mismatch() {
 }
 
 #[test]
-fn a_full_disk_stands_in_the_health_until_there_is_space() {
+fn a_full_disk_is_reported_until_there_is_space() {
     let keys = config([("file", "/dev/full"), ("buffer.bytes", "1")]);
     let mut run = SinkRun::start(&mut FileStreamSink::default(), keys, &[partition()], &GroupOffsets::new()).unwrap();
     run.put(&records(0..1)).unwrap_err();

@@ -1,5 +1,5 @@
-//! Rotation, truncation and replacement, while reading and while stopped: a table of what happens to files and what must
-//! come of it, and the one story that needs more than that.
+//! Rotation, truncation and replacement, while the source runs and while it is stopped. Most cases are rows of a table
+//! of file operations and expected records.
 
 use crate::{
     contents::gzip,
@@ -8,7 +8,7 @@ use crate::{
 use levada_connector_api::{Checkpoint, Reach, Severity, testkit::SourceRun};
 use std::{fs, os::unix::fs::symlink};
 
-/// What happens, or must have happened.
+/// A file operation, or an expectation.
 enum Step {
     /// The file has this content now.
     Write(&'static str, Vec<u8>),
@@ -27,9 +27,9 @@ enum Step {
     Commit,
     /// Commits, stops, and starts again after what follows.
     Stop,
-    /// So many warnings since the start, this text in one of them.
+    /// There were this many warnings since the start, and one contains this text.
     Warned(usize, &'static str),
-    /// The health is lowered, with this text in the cause.
+    /// The health is degraded, and the cause contains this text.
     Degraded(&'static str),
     /// The file was last changed long ago.
     Aged(&'static str),
@@ -69,7 +69,7 @@ struct Player {
 }
 
 impl Player {
-    /// The source, started when it is first needed: the files that are there by then are there at its start.
+    /// The source. It is started on first use, so it finds the files that exist by then.
     fn run(&mut self) -> &mut SourceRun {
         self.run.get_or_insert_with(|| match self.over {
             Stream(name) => self.world.stream(name, &[]),
@@ -146,7 +146,7 @@ table! {
         write("a.log", "new\n"),
         comes(&["new"]),
     ];
-    rotation_inside_a_pattern_goes_on_under_the_new_name: Files("a.log*") => [
+    rotation_inside_a_pattern_continues_under_the_new_name: Files("a.log*") => [
         write("a.log", lines("one", 2)),
         Comes(texts("one", 2)),
         Rename("a.log", "a.log.1"),
@@ -193,7 +193,7 @@ table! {
         Nothing,
         Warned(1, "truncated"),
     ];
-    a_file_truncated_and_grown_past_the_position_between_two_looks_is_read_from_its_start: Stream("a.log") => [
+    a_file_truncated_and_regrown_between_two_scans_is_read_from_its_start: Stream("a.log") => [
         write("a.log", "one\n"),
         comes(&["one"]),
         write("a.log", lines("two", 50)),
@@ -306,7 +306,7 @@ table! {
         Link("2026-01-02", "current"),
         Comes(texts("second", 2)),
     ];
-    rotated_and_packed_files_are_not_sent_again: Files("a.log*") => [
+    rotated_and_compressed_files_are_not_resent: Files("a.log*") => [
         write("a.log", lines("one", 500)),
         Comes(texts("one", 500)),
         Commit,
@@ -339,7 +339,7 @@ fn a_file_rewritten_at_the_same_size_is_read_again() {
 }
 
 #[test]
-fn a_file_that_is_packed_before_its_turn_comes_once() {
+fn a_file_compressed_before_its_turn_is_read_once() {
     let world = World::new();
     world.write("a.log", lines("new", 9));
     world.write("a.log.1", lines("old", 9));
@@ -371,8 +371,8 @@ fn offsets_of_a_path_wait_for_its_own_lines_and_after_a_rename_for_all() {
     };
     let (own, all) = (|path: &str| (path.to_owned(), Reach::Partition), |path: &str| (path.to_owned(), Reach::All));
     assert_eq!(reaches(&mut run, 2), [own("a.log"), own("b.log")]);
-    // The file's offset moves to its new path: that is true only once what was read under the old one is
-    // acknowledged, and the old path must not forget it before.
+    // The file's offset moves to its new path. That is valid only once the records read under the old path are
+    // acknowledged, and the old path must keep its offset until then.
     world.rename("a.log", "a.log.1");
     world.write("a.log", "new\n");
     assert_eq!(reaches(&mut run, 1), [all("a.log.1"), all("a.log")]);
@@ -381,7 +381,7 @@ fn offsets_of_a_path_wait_for_its_own_lines_and_after_a_rename_for_all() {
 }
 
 #[test]
-fn a_stop_in_the_middle_of_a_packed_sibling_loses_and_doubles_nothing() {
+fn a_stop_inside_a_compressed_sibling_loses_and_duplicates_nothing() {
     let world = World::new();
     world.write("a.log", lines("old", 300));
     let read = |count| {

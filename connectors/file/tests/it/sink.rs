@@ -56,8 +56,8 @@ fn a_file_that_is_written_exactly_once_has_one_writer() {
     first.commit(&mut group).unwrap();
     let other = GroupOffsets::new();
     let beside = start_with(&mut FileStreamSink::default(), "file", &world.text("out"), &other, &[]);
-    for refused in [exact(&world, &other, &[]), beside] {
-        let error = refused.err().unwrap();
+    for rejected in [exact(&world, &other, &[]), beside] {
+        let error = rejected.err().unwrap();
         assert_eq!(error.kind, ErrorKind::Retriable);
         assert!(error.message.contains("another connector"), "{error}");
     }
@@ -91,7 +91,7 @@ fn apaches_sink_makes_its_file_at_once() {
 }
 
 #[test]
-fn what_no_offset_covers_is_cut_after_a_crash() {
+fn truncates_uncommitted_lines_after_a_crash() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = exact(&world, &group, &[("buffer.bytes", "1")]).unwrap();
@@ -129,14 +129,14 @@ fn the_newest_commit_counts_where_partitions_differ() {
 }
 
 #[test]
-fn another_or_changed_file_is_never_cut() {
+fn never_truncates_a_replaced_or_changed_file() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = exact(&world, &group, &[]).unwrap();
     run.put(&records(0, 0..3)).unwrap();
     run.commit(&mut group).unwrap();
     run.stop();
-    let refused = |what: &str| {
+    let rejected = |what: &str| {
         let before = fs::read(world.path("out")).ok();
         let error = exact(&world, &group, &[]).err().unwrap_or_else(|| panic!("accepted: {what}"));
         assert_eq!(error.kind, ErrorKind::Data);
@@ -150,14 +150,14 @@ fn another_or_changed_file_is_never_cut() {
     // In the same directory it would count as rotated.
     fs::create_dir(world.path("away")).unwrap();
     world.rename("out", "away/kept");
-    refused("does not exist");
+    rejected("does not exist");
     world.rename("other", "out");
-    refused("is not the file");
+    rejected("is not the file");
     world.rename("away/kept", "out");
     world.write("out", content.replace("0:2", "9:9"));
-    refused("is not what was written");
+    rejected("is not what was written");
     world.write("out", "0:0\n");
-    refused("4 bytes");
+    rejected("4 bytes");
     let mut run = exact(&world, &group, &[("on.mismatch", "append")]).unwrap();
     run.put(&records(0, 3..4)).unwrap();
     run.commit(&mut group).unwrap();
@@ -187,7 +187,7 @@ fn an_idle_partition_gets_the_mark_of_the_new_file_too() {
 }
 
 #[test]
-fn beside_marks_an_offset_without_one_is_never_cut_past() {
+fn never_truncates_past_an_offset_without_a_mark() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = exact(&world, &group, &[]).unwrap();
@@ -202,7 +202,7 @@ fn beside_marks_an_offset_without_one_is_never_cut_past() {
 }
 
 #[test]
-fn without_metadata_nothing_is_cut() {
+fn truncates_nothing_without_metadata() {
     let world = World::new();
     world.write("out", "precious, without line end");
     let mut group = GroupOffsets::from([(partitions()[0].clone(), (5, "of another program".to_owned()))]);
@@ -239,7 +239,7 @@ fn a_foreign_writer_is_noticed() {
 }
 
 #[test]
-fn partitions_come_and_go_without_losing_the_place() {
+fn rebalances_keep_the_position() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = exact(&world, &group, &[]).unwrap();
@@ -254,20 +254,20 @@ fn partitions_come_and_go_without_losing_the_place() {
     run.open(std::slice::from_ref(&second), &partitions(), &group).unwrap();
     run.put(&records(1, 2..3)).unwrap();
     let all = text(0, 0..2) + &text(1, 0..2) + &text(0, 2..4) + &text(1, 2..3);
-    // All partitions lost at once: what was not committed comes again.
+    // All partitions are lost at once, so the uncommitted records are delivered again.
     run.task.close(&[first, second], true).unwrap();
     run.open(&partitions(), &partitions(), &group).unwrap();
     run.put(&records(1, 2..3)).unwrap();
     run.commit(&mut group).unwrap();
     assert_eq!(read(&world), all);
-    // Some lost with lines between others: no way to be exact but to start again.
+    // Only some are lost, and their lines are interleaved with others. Only a restart keeps exactly-once delivery.
     run.put(&records(0, 4..5)).unwrap();
     run.task.close(&partitions()[1..], true).unwrap();
     assert!(run.put(&records(0, 5..6)).unwrap_err().message.contains("restart the task"));
 }
 
 #[test]
-fn asks_for_a_commit_when_much_was_written() {
+fn requests_a_commit_after_many_bytes() {
     let world = World::new();
     let mut group = GroupOffsets::new();
     let mut run = exact(&world, &group, &[("commit.bytes", "100")]).unwrap();
@@ -282,18 +282,18 @@ fn asks_for_a_commit_when_much_was_written() {
 }
 
 #[test]
-fn unusable_paths_are_named_with_the_mend() {
+fn unusable_paths_are_reported_with_the_fix() {
     let world = World::new();
     fs::create_dir(world.path("dir")).unwrap();
     world.write("locked/out", "");
     let text = |path: &str| world.text(path);
-    for (path, mend) in [("dir", "is a directory"), ("none/out", "create it")] {
+    for (path, fix) in [("dir", "is a directory"), ("none/out", "create it")] {
         for (sink, key) in
             [(&mut FileSink::default() as &mut dyn SinkConnector, "path"), (&mut FileStreamSink::default(), "file")]
         {
             let error = start_with(sink, key, &text(path), &GroupOffsets::new(), &[]).err().unwrap();
             assert_eq!(error.kind, ErrorKind::Config);
-            for part in [format!("`{key}`").as_str(), &text(path), mend] {
+            for part in [format!("`{key}`").as_str(), &text(path), fix] {
                 assert!(error.message.contains(part), "{part} in {error}");
             }
         }
@@ -314,7 +314,7 @@ fn the_standard_output_cannot_be_exactly_once() {
 }
 
 #[test]
-fn a_full_device_is_worth_a_retry() {
+fn a_full_device_is_retriable() {
     let full = "/dev/full";
     let keys = [("buffer.bytes", "1")];
     let mut run = start_with(&mut FileStreamSink::default(), "file", full, &GroupOffsets::new(), &keys).unwrap();
@@ -325,9 +325,9 @@ fn a_full_device_is_worth_a_retry() {
 
 const SMALL_DISK: &str = "LEVADA_TEST_SMALL_DISK";
 
-/// Runs [`on_a_small_disk`] where a file system of 64 KiB can be mounted without rights of our own.
+/// Runs [`on_a_small_disk`] if a file system of 64 KiB can be mounted without privileges.
 #[test]
-fn a_full_disk_leaves_whole_lines_only_and_work_goes_on_with_space() {
+fn a_full_disk_leaves_whole_lines_and_writing_resumes() {
     let directory = tempfile::tempdir().unwrap();
     let script =
         "mount -t tmpfs -o size=64k none \"$1\" || exit 77; exec \"$0\" --exact sink::on_a_small_disk --ignored";
@@ -339,7 +339,7 @@ fn a_full_disk_leaves_whole_lines_only_and_work_goes_on_with_space() {
         .stdout(Stdio::null())
         .status();
     match status.map(|status| status.code()) {
-        // Without the program, or without the right to mount, there is nothing to see here.
+        // The test does not apply without the program or the permission to mount.
         Err(_) | Ok(Some(77 | 1)) if Path::new("/proc/self/ns/user").exists() => {
             assert!(!can_mount(), "the small disk could be mounted, and the test on it failed");
         }
@@ -356,7 +356,7 @@ fn can_mount() -> bool {
 #[test]
 #[ignore = "run by the test above, on a disk of its own"]
 fn on_a_small_disk() {
-    // Asked for with all ignored tests it has no disk; the test above is what runs it.
+    // When it is run directly with the ignored tests, it has no disk. The test above provides one.
     let Some(disk) = std::env::var_os(SMALL_DISK).map(std::path::PathBuf::from) else { return };
     let out = disk.join("out").to_str().unwrap().to_owned();
     fs::write(disk.join("ballast"), vec![0; 32 * 1024]).unwrap();

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use std::{fs, sync::Arc};
 
 #[test]
-fn records_are_as_apaches() {
+fn records_match_those_of_apaches_connector() {
     let world = World::new();
     world.write("in.txt", "foo\nbar\r\nbaz\rlast");
     let mut run = world.stream("in.txt", &[]);
@@ -28,7 +28,7 @@ fn records_are_as_apaches() {
 }
 
 #[test]
-fn waits_for_a_missing_file_and_says_so() {
+fn waits_for_a_missing_file_and_reports_it() {
     let world = World::new();
     let mut run = world.stream("late.txt", &[]);
     run.expect_nothing();
@@ -94,7 +94,7 @@ fn large_files_are_read_whole_and_in_order() {
 }
 
 #[test]
-fn a_batch_that_ends_where_a_buffer_does_is_no_end() {
+fn reading_continues_when_a_batch_ends_at_a_buffer_boundary() {
     let world = World::new();
     // 131,072 lines fill a read buffer exactly.
     world.write("in.txt", "abc\n".repeat(300_000));

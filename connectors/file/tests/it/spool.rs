@@ -1,4 +1,4 @@
-//! Files that are dropped into a directory: each once, moved away when it is in the topic, refused as a whole.
+//! Spool directories: each file is read once, moved away when it is in the topic, or rejected as a whole.
 
 use crate::{contents::gzip, world::World};
 use levada_connector_api::{
@@ -85,7 +85,7 @@ fn rows_become_typed_records_and_the_file_moves_once_they_are_in_the_log() {
     assert_eq!(spool.files("in"), ["a.csv"], "its records are not acknowledged yet");
     run.commit().unwrap();
     assert_eq!((spool.files("in"), spool.files("done")), (vec![], vec!["a.csv".to_owned()]));
-    // The same name again is another file, and nothing is written over.
+    // A second file with the same name is read too, and overwrites nothing.
     spool.0.write("in/a.csv", "id,name,pay\n3,Eva,1\n");
     assert_eq!(fields(&run.take(1).unwrap()[0].value), user(3, "Eva", 1.0));
     run.poll().unwrap();
@@ -174,7 +174,7 @@ fn a_crash_repeats_only_what_was_not_committed() {
 }
 
 #[test]
-fn a_file_with_an_error_is_refused_whole() {
+fn a_file_with_an_error_is_rejected_whole() {
     let spool = Spool::new();
     let rows = (0..3000).map(|id| format!("{id},n,1\n")).collect::<Vec<_>>().concat();
     spool.0.write("in/a.csv", format!("id,name,pay\n{rows}x,n,1\n"));
@@ -192,7 +192,7 @@ fn a_file_with_an_error_is_refused_whole() {
 }
 
 #[test]
-fn files_as_people_save_them_give_the_same_records() {
+fn csv_variants_yield_the_same_records() {
     let spool = Spool::new();
     let windows = b"id;name;pay\r\n1;M\xfcller;2,5\r\n";
     let plain = "id;name;pay\r\n1;Müller;2,5\r\n";
@@ -261,15 +261,15 @@ fn other_formats_are_read() {
 }
 
 #[test]
-fn schemas_are_made_from_the_header() {
+fn schemas_are_generated_from_the_header() {
     let spool = Spool::new();
     spool.0.write("in/a.csv", "id,name\n1,\n");
-    let made = [
+    let generated = [
         ("schema.generation.enabled", "true"),
         ("schema.generation.key.fields", "id"),
         ("csv.first.row.as.header", "true"),
     ];
-    let mut run = spool.run(SpoolDir::csv(), &made);
+    let mut run = spool.run(SpoolDir::csv(), &generated);
     let record = &run.take(1).unwrap()[0];
     assert_eq!(
         (fields(&record.key), fields(&record.value)),
@@ -281,21 +281,21 @@ fn schemas_are_made_from_the_header() {
 }
 
 #[test]
-fn a_wrong_configuration_is_named() {
+fn reports_an_invalid_configuration() {
     let spool = Spool::new();
-    let refused = |more: &[(&str, &str)]| {
+    let rejected = |more: &[(&str, &str)]| {
         let run = SourceRun::start(&mut SpoolDir::csv(), spool.config(more), &spool.0.offsets);
         run.err().unwrap().to_string()
     };
-    assert!(refused(&[]).contains("schema.generation.enabled"));
-    let made = ("schema.generation.enabled", "true");
-    assert!(refused(&[made, ("input.path", "/nowhere")]).contains("`input.path` names /nowhere"));
-    assert!(refused(&[made, ("finished.path", "")]).contains("finished.path"));
-    assert!(refused(&[made, ("input.file.pattern", "(")]).contains("input.file.pattern"));
+    assert!(rejected(&[]).contains("schema.generation.enabled"));
+    let generated = ("schema.generation.enabled", "true");
+    assert!(rejected(&[generated, ("input.path", "/nowhere")]).contains("`input.path` names /nowhere"));
+    assert!(rejected(&[generated, ("finished.path", "")]).contains("finished.path"));
+    assert!(rejected(&[generated, ("input.file.pattern", "(")]).contains("input.file.pattern"));
 }
 
 #[test]
-fn the_acceptance_suite_takes_it() {
+fn passes_the_acceptance_suite() {
     let spool = Spool::new();
     let mut fed = 0;
     accept_source(&mut SourceCase {

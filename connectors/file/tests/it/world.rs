@@ -1,4 +1,4 @@
-//! A directory, files in it, and sources over them.
+//! The fixture: a directory, its files, and sources that read them.
 
 use levada_connector_api::{
     Config, Result, SourceConnector,
@@ -12,7 +12,7 @@ use std::{
     path::PathBuf,
 };
 
-/// A temporary directory and what sources have committed of it.
+/// A temporary directory, and the offsets that its sources have committed.
 pub(crate) struct World {
     directory: tempfile::TempDir,
     pub offsets: Offsets,
@@ -73,7 +73,7 @@ impl World {
 
     pub(crate) fn config(&self, key: &str, name: &str, more: &[(&str, &str)]) -> Config {
         let path = self.text(name);
-        // Short waits, so that tests of rotation end soon; none of them looks at how long it took.
+        // Short waits, so that rotation tests finish quickly. No test asserts on elapsed time.
         let quick = [("scan.interval.ms", "10"), ("rotate.wait.ms", "50"), ("delete.wait.ms", "20")];
         let given = [(key, path.as_str()), ("topic", "lines")];
         config(quick.into_iter().chain(given).chain(more.iter().copied()))
@@ -85,7 +85,7 @@ pub(crate) fn lines(prefix: &str, count: usize) -> String {
     texts(prefix, count).into_iter().map(|line| line + "\n").collect()
 }
 
-/// The same as the texts of records.
+/// The same lines as record values.
 pub(crate) fn texts(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|n| format!("{prefix}-{n}")).collect()
 }

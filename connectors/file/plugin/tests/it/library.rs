@@ -1,4 +1,4 @@
-//! The connectors of the library, built once for each run of the tests.
+//! The connectors of the plugin library, which is built once for each test run.
 
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, ExactlyOnceSupport, OffsetChange, Result, SinkConnector, SinkTask,
@@ -8,11 +8,11 @@ use levada_connector_api::{
 use std::{path::PathBuf, sync::LazyLock};
 
 static LIBRARY: LazyLock<Library> = LazyLock::new(|| {
-    // SAFETY: the library is made from this workspace, with the macro.
+    // SAFETY: the library is built from this workspace with the export macro.
     unsafe { load(&built()) }.unwrap()
 });
 
-/// The example `file_plugin`, which lies beside the directory of this test program.
+/// The example `file_plugin`, which is next to the directory of this test executable.
 fn built() -> PathBuf {
     let program = std::env::current_exe().unwrap();
     let library = program.parent().unwrap().with_file_name("examples").join("libfile_plugin.so");
@@ -26,7 +26,7 @@ fn connector(class: &str) -> &'static LibraryConnector {
 
 macro_rules! source {
     ($name:ident, $class:literal) => {
-        /// The source out of the library.
+        /// The source, loaded from the library.
         pub struct $name(Box<dyn SourceConnector>);
 
         impl Default for $name {
@@ -63,7 +63,7 @@ macro_rules! source {
 
 macro_rules! sink {
     ($name:ident, $class:literal) => {
-        /// The sink out of the library.
+        /// The sink, loaded from the library.
         pub struct $name(Box<dyn SinkConnector>);
 
         impl Default for $name {

@@ -1,7 +1,7 @@
-//! The tests of the file connectors once more, on connectors that come out of the library.
+//! Runs the tests of the file connectors again, on connectors that are loaded from the plugin library.
 //!
-//! The modules are those of `connectors/file/tests/it`; what they import as `levada_connector_file` is here
-//! [`library`], whose types have the same names and hand every call over to the library.
+//! The modules are those of `connectors/file/tests/it`. Here their import `levada_connector_file` resolves to
+//! [`library`], whose types have the same names and forward every call to the plugin.
 
 extern crate self as levada_connector_file;
 
@@ -32,8 +32,8 @@ mod world;
 fn no_module_of_the_suite_is_left_out() {
     let modules = |text: &str| -> Vec<String> {
         let names = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
-        // The library is of this suite alone, the README's tests are about text, those with logrotate take long and ask nothing
-        // more of the interface, and those of directories use more of the crate than its connectors.
+        // Excluded: `library` belongs to this suite, `readme` tests only text, `logrotate` is slow and covers no more
+        // of the interface, and the directory tests use more of the crate than its connectors.
         let others = ["library", "readme", "logrotate", "spool", "spool_formats", "directory", "directory_types"];
         names.filter(|name| !others.contains(name)).map(str::to_owned).collect()
     };

@@ -23,7 +23,7 @@ enum Part {
 }
 
 impl Part {
-    /// `None` for what is not read, such as images and pivot caches.
+    /// `None` for parts that are not read, such as images and pivot caches.
     fn named(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase().replace('\\', "/");
         let file = name.rsplit('/').next().unwrap_or_default();

@@ -36,7 +36,7 @@ impl Cell {
         }
     }
 
-    /// A number of days that is formatted as a date or a time. One that is no valid date stays a number.
+    /// A number of days that is formatted as a date or a time. An invalid date stays a number.
     fn of_serial(time: &ExcelDateTime) -> Self {
         const DAYS_TO_YEAR_10000: f64 = 2_957_004.0;
         let days = time.as_f64();

@@ -1,4 +1,4 @@
-//! The names and types of a sheet's columns, from a pass over all of its rows. Pure.
+//! The names and types of a sheet's columns, from one scan of all its rows. Pure.
 
 use super::{cell::Cell, sheet::SheetRow};
 use levada_connector_api::{Schema, SchemaType, logical};
@@ -67,7 +67,7 @@ pub(super) struct Column {
     pub schema: Arc<Schema>,
 }
 
-/// What the rows so far say about the columns.
+/// The names and types of the columns, inferred from the rows so far.
 pub(super) struct ColumnSurvey {
     has_header: bool,
     header: Option<SheetRow>,

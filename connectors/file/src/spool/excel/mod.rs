@@ -9,4 +9,5 @@ mod columns;
 mod reader;
 mod sheet;
 
-pub(super) use reader::{ExcelReader, SheetSettings};
+pub(super) use reader::ExcelReader;
+pub(super) use sheet::SheetSettings;

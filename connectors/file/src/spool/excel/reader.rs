@@ -4,10 +4,10 @@ use super::{
     archive::invalid,
     cell::Cell,
     columns::{Column, ColumnSurvey, letters},
-    sheet::{Sheet, SheetRow},
+    sheet::{Sheet, SheetRow, SheetSettings},
 };
 use crate::spool::{
-    reader::{FileReader, Item},
+    item::{FileReader, Item},
     table::{Table, TableSettings},
 };
 use levada_formats::{FormatError, ReadLimits, Result};
@@ -19,15 +19,6 @@ use std::{
 
 /// Rows are handed over in chunks of about this much memory.
 const CHUNK_BYTES: usize = 256 * 1024;
-
-/// Which rows of a workbook are read.
-#[derive(Clone, Debug)]
-pub(in crate::spool) struct SheetSettings {
-    /// `None` for the first visible worksheet.
-    pub name: Option<String>,
-    pub skip_rows: u32,
-    pub has_header: bool,
-}
 
 enum Message {
     Columns(Vec<Column>),

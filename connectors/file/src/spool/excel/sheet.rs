@@ -3,7 +3,6 @@
 use super::{
     archive::{self, invalid},
     cell::Cell,
-    reader::SheetSettings,
 };
 use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use levada_formats::{FormatError, MAX_COLUMNS, ReadLimits, Result};
@@ -12,6 +11,15 @@ use std::{
     io::{BufReader, Seek},
     ops::ControlFlow,
 };
+
+/// Which rows of a workbook are read.
+#[derive(Clone, Debug)]
+pub(in crate::spool) struct SheetSettings {
+    /// `None` for the first visible worksheet.
+    pub name: Option<String>,
+    pub skip_rows: u32,
+    pub has_header: bool,
+}
 
 /// A row with at least one cell that is not empty.
 #[derive(Default)]

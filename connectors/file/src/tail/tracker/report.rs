@@ -11,13 +11,13 @@ use std::time::Duration;
 
 /// How long a file may be missing before that counts as a problem: rotations leave a short gap.
 const GAP: Duration = Duration::from_secs(2);
-/// How long half a line may wait for its end before people hear of it.
+/// How long an unterminated line may be pending before it is reported.
 const HALF_LINE: Duration = Duration::from_secs(5);
-/// Most problems that are listed.
+/// The maximum number of listed problems.
 const LISTED: usize = 20;
 
 impl Tracker {
-    /// Reports what keeps the task from its work, or will leave something unread, where that changed.
+    /// Updates the problems that stall the task or leave data unread, if they have changed.
     pub(super) fn report(&mut self, found: &Found, now: Duration) {
         let mut problems = self.nothing_to_read(found, now);
         for slot in self.slots.values() {
@@ -33,17 +33,20 @@ impl Tracker {
                     slot.name
                 )));
             }
-            let Some(life) = slot.lives.front() else { continue };
+            let Some(tracked) = slot.tracked_files.front() else { continue };
             let name = &slot.name;
-            problems.extend(life.damage.as_ref().map(|damage| Problem::note(format!("{name}: {damage}"))));
-            if life.torn {
+            problems.extend(tracked.damage.as_ref().map(|damage| Problem::note(format!("{name}: {damage}"))));
+            if tracked.torn {
                 problems.push(Problem::note(text(&Notice::Torn, self.settings.key, name)));
             }
-            if life.has_rest() && life.block.is_none() && now.saturating_sub(life.quiet_since) >= HALF_LINE {
+            if tracked.has_partial_line()
+                && tracked.block.is_none()
+                && now.saturating_sub(tracked.quiet_since) >= HALF_LINE
+            {
                 problems.push(Problem::note(format!(
                     "the last line of {name} has no line end: its {} bytes wait for it; end the line, or set \
                      `idle.flush.ms` to take such lines after a while",
-                    life.rest()
+                    tracked.rest()
                 )));
             }
         }
@@ -55,7 +58,7 @@ impl Tracker {
 
     fn nothing_to_read(&mut self, found: &Found, now: Duration) -> Vec<Problem> {
         let key = self.settings.key;
-        if !found.files.is_empty() || self.slots.values().any(|slot| !slot.lives.is_empty()) {
+        if !found.files.is_empty() || self.slots.values().any(|slot| !slot.tracked_files.is_empty()) {
             self.missing_since = None;
             return Vec::new();
         }
@@ -82,8 +85,8 @@ impl Tracker {
         }
     }
 
-    /// Tells what the look itself found wrong.
-    pub(super) fn tell_of(&mut self, found: &Found) -> Result<()> {
+    /// Reports the errors of the scan itself.
+    pub(super) fn report_event(&mut self, found: &Found) -> Result<()> {
         let key = self.settings.key;
         if let Discovery::Single(path) = &self.settings.discovery {
             let shown = path.display();
@@ -93,16 +96,16 @@ impl Tracker {
             }
             match found.files.get(path).map(|facts| facts.kind) {
                 Some(PathKind::Directory) => {
-                    let mend = "name a file in it, or use connector.class FileSource with a pattern such as";
-                    let text = format!("`{key}` names {shown}, which is a directory; {mend} {shown}/*.log");
+                    let fix = "name a file in it, or use connector.class FileSource with a pattern such as";
+                    let text = format!("`{key}` names {shown}, which is a directory; {fix} {shown}/*.log");
                     return Err(ConnectorError::config(text));
                 }
                 Some(PathKind::Other) => {
                     let text = format!("`{key}` names {shown}, which is a pipe or a device; name a regular file");
                     return Err(ConnectorError::config(text));
                 }
-                Some(PathKind::Regular) => drop(self.told.remove("missing")),
-                None if self.told.insert("missing".to_owned()) => {
+                Some(PathKind::Regular) => drop(self.reported.remove("missing")),
+                None if self.reported.insert("missing".to_owned()) => {
                     self.context.warn(&text(&Notice::Missing, key, &path.to_string_lossy()));
                 }
                 None => {}
@@ -110,8 +113,8 @@ impl Tracker {
         }
         for (path, error) in &found.errors {
             let line = format!("`{key}`: {} can't be inspected: {error}", path.display());
-            // Bounded: told texts are forgotten when there are many.
-            if self.told.len() < 1000 && self.told.insert(line.clone()) {
+            // Bound the set of reported messages.
+            if self.reported.len() < 1000 && self.reported.insert(line.clone()) {
                 self.context.warn(&line);
             }
         }
@@ -123,7 +126,7 @@ impl Tracker {
     }
 }
 
-/// The text of a notice about the file `name`.
+/// The message for a notice about the file `name`.
 pub(super) fn text(notice: &Notice, key: &str, name: &str) -> String {
     match notice {
         Notice::Missing => format!("`{key}` names {name}, which does not exist yet; waiting for it"),

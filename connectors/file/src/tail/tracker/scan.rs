@@ -1,12 +1,11 @@
-//! A tracker's scan: which files exist, what became of the known ones, and which file is which.
+//! A tracker's scan: finds new files, detects what happened to known ones, and matches them up.
 
-use super::{Tracker, Waiting};
+use super::{Tracker, Waiting, matching};
 use crate::tail::{
     Notifications,
     copies::Original,
     discovery::{Discovery, Facts, Found, PathKind},
     identity::{FileId, Progress, partition_of},
-    matching,
     names::earlier_names,
     slot::{Outcome, Slot, name_of},
     tracked_file::{ReadError, TrackedFile},
@@ -18,28 +17,28 @@ use std::{
     time::Duration,
 };
 
-/// Most paths without a file that are remembered.
+/// The maximum number of remembered paths without a file.
 const EMPTY: usize = 10_000;
 
 impl Tracker {
-    /// Looks what there is and what became of what there was.
-    pub(crate) fn look(&mut self, now: Duration, hints: &mut Notifications) -> Result<()> {
-        (self.look_soon, self.found) = (false, None);
-        let found = self.settings.discovery.look();
+    /// Scans for new files and for changes of the known ones.
+    pub(crate) fn scan(&mut self, now: Duration, hints: &mut Notifications) -> Result<()> {
+        (self.scan_soon, self.found) = (false, None);
+        let found = self.settings.discovery.scan();
         hints.watch(&found.directories);
-        self.tell_of(&found)?;
+        self.report_event(&found)?;
         self.add_paths(&found)?;
         self.follow_renames(&found.files);
-        self.take_in_new_files(&found.files, now)?;
+        self.add_new_files(&found.files, now)?;
         let retired = self.retired.back().map(|retired| retired.original.progress.clone());
         let paths: Vec<PathBuf> = self.slots.keys().cloned().collect();
         for path in paths {
-            self.look_at(&path, found.files.get(&path), now)?;
+            self.scan_path(&path, found.files.get(&path), now)?;
         }
         if !self.waiting.is_empty() && retired != self.retired.back().map(|retired| retired.original.progress.clone()) {
-            // The original that a copy waited for was emptied just now: the offset of the copy must be committed with the
-            // one that forgets the original.
-            self.take_in_new_files(&found.files, now)?;
+            // The original that a copy waited for was just truncated. The copy's offset must be committed together with
+            // the offset that drops the original.
+            self.add_new_files(&found.files, now)?;
         }
         self.forget_empty(&found.files);
         self.report(&found, now);
@@ -63,7 +62,7 @@ impl Tracker {
         Ok(())
     }
 
-    /// Looks up what is committed for new paths and, where there is nothing, for the names before.
+    /// Loads the committed offsets of new paths and, if there are none, of their earlier names.
     fn recall(&self, slots: &mut [Slot]) -> Result<()> {
         let partitions: Vec<SourcePartition> = slots.iter().map(|slot| (*slot.partition).clone()).collect();
         let offsets = self.context.offsets(&partitions)?;
@@ -85,39 +84,39 @@ impl Tracker {
         Ok(())
     }
 
-    /// Files that are at another matching path now go on under that path.
+    /// Moves the files that were renamed to another matching path into that path's slot.
     fn follow_renames(&mut self, files: &BTreeMap<PathBuf, Facts>) {
         let by_id: HashMap<FileId, &PathBuf> = files.iter().map(|(path, facts)| (facts.id, path)).collect();
         let mut moving: Vec<(PathBuf, TrackedFile)> = Vec::new();
         for (path, slot) in &mut self.slots {
             let here = files.get(path).map(|facts| facts.id);
             let mut index = 0;
-            while let Some(life) = slot.lives.get(index) {
-                match by_id.get(&life.id) {
-                    Some(next) if here != Some(life.id) && *next != path => {
-                        if let Some(life) = slot.lives.remove(index) {
+            while let Some(tracked) = slot.tracked_files.get(index) {
+                match by_id.get(&tracked.id) {
+                    Some(next) if here != Some(tracked.id) && *next != path => {
+                        if let Some(tracked) = slot.tracked_files.remove(index) {
                             slot.moved = true;
-                            moving.push(((*next).clone(), life));
+                            moving.push(((*next).clone(), tracked));
                         }
                     }
                     _ => index += 1,
                 }
             }
         }
-        for (path, life) in moving {
+        for (path, tracked) in moving {
             let Some(slot) = self.slots.get_mut(&path) else { continue };
             slot.stored = None;
             let mut outcome = Outcome::default();
-            outcome.checkpoints.push(slot.checkpoint(0, life.progress()));
-            slot.push(life, &mut outcome);
+            outcome.checkpoints.push(slot.checkpoint(0, tracked.progress()));
+            slot.push(tracked, &mut outcome);
             self.settle(&path, outcome);
         }
     }
 
-    /// Files that are not known yet get a place.
-    fn take_in_new_files(&mut self, files: &BTreeMap<PathBuf, Facts>, now: Duration) -> Result<()> {
+    /// Adds the files that are not known yet.
+    fn add_new_files(&mut self, files: &BTreeMap<PathBuf, Facts>, now: Duration) -> Result<()> {
         let mut known: HashSet<FileId> =
-            self.slots.values().flat_map(|slot| slot.lives.iter().map(|life| life.id)).collect();
+            self.slots.values().flat_map(|slot| slot.tracked_files.iter().map(|tracked| tracked.id)).collect();
         let mut placed = Vec::new();
         // Originals before their copies, which have the longer names.
         let mut in_order: Vec<_> = files.iter().collect();
@@ -130,26 +129,26 @@ impl Tracker {
             }
             let quiet = self.wait_of(facts, now);
             match matching::begin(self, path, facts, files, quiet.1) {
-                Ok(begun) if begun.waits => drop(waiting.insert(facts.id, quiet.0)),
-                Ok(begun) => {
-                    if let Some((id, progress)) = begun.instead_of
-                        && let Some(life) =
-                            self.slots.values_mut().flat_map(|s| &mut s.lives).find(|life| life.id == id)
+                Ok(decision) if decision.waits => drop(waiting.insert(facts.id, quiet.0)),
+                Ok(decision) => {
+                    if let Some((id, progress)) = decision.instead_of
+                        && let Some(tracked) =
+                            self.slots.values_mut().flat_map(|s| &mut s.tracked_files).find(|tracked| tracked.id == id)
                     {
-                        life.pass_to(progress);
+                        tracked.pass_to(progress);
                     }
                     let Some(slot) = self.slots.get_mut(path) else { continue };
-                    let mut outcome = Outcome { notices: begun.notices, ..Outcome::default() };
+                    let mut outcome = Outcome { notices: decision.notices, ..Outcome::default() };
                     placed.push(path);
-                    slot.gap = begun.gap.or(slot.gap.take());
-                    for life in begun.lives {
-                        known.insert(life.id);
-                        let progress = life.progress();
+                    slot.gap = decision.gap.or(slot.gap.take());
+                    for tracked in decision.tracked_files {
+                        known.insert(tracked.id);
+                        let progress = tracked.progress();
                         if progress.position > 0 && slot.stored.as_ref() != Some(progress) {
-                            // Known from another path, whose own offset will move on.
+                            // It is known from another path, whose own offset will advance.
                             outcome.checkpoints.push(slot.checkpoint(0, progress));
                         }
-                        slot.push(life, &mut outcome);
+                        slot.push(tracked, &mut outcome);
                     }
                     self.settle(path, outcome);
                 }
@@ -161,7 +160,7 @@ impl Tracker {
             }
         }
         self.waiting = waiting;
-        // Only now: a file may be the one that a path before it in the order had.
+        // Do this last, because a file may be the one that an earlier path in the order had.
         for path in placed {
             let Some(slot) = self.slots.get_mut(path) else { continue };
             let mut outcome = Outcome::default();
@@ -186,14 +185,14 @@ impl Tracker {
         )
     }
 
-    fn look_at(&mut self, path: &Path, facts: Option<&Facts>, now: Duration) -> Result<()> {
+    fn scan_path(&mut self, path: &Path, facts: Option<&Facts>, now: Duration) -> Result<()> {
         let (waits, idle_flush) = (self.settings.waits, self.settings.idle_flush);
         let Some(slot) = self.slots.get_mut(path) else { return Ok(()) };
         if now < slot.blocked_until {
             return Ok(());
         }
         let was_ready = slot.ready;
-        match slot.look(facts, now, waits, idle_flush) {
+        match slot.scan(facts, now, waits, idle_flush) {
             Ok(mut outcome) => {
                 if matches!(self.settings.discovery, Discovery::Single(_)) {
                     slot.read_copy_first(&mut outcome);
@@ -210,16 +209,17 @@ impl Tracker {
 
     fn forget_empty(&mut self, files: &BTreeMap<PathBuf, Facts>) {
         if self.slots.len() > files.len() + EMPTY {
-            self.slots.retain(|path, slot| !slot.lives.is_empty() || files.contains_key(path));
+            self.slots.retain(|path, slot| !slot.tracked_files.is_empty() || files.contains_key(path));
         }
     }
 
-    /// Closes the files used longest ago until no more than the limit are open.
+    /// Closes the least recently used files until the limit of open files is met.
     fn close_some(&mut self) {
-        let lives = self.slots.values_mut().flat_map(|slot| slot.lives.iter_mut());
-        let mut open: Vec<&mut TrackedFile> = lives.filter(|life| life.is_open() && life.block.is_none()).collect();
+        let tracked_files = self.slots.values_mut().flat_map(|slot| slot.tracked_files.iter_mut());
+        let mut open: Vec<&mut TrackedFile> =
+            tracked_files.filter(|tracked| tracked.is_open() && tracked.block.is_none()).collect();
         if open.len() > self.settings.max_open {
-            open.sort_by_key(|life| life.used);
+            open.sort_by_key(|tracked| tracked.used);
             let over = open.len() - self.settings.max_open;
             open.into_iter().take(over).for_each(TrackedFile::close);
         }

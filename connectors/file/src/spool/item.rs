@@ -1,0 +1,38 @@
+//! A record as it is read from a file, and the trait that the reader of each format implements.
+
+use levada_connector_api::{Schema, Value};
+use levada_formats::{Result, ValueSize};
+use std::sync::Arc;
+
+/// A record, without the parts that all records of its file share.
+pub(super) struct Item {
+    /// Key with its schema.
+    pub key: Option<(Arc<Schema>, Value)>,
+    /// Schema of the value.
+    pub schema: Option<Arc<Schema>>,
+    /// Value.
+    pub value: Value,
+    /// Milliseconds since the epoch, if a field supplies the timestamp.
+    pub timestamp: Option<i64>,
+}
+
+impl Item {
+    /// The size of its key and value.
+    pub(super) fn size(&self) -> ValueSize {
+        ValueSize::of(&self.value) + self.key.as_ref().map(|(_, key)| ValueSize::of(key)).unwrap_or_default()
+    }
+}
+
+/// Returns the records of one file in order. Errors name the line, the problem, and the key to set.
+pub(super) trait FileReader: Send {
+    /// The next record; `None` at the end.
+    fn next(&mut self) -> Result<Option<Item>>;
+
+    /// Validates the next record and returns its size, with the errors of [`Self::next`]. A reader may skip building the record.
+    fn check_next(&mut self) -> Result<Option<ValueSize>> {
+        Ok(self.next()?.map(|item| item.size()))
+    }
+
+    /// The position after the last record: a line number for text formats, and a record count for the others.
+    fn offset(&self) -> u64;
+}
