@@ -16,10 +16,10 @@ pub use webhook::WebhookSource;
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Makes a new, not yet started source connector.
+/// Creates a source connector that is not started yet.
 pub type NewSource = fn() -> Box<dyn SourceConnector>;
 
-/// Makes a new, not yet started sink connector.
+/// Creates a sink connector that is not started yet.
 pub type NewSink = fn() -> Box<dyn SinkConnector>;
 
 /// The source connectors of this crate.

@@ -1,6 +1,6 @@
 //! One request with the configured credentials, and its bounded answer.
 
-use super::{Auth, HttpResponse, TlsSettings, auth::Credentials, secrets, transport::send};
+use super::{Auth, HttpResponse, SettingsError, TlsSettings, auth::Credentials, secrets, transport::send};
 use bytes::Bytes;
 use levada_connector_api::{
     ConnectorError,
@@ -99,7 +99,7 @@ pub struct HttpClient {
 
 impl HttpClient {
     /// A client without a connection yet. The error names the key.
-    pub fn new(settings: &ClientSettings) -> Result<Self, ConnectorError> {
+    pub fn new(settings: &ClientSettings) -> Result<Self, SettingsError> {
         let redirects = match settings.redirects {
             Redirects::None => Policy::none(),
             Redirects::KeepingTheBody => Policy::custom(|attempt| match attempt.status().as_u16() {
@@ -113,7 +113,7 @@ impl HttpClient {
             .redirect(redirects);
         if let Some(proxy) = &settings.proxy {
             let wrong = |cause: reqwest::Error| {
-                ConnectorError::config(format!("http.proxy.host: {:?} can't be used: {cause}", proxy.host))
+                SettingsError::new("http.proxy.host", format!("{:?} can't be used: {cause}", proxy.host))
             };
             let mut through = Proxy::all(format!("http://{}:{}", proxy.host, proxy.port)).map_err(wrong)?;
             if let Some((user, password)) = &proxy.login {

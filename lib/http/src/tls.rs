@@ -1,6 +1,7 @@
 //! Loads the trust store and the key store that a connector's keys name. [`levada_tls`] verifies the certificates.
 
-use levada_connector_api::{ConnectorError, config::Secret};
+use crate::SettingsError;
+use levada_connector_api::config::Secret;
 use levada_tls::{ClientCertificate, KeyStore, ServerVerification, TrustStore, client_config};
 use rustls::ClientConfig;
 use std::{fmt::Display, fs};
@@ -23,22 +24,22 @@ impl StoreFile {
         Some(Self { key, file, password: password.cloned().unwrap_or_default() })
     }
 
-    fn read(&self) -> Result<KeyStore, ConnectorError> {
+    fn read(&self) -> Result<KeyStore, SettingsError> {
         let bytes = fs::read(&self.file).map_err(|cause| self.unusable(&cause))?;
         KeyStore::parse(&bytes, self.password.reveal(), "").map_err(|cause| self.unusable(&cause))
     }
 
-    fn trust_store(&self) -> Result<TrustStore, ConnectorError> {
+    fn trust_store(&self) -> Result<TrustStore, SettingsError> {
         TrustStore::from_certificates(self.read()?.certificates).map_err(|cause| self.unusable(&cause))
     }
 
-    fn client_certificate(&self) -> Result<ClientCertificate, ConnectorError> {
+    fn client_certificate(&self) -> Result<ClientCertificate, SettingsError> {
         let identity = self.read()?.identity.ok_or_else(|| self.unusable(&"it holds no private key"))?;
         ClientCertificate::new(identity).map_err(|cause| self.unusable(&cause))
     }
 
-    fn unusable(&self, cause: &dyn Display) -> ConnectorError {
-        ConnectorError::config(format!("{}: {} can't be used: {cause}", self.key, self.file))
+    fn unusable(&self, cause: &dyn Display) -> SettingsError {
+        SettingsError::new(self.key, format!("{} can't be used: {cause}", self.file))
     }
 }
 
@@ -55,7 +56,7 @@ pub struct TlsSettings {
 
 impl TlsSettings {
     /// The configuration of connections. The error names the key.
-    pub(super) fn build(&self) -> Result<ClientConfig, ConnectorError> {
+    pub(super) fn build(&self) -> Result<ClientConfig, SettingsError> {
         let verification = match &self.truststore {
             _ if self.trust_all => ServerVerification::None,
             Some(store) => ServerVerification::Full(store.trust_store()?),

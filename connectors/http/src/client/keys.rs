@@ -1,16 +1,16 @@
-//! Keys of connections and credentials, by the names that Confluent's HTTP connectors have for them.
+//! Keys for connections and credentials, named as in Confluent's HTTP connectors.
 
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorError,
+    Config, ConnectorConfig,
     config::{KeyError, Secret},
 };
-use levada_http::{Auth, ClientAuthentication, OauthSettings, ProxySettings, StoreFile, TlsSettings};
+use levada_http::{Auth, ClientAuthentication, OauthSettings, ProxySettings, SettingsError, StoreFile, TlsSettings};
 use reqwest::{
     Url,
     header::{HeaderMap, HeaderName, HeaderValue},
 };
 
-/// Checks a URL; what stands in `${...}` may be anything.
+/// Checks a URL. A `${...}` placeholder may contain anything.
 pub(crate) fn check_url(text: &str) -> Result<(), String> {
     const FORM: &str = "expected http://host:port/path or https://host:port/path";
     let url = Url::parse(text.trim()).map_err(|cause| format!("{cause}; {FORM}"))?;
@@ -24,7 +24,7 @@ fn check_optional_url(text: &str) -> Result<(), String> {
     if text.trim().is_empty() { Ok(()) } else { check_url(text) }
 }
 
-/// Reads headers from `Name:Value` texts. The error names the entry, and never its value.
+/// Parses headers from `Name:Value` entries. The error names the entry, but never its value.
 pub(crate) fn headers<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for entry in entries.into_iter().filter(|entry| !entry.trim().is_empty()) {
@@ -40,7 +40,7 @@ pub(crate) fn headers<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<
     Ok(headers)
 }
 
-/// Who sends the requests.
+/// Authentication keys.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = auth_rule)]
 pub(crate) struct AuthKeys {
@@ -103,7 +103,7 @@ pub(crate) struct AuthKeys {
     client_mode: String,
 }
 
-/// The types with the keys that each needs.
+/// Each authentication type with the keys that it requires.
 const AUTH_TYPES: [(&str, &[&str]); 5] = [
     ("none", &[]),
     ("basic", &["connection.user", "connection.password"]),
@@ -131,7 +131,7 @@ fn auth_rule(config: &Config) -> Vec<KeyError> {
 
 impl AuthKeys {
     /// The credentials.
-    pub(crate) fn auth(self) -> Result<Auth, ConnectorError> {
+    pub(crate) fn auth(self) -> Result<Auth, SettingsError> {
         let secret = |given: Option<Secret>| given.unwrap_or_default();
         match self.auth_type.to_ascii_lowercase().as_str() {
             "basic" => Ok(Auth::basic(&self.user.unwrap_or_default(), &secret(self.password))),
@@ -140,14 +140,14 @@ impl AuthKeys {
                 Ok(Auth::Parameter(self.api_key_name, secret(self.api_key)))
             }
             "api_key" => {
-                let wrong = |_| ConnectorError::config("api.key.name: it is not a valid header name");
+                let wrong = |_| SettingsError::new("api.key.name", "it is not a valid header name");
                 let name = HeaderName::try_from(self.api_key_name.as_str()).map_err(wrong)?;
                 Ok(Auth::Header(name, secret(self.api_key)))
             }
             "oauth2" => {
                 let url = self.token_url.unwrap_or_default();
                 let url = Url::parse(&url).map_err(|cause| {
-                    ConnectorError::config(format!("oauth2.token.url: it is not a valid URL: {cause}"))
+                    SettingsError::new("oauth2.token.url", format!("it is not a valid URL: {cause}"))
                 })?;
                 let (id, client_secret) = (self.client_id.unwrap_or_default(), secret(self.client_secret));
                 Ok(Auth::Oauth(Box::new(OauthSettings {
@@ -165,7 +165,7 @@ impl AuthKeys {
     }
 }
 
-/// How the server is reached.
+/// Proxy and TLS keys.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct ConnectionKeys {
     /// Host of a proxy that all requests go through. Proxies of the environment are never used.
@@ -200,11 +200,11 @@ impl ConnectionKeys {
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         let host = given(&self.proxy_host)?;
         let port = u16::try_from(self.proxy_port).ok().filter(|port| *port > 0).unwrap_or(8080);
-        let login = given(&self.proxy_user).map(|user| (user, self.proxy_password.clone().unwrap_or_default()));
-        Some(ProxySettings { host, port, login })
+        let credentials = given(&self.proxy_user).map(|user| (user, self.proxy_password.clone().unwrap_or_default()));
+        Some(ProxySettings { host, port, login: credentials })
     }
 
-    /// Certificates.
+    /// The TLS settings.
     pub(crate) fn tls(&self) -> TlsSettings {
         let (trusted, own) = (self.truststore.as_ref(), self.keystore.as_ref());
         TlsSettings {

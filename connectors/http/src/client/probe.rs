@@ -1,67 +1,70 @@
-//! Asks a server once, for validation and `levada doctor`.
+//! Sends one probe request to a server, for validation and `levada doctor`.
 
-use levada_connector_api::config::KeyError;
-use levada_http::{Call, CallError, ClientSettings, HttpClient, HttpResponse};
+use levada_connector_api::{ConnectorError, config::KeyError};
+use levada_http::{Call, CallError, ClientSettings, HttpClient, HttpResponse, SettingsError};
 use std::time::Duration;
 
-/// Longest time that the server is waited for.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The maximum time to wait for the server.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a server said, or why it said nothing.
+/// The server's response, or why there is none.
 pub(crate) enum Probed {
-    /// An answer.
+    /// The server responded.
     HttpResponse(HttpResponse),
-    /// None, and waiting may mend that.
-    Passing(String),
-    /// None, and only another configuration mends that.
-    Lasting(String),
+    /// There is no response, but a retry may succeed.
+    Transient(String),
+    /// There is no response, and the configuration must change.
+    Permanent(SettingsError),
 }
 
-/// Sends `call` and reads up to `limit` bytes of the answer.
+/// Sends `call` and reads up to `limit` bytes of the response.
 pub(crate) fn probe(settings: &ClientSettings, call: &Call, limit: usize) -> Probed {
-    ask(settings, async |client| client.call(call, limit).await.map(Some)).unwrap_or_else(|probed| probed)
+    with_client(settings, async |client| client.call(call, limit).await.map(Some)).unwrap_or_else(|probed| probed)
 }
 
-/// Fetches a token where one is needed; an error is what only another configuration mends.
-pub(crate) fn check_credentials(settings: &ClientSettings) -> Result<(), String> {
-    match ask(settings, async |client| client.authorize().await.map(|()| None)) {
-        Err(Probed::Lasting(text)) => Err(text),
+/// Fetches a token if one is needed. Returns only errors that require a configuration change.
+pub(crate) fn check_credentials(settings: &ClientSettings) -> Result<(), SettingsError> {
+    match with_client(settings, async |client| client.authorize().await.map(|()| None)) {
+        Err(Probed::Permanent(error)) => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Does something with a client; `Err` when there is no answer.
-fn ask(
+/// Runs `work` with a new client. Returns `Err` if there is no response.
+fn with_client(
     settings: &ClientSettings,
     work: impl AsyncFnOnce(&HttpClient) -> Result<Option<HttpResponse>, CallError>,
 ) -> Result<Probed, Probed> {
     let settings = ClientSettings {
-        connect_timeout: settings.connect_timeout.min(PATIENCE),
-        request_timeout: settings.request_timeout.min(PATIENCE),
+        connect_timeout: settings.connect_timeout.min(PROBE_TIMEOUT),
+        request_timeout: settings.request_timeout.min(PROBE_TIMEOUT),
         ..settings.clone()
     };
     let client = match HttpClient::new(&settings) {
         Ok(client) => client,
-        Err(error) => return Err(Probed::Lasting(error.to_string())),
+        Err(error) => return Err(Probed::Permanent(error)),
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return Err(Probed::Passing(format!("cannot start the async runtime: {error}"))),
+        Err(error) => return Err(Probed::Transient(format!("cannot start the async runtime: {error}"))),
     };
-    let asked = runtime.block_on(async { Box::pin(work(&client)).await });
-    // The look-up of a host's name may still be under way.
+    let result = runtime.block_on(async { Box::pin(work(&client)).await });
+    // A DNS lookup may still be running.
     runtime.shutdown_background();
-    match asked {
-        Ok(Some(answer)) => Ok(Probed::HttpResponse(answer)),
-        Ok(None) => Ok(Probed::Passing(String::new())),
-        Err(CallError::NoAnswer(text)) => Err(Probed::Passing(text)),
-        Err(CallError::Credentials(text)) => Err(Probed::Lasting(text)),
+    match result {
+        Ok(Some(response)) => Ok(Probed::HttpResponse(response)),
+        Ok(None) => Ok(Probed::Transient(String::new())),
+        Err(CallError::NoAnswer(text)) => Err(Probed::Transient(text)),
+        Err(error @ CallError::Credentials(_)) => Err(Probed::Permanent(ConnectorError::from(error).into())),
     }
 }
 
-/// A finding at the key that its text begins with, or else at `key`.
+/// A finding for `key`.
 pub(crate) fn finding(key: &str, message: String) -> KeyError {
-    let named = message.split_once(": ").map(|(named, _)| named);
-    let named = named.filter(|named| named.contains('.') && !named.contains([' ', '/', ':']));
-    KeyError { key: named.unwrap_or(key).to_owned(), message }
+    KeyError { key: key.to_owned(), message }
+}
+
+/// The finding for `error`. It belongs to `default_key` unless the error has a key.
+pub(crate) fn settings_finding(default_key: &str, error: &SettingsError) -> KeyError {
+    finding(error.key.as_deref().unwrap_or(default_key), error.to_string())
 }

@@ -1,58 +1,17 @@
 //! The body of a request: each record's text between prefix, separators and suffix.
 
-use super::config::Settings;
+use super::{config::Settings, replacement::Replacement};
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use levada_connector_api::{ConnectorError, Result, Schema, SinkRecord, Value};
 use levada_formats::json_value::{Decimals, JsonStyle, Maps};
-use levada_java::regex::{self, JavaRegex, Options};
 use std::io::Write as _;
-
-/// A regular expression with what stands in the place of its matches.
-#[derive(Clone, Debug)]
-pub(super) struct Replacement {
-    pattern: JavaRegex,
-    with: regex::Replacement,
-}
-
-impl Replacement {
-    /// Reads as many of both, separated; one pattern may have an empty replacement.
-    pub(super) fn read(patterns: &str, replacements: &str, separator: &str) -> Result<Vec<Self>> {
-        if patterns.is_empty() {
-            return Ok(Vec::new());
-        }
-        let pair = |(pattern, with): (&str, &str)| {
-            let invalid = |key: &str, cause| ConnectorError::config(format!("{key}: {cause}"));
-            let pattern = JavaRegex::with_options(pattern, Options::CONNECTOR)
-                .map_err(|cause| invalid("regex.patterns", cause))?;
-            let with = pattern
-                .replacement(&escape_lone_dollars(with))
-                .map_err(|cause| invalid("regex.replacements", cause))?;
-            Ok(Self { pattern, with })
-        };
-        patterns.split(separator).zip(replacements.split(separator)).map(pair).collect()
-    }
-}
-
-/// Makes a `$` literal where it cannot start a group reference, as in `US$`. Java rejects it, but stored configurations have it.
-fn escape_lone_dollars(replacement: &str) -> String {
-    let (mut escaped, mut rest) = (String::new(), replacement.chars().peekable());
-    while let Some(c) = rest.next() {
-        match c {
-            '\\' => escaped.extend(rest.next().into_iter().flat_map(|next| [c, next])),
-            '$' if rest.next_if_eq(&'$').is_some() => escaped.push_str(r"\$"),
-            '$' if rest.peek().is_none_or(|next| !next.is_alphanumeric() && *next != '{') => escaped.push_str(r"\$"),
-            c => escaped.push(c),
-        }
-    }
-    escaped
-}
 
 /// A body, with the records that could not be written into it.
 pub(super) struct Body {
-    /// The bytes, packed where that is set.
+    /// The bytes, compressed if that is configured.
     pub bytes: Bytes,
-    /// Indexes among the given records of those that are not.
+    /// The records that could not be written, by their indexes in the batch.
     pub bad: Vec<(usize, ConnectorError)>,
 }
 
@@ -74,14 +33,14 @@ pub(super) fn write<'a>(settings: &Settings, records: impl Iterator<Item = (usiz
         }
     }
     out.extend_from_slice(settings.batch.suffix.as_bytes());
-    let bytes = if settings.gzip { packed(&out)? } else { out.into() };
+    let bytes = if settings.gzip { compressed(&out)? } else { out.into() };
     Ok(Body { bytes, bad })
 }
 
-fn packed(body: &[u8]) -> Result<Bytes> {
+fn compressed(body: &[u8]) -> Result<Bytes> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-    let packed = packer.write_all(body).and_then(|()| packer.finish());
-    packed.map(Bytes::from).map_err(|cause| ConnectorError::fatal("a body can't be compressed").caused_by(cause))
+    let compressed = packer.write_all(body).and_then(|()| packer.finish());
+    compressed.map(Bytes::from).map_err(|cause| ConnectorError::fatal("a body can't be compressed").caused_by(cause))
 }
 
 fn value(settings: &Settings, record: &SinkRecord, out: &mut Vec<u8>) -> Result<()> {
@@ -134,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replacements_are_javas() {
+    fn replacements_follow_java() {
         let replaced = |patterns: &str, replacements: &str, text: &str| {
             let read = Replacement::read(patterns, replacements, "~").unwrap();
             let mut out = text.as_bytes().to_vec();

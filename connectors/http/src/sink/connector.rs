@@ -1,4 +1,4 @@
-//! The sink connector: one for each dialect, and what each says of itself.
+//! The sink connector, with one class for each dialect.
 
 use super::{
     check,
@@ -19,7 +19,7 @@ pub(crate) struct HttpSink {
 }
 
 impl HttpSink {
-    /// Not started yet.
+    /// Creates a connector that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, config: Config::new() }
     }
@@ -33,7 +33,7 @@ impl SinkConnector for HttpSink {
             }
             Dialect::Aiven => ("io.aiven.kafka.connect.http.HttpSinkConnector", &["levada.AivenHttpSink"]),
         };
-        // Only validation asks the server: the definition that tasks parse by does not have these rules.
+        // Only validation contacts the server: tasks parse with a definition that lacks these rules.
         let dialect = self.dialect;
         let mut config_def = dialect.config_def();
         config_def.rules.push(Rule::new(move |config| check::check(dialect, config)));
@@ -53,7 +53,7 @@ impl SinkConnector for HttpSink {
         Ok(())
     }
 
-    /// Tasks share the topics' partitions: a key's records stay in order, since they are of one partition.
+    /// Tasks share the topics' partitions. The records of a key stay in order, because they are in one partition.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone(); max_tasks.max(1)])
     }

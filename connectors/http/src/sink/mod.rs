@@ -1,7 +1,7 @@
 //! The sink: records into requests, under the keys of two HTTP sink connectors.
 //!
-//! A batch goes one way: [`plan`] decides which records go together and in which order, [`send`] writes each [`body`] and
-//! sends it, [`failure`] says what a failure means, and [`task`] reports bad records and leaves waits to the runtime.
+//! [`plan`] groups and orders the records of a batch, [`send`] writes each [`body`] and sends it, [`failure`]
+//! classifies failures, and [`task`] reports bad records and leaves the backoff to the runtime.
 
 mod body;
 mod check;
@@ -10,6 +10,7 @@ mod connector;
 mod failure;
 mod plan;
 mod preview;
+mod replacement;
 mod reporter;
 mod send;
 mod task;

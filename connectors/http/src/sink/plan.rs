@@ -1,8 +1,9 @@
-//! Which records go together, and which requests wait for which. Pure.
+//! Groups records into requests, and orders the requests. Pure.
 //!
-//! A plan is made of one `put`'s records. It has as many lanes as requests may be under way; a lane sends one request
-//! after the other. All records of a key are of one lane, and in it a request never holds a record that came behind one
-//! of the same key in a later request: so the order of each key is kept, whatever becomes of other keys' requests.
+//! A plan covers the records of one `put`. It has one lane for each allowed in-flight request, and a lane sends its
+//! requests sequentially. All records of a key are in one lane, and a record is never placed in an earlier request than
+//! a preceding record of the same key. The order of each key is thus kept, whatever happens to the requests of other
+//! keys.
 
 use super::{
     config::{NullBehavior, Settings},
@@ -23,19 +24,19 @@ use std::{
 pub(super) struct Request {
     /// Their indexes in the batch that was put.
     pub records: Vec<usize>,
-    /// Where they go.
+    /// The destination.
     pub url: Url,
     /// Method.
     pub method: Method,
     /// How often it has failed.
     pub failures: u32,
-    /// Not to be tried before.
+    /// The earliest time of the next attempt.
     pub not_before: Option<Instant>,
-    /// A part of a request that was refused: refused again, it is not tried again.
+    /// Whether it is a part of a rejected request. If it is rejected again, it is not retried.
     pub part: bool,
 }
 
-/// What is left to be sent of one `put`.
+/// The unsent part of one `put`.
 #[derive(Debug)]
 pub(super) struct Plan {
     /// Requests in order, by lane.
@@ -44,35 +45,35 @@ pub(super) struct Plan {
     pub bad: Vec<(usize, ConnectorError)>,
     /// What the reporter has yet to write.
     pub reports: Reports,
-    place: Place,
+    batch_id: BatchId,
 }
 
-/// Tells one batch from another: how many records it has, and where they begin and end.
-type Place = (usize, Option<(Arc<str>, i32, i64)>, Option<(Arc<str>, i32, i64)>);
+/// Identifies a batch by its number of records, and by its first and last record.
+type BatchId = (usize, Option<(Arc<str>, i32, i64)>, Option<(Arc<str>, i32, i64)>);
 
-fn place(records: &[SinkRecord]) -> Place {
+fn batch_id(records: &[SinkRecord]) -> BatchId {
     let of = |record: &SinkRecord| (Arc::clone(record.original_topic()), record.partition, record.offset);
     (records.len(), records.first().map(of), records.last().map(of))
 }
 
-/// The requests of one lane while they are gathered.
+/// The requests of one lane while the plan is built.
 #[derive(Default)]
 struct Lane {
     requests: Vec<Request>,
-    /// The last request of each group, if more may go into it.
+    /// The last request of each group, if it can take more records.
     open: HashMap<String, usize>,
     /// The last request with a record of this key.
     last: HashMap<u64, usize>,
 }
 
 impl Plan {
-    /// Of a batch.
+    /// Plans a batch.
     pub(super) fn new(settings: &Settings, records: &[SinkRecord]) -> Result<Self> {
         let (lane_count, mut bad) = (settings.max_in_flight, Vec::new());
         let mut lanes: Vec<Lane> = Vec::new();
         lanes.resize_with(lane_count, Lane::default);
         let fixed = settings.url.fixed().map(parse_url).transpose()?;
-        // Without choice between requests the order is that of the records.
+        // With one record in each request, the requests keep the order of the records.
         let one_by_one = settings.batch.max == 1;
         let keys_matter = lane_count > 1 || (!one_by_one && (fixed.is_none() || settings.batch.group.is_some()));
         for (index, record) in records.iter().enumerate() {
@@ -106,12 +107,12 @@ impl Plan {
         let lanes = lanes.into_iter().map(|lane| lane.requests.into()).collect();
         let mut reports = Reports::default();
         settings.reporter.add(&mut reports, records, &[], &bad);
-        Ok(Self { lanes, bad, reports, place: place(records) })
+        Ok(Self { lanes, bad, reports, batch_id: batch_id(records) })
     }
 
-    /// Whether it was made of these records.
+    /// Whether this is the plan of these records.
     pub(crate) fn is_of(&self, records: &[SinkRecord]) -> bool {
-        self.place == place(records)
+        self.batch_id == batch_id(records)
     }
 }
 
@@ -129,7 +130,7 @@ impl Lane {
         }
         let at = self.requests.len();
         if delete {
-            // Records behind it may be of the same key.
+            // Later records may have the same key.
             self.open.clear();
         } else if settings.batch.max > 1 {
             self.open.insert(group, at);
@@ -142,7 +143,7 @@ impl Lane {
 }
 
 fn parse_url(text: &str) -> Result<Url> {
-    // The text may hold a secret parameter: only the reason is repeated.
+    // The URL may contain a secret parameter, so the error has only the reason.
     Url::parse(text).map_err(|cause| ConnectorError::data(format!("the record's URL is invalid: {cause}")))
 }
 
@@ -160,7 +161,7 @@ fn target(settings: &Settings, fixed: Option<&Url>, record: &SinkRecord) -> Resu
     }
 }
 
-/// A number for the record's key, or for its partition where it has none.
+/// The hash of the record's key, or of its partition if it has no key.
 fn key_of(record: &SinkRecord) -> u64 {
     let mut hasher = DefaultHasher::new();
     if record.key.is_null() {

@@ -27,7 +27,7 @@ pub(crate) struct ReportTopic {
     pub json_value: bool,
 }
 
-/// Where outcomes go.
+/// The topics that outcomes are reported to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reporter {
     pub results: Option<ReportTopic>,

@@ -3,7 +3,7 @@
 use super::{
     body,
     config::Settings,
-    failure::Verdict,
+    failure::FailureAction,
     plan::Request,
     reporter::{self, Outcome},
 };
@@ -20,23 +20,23 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// Bytes of an answer that are read.
-const ANSWER_BYTES: usize = 64 * 1024;
-/// After so long a batch goes back to the runtime, which puts it again: no call may take for ever, and rebalances and
-/// pauses are seen between calls.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-/// Longest text of an `Idempotency-Key` that names its records one by one.
-const LONGEST_KEY: usize = 200;
+/// The maximum number of bytes that are read of a response.
+const RESPONSE_EXCERPT_BYTES: usize = 64 * 1024;
+/// After this long, a batch is returned to the runtime, which puts it again. No call may take forever, and rebalances
+/// and pauses are handled between calls.
+pub(super) const MAX_PUT_TIME: Duration = Duration::from_secs(60);
+/// The maximum length of an `Idempotency-Key` that lists its records.
+const MAX_KEY_BYTES: usize = 200;
 
 /// Why a lane has stopped.
 pub(super) enum End {
-    /// All is sent, or another lane has failed.
+    /// Everything is sent, or another lane has failed.
     Done,
-    /// These records are bad; the others behind them can go on once they are reported.
+    /// These records are bad. The lane continues once they are reported.
     Bad(Vec<(usize, ConnectorError)>),
-    /// The next request waits.
+    /// The next request has to wait until this time.
     Later(Instant, String),
-    /// The task can't go on.
+    /// The task has to fail.
     Failed(ConnectorError),
 }
 
@@ -48,14 +48,14 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    /// Without a connection yet.
+    /// Creates the client, which does not connect yet.
     pub(super) fn new(settings: Settings) -> Result<Self> {
         let client = HttpClient::new(&settings.client)?;
         Ok(Self { settings, client })
     }
 
-    /// Sends until the lane is empty or can't go on, and begins no request after `until`. `failed` stops all lanes behind
-    /// their running requests. Final responses go to `outcomes` if there is a reporter.
+    /// Sends until the lane is empty or blocked, and starts no request after `until`. `failed` stops all lanes once
+    /// their in-flight requests finish. If there is a reporter, final responses go to `outcomes`.
     pub(crate) async fn lane(
         &self,
         queue: &mut VecDeque<Request>,
@@ -70,8 +70,10 @@ impl Sender {
             }
             if Instant::now() > until {
                 let url = shown(&request.url);
-                let text =
-                    format!("{url} is slow: a batch takes longer than {} s; raise max.in.flight", PATIENCE.as_secs());
+                let text = format!(
+                    "{url} is slow: a batch takes longer than {} s; raise max.in.flight",
+                    MAX_PUT_TIME.as_secs()
+                );
                 return End::Later(Instant::now(), text);
             }
             if let Some(at) = request.not_before.filter(|at| *at > Instant::now()) {
@@ -89,9 +91,9 @@ impl Sender {
                 Err(end) => return end,
             };
             let reports = self.settings.reporter.is_enabled();
-            let limit = if reports { reporter::MAX_RESPONSE_BYTES } else { ANSWER_BYTES };
-            let answered = Box::pin(self.client.call(&call, limit)).await;
-            let response = answered.as_ref().ok().filter(|_| reports).cloned();
+            let limit = if reports { reporter::MAX_RESPONSE_BYTES } else { RESPONSE_EXCERPT_BYTES };
+            let result = Box::pin(self.client.call(&call, limit)).await;
+            let response = result.as_ref().ok().filter(|_| reports).cloned();
             let report = |request: &Request, is_success| {
                 let Some(response) = response else { return };
                 let response =
@@ -99,14 +101,14 @@ impl Sender {
                 let (records, url) = (request.records.clone(), shown(&call.url));
                 outcomes.borrow_mut().push(Outcome { records, url, response, is_success });
             };
-            // What is gone needs no deletion: the request may have come before, and a crash followed.
+            // A missing resource counts as deleted: the request may have been sent before a crash.
             let gone = |status: u16| request.method == Method::DELETE && matches!(status, 404 | 410);
-            if matches!(&answered, Ok(answer) if answer.status.is_success() || gone(answer.status.as_u16())) {
+            if matches!(&result, Ok(response) if response.status.is_success() || gone(response.status.as_u16())) {
                 report(request, true);
                 queue.pop_front();
                 continue;
             }
-            match self.unsuccessful(request, answered) {
+            match self.unsuccessful(request, result) {
                 Ok(None) => split(queue),
                 Ok(Some(end)) => {
                     if matches!(end, End::Bad(_)) {
@@ -142,7 +144,7 @@ impl Sender {
         let repeatable = matches!(request.method, Method::PUT | Method::DELETE);
         if settings.idempotency_key && !repeatable {
             let given = request.records.iter().filter_map(|index| records.get(*index));
-            // Names of topics are plain.
+            // Topic names are always valid in a header.
             if let Ok(value) = HeaderValue::from_str(&idempotency_key(given)) {
                 headers.insert("idempotency-key", value);
             }
@@ -150,41 +152,43 @@ impl Sender {
         Ok(Call { method: request.method.clone(), url: request.url.clone(), headers, body })
     }
 
-    /// What becomes of a request without success; none when it is to be split.
-    fn unsuccessful(&self, request: &mut Request, answered: Result<HttpResponse, CallError>) -> Result<Option<End>> {
-        let (status, asked, text) = match &answered {
-            Ok(answer) => {
-                let text = format!("{} responds with {}", shown(&request.url), answer.text());
-                (Some(answer.status.as_u16()), answer.retry_after(SystemTime::now()), text)
+    /// Handles a failed request. Returns `None` if it has to be split.
+    fn unsuccessful(&self, request: &mut Request, result: Result<HttpResponse, CallError>) -> Result<Option<End>> {
+        let (status, retry_after, text) = match &result {
+            Ok(response) => {
+                let text = format!("{} responds with {}", shown(&request.url), response.text());
+                (Some(response.status.as_u16()), response.retry_after(SystemTime::now()), text)
             }
             Err(CallError::NoAnswer(text)) => (None, None, text.clone()),
             Err(CallError::Credentials(text)) => return Err(ConnectorError::config(text.clone())),
         };
         let retries = &self.settings.retries;
-        match retries.judge(status, request.failures, request.records.len(), request.part) {
-            Verdict::Split => Ok(None),
-            Verdict::Retry => {
+        match retries.classify(status, request.failures, request.records.len(), request.part) {
+            FailureAction::Split => Ok(None),
+            FailureAction::Retry => {
                 request.failures += 1;
-                let wait = retries.wait(request.failures, asked, random());
+                let wait = retries.wait(request.failures, retry_after, random());
                 Ok(Some(later(request, wait, text)))
             }
-            Verdict::UsedUp => {
+            FailureAction::RetriesExhausted => {
                 let tries = request.failures + 1;
                 let text = format!("{text}; tried {tries} times (max.retries={})", retries.max);
                 if let Some(wait) = retries.redeliver {
                     request.failures = 0;
-                    return Ok(Some(later(request, asked.unwrap_or_default().max(wait), text)));
+                    return Ok(Some(later(request, retry_after.unwrap_or_default().max(wait), text)));
                 }
                 Err(ConnectorError::retries_used_up(text.clone(), ConnectorError::retriable(text)))
             }
-            Verdict::Credentials => Err(ConnectorError::config(format!("{text}; check the connector's credentials"))),
-            Verdict::Refused => {
-                let mend = match status {
+            FailureAction::Credentials => {
+                Err(ConnectorError::config(format!("{text}; check the connector's credentials")))
+            }
+            FailureAction::Rejected => {
+                let fix = match status {
                     Some(300..=399) => "; set the new URL, or redirect.follow=true for 307 and 308",
                     _ => "",
                 };
-                let refused = |index: &usize| (*index, ConnectorError::data(format!("{text}{mend}")));
-                Ok(Some(End::Bad(request.records.iter().map(refused).collect())))
+                let rejected = |index: &usize| (*index, ConnectorError::data(format!("{text}{fix}")));
+                Ok(Some(End::Bad(request.records.iter().map(rejected).collect())))
             }
         }
     }
@@ -196,7 +200,7 @@ fn later(request: &mut Request, wait: Duration, text: String) -> End {
     End::Later(at, text)
 }
 
-/// Puts the halves of the first request in its place.
+/// Replaces the first request with its two halves.
 fn split(queue: &mut VecDeque<Request>) {
     let Some(mut first) = queue.pop_front() else { return };
     let second = first.records.split_off(first.records.len() / 2);
@@ -205,15 +209,15 @@ fn split(queue: &mut VecDeque<Request>) {
     queue.push_front(first);
 }
 
-/// From 0 to 1.
+/// A random number between 0 and 1.
 fn random() -> f64 {
     let mut bytes = [0; 4];
     let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut bytes);
     if filled.is_ok() { f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX) } else { 1.0 }
 }
 
-/// The places of the records, each run of offsets as `TOPIC-PARTITION-FIRST` or `TOPIC-PARTITION-FIRST-LAST`; a hash of
-/// that where it is long.
+/// Lists each run of offsets as `TOPIC-PARTITION-FIRST` or `TOPIC-PARTITION-FIRST-LAST`. A long list is replaced by its
+/// hash.
 fn idempotency_key<'a>(records: impl Iterator<Item = &'a SinkRecord>) -> String {
     let mut runs: Vec<(&str, i32, i64, i64)> = Vec::new();
     for record in records {
@@ -232,7 +236,7 @@ fn idempotency_key<'a>(records: impl Iterator<Item = &'a SinkRecord>) -> String 
             let _ = write!(key, "-{last}");
         }
     }
-    if key.len() <= LONGEST_KEY {
+    if key.len() <= MAX_KEY_BYTES {
         return key;
     }
     let hash = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());

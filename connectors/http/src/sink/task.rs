@@ -1,14 +1,14 @@
-//! The sink task: a plan for each batch, worked off in rounds.
+//! The sink task: builds a plan for each batch, and executes it in rounds.
 //!
-//! `put` returns only when each of its records was taken by the server or is in the hands of the connector's error
-//! handling, so all that was put may be committed (invariant 7). What waits for another try waits in the runtime: it puts
-//! the same records again, and the plan knows which of them are left.
+//! `put` succeeds only when each record was accepted by the server or passed to the connector's error handling, so
+//! everything that was put may be committed (invariant 7). The runtime does the backoff: it puts the same records
+//! again, and the plan knows which of them are left.
 
 use super::{
     config::{Dialect, ErrorBehavior, Settings, without_effect},
     plan::Plan,
     reporter::Outcome,
-    send::{End, PATIENCE, Sender},
+    send::{End, MAX_PUT_TIME, Sender},
 };
 use futures_util::future::join_all;
 use levada_connector_api::{
@@ -23,9 +23,9 @@ use std::{
 };
 use tokio::{runtime::Runtime, time::timeout};
 
-/// Time between two looks whether the task shall stop.
-const LOOK: Duration = Duration::from_millis(100);
-/// Looks that requests under way are left to finish, once the task shall stop.
+/// The interval between two checks for a stop.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of these intervals that in-flight requests get to finish after a stop.
 const GRACE: u32 = 30;
 
 /// The task.
@@ -42,7 +42,7 @@ struct Running {
 }
 
 impl HttpSinkTask {
-    /// Not started yet.
+    /// Creates a task that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, running: None }
     }
@@ -69,7 +69,7 @@ impl SinkTask for HttpSinkTask {
         self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task is not started"))?.put(records)
     }
 
-    /// What was put is with the server already.
+    /// The server has already accepted every record that was put.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
         Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, String::new())).collect())
     }
@@ -112,12 +112,12 @@ impl Running {
     }
 
     fn work(&self, plan: &mut Plan, records: &[SinkRecord]) -> Result<()> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + MAX_PUT_TIME;
         self.publish(plan)?;
         loop {
             for (index, error) in std::mem::take(&mut plan.bad) {
                 if let Some(record) = records.get(index) {
-                    self.refuse(record, error)?;
+                    self.reject(record, error)?;
                 }
             }
             let (mut waits, mut failure): (Option<(Instant, String)>, _) = (None, None);
@@ -141,7 +141,7 @@ impl Running {
                 continue;
             }
             let Some((at, cause)) = waits else {
-                // A task that shall stop leaves requests unsent: their records must not count as put.
+                // A stopping task leaves requests unsent. Their records must not count as put.
                 let sent = plan.lanes.iter().all(VecDeque::is_empty);
                 return if sent { Ok(()) } else { Err(ConnectorError::cancelled()) };
             };
@@ -162,7 +162,7 @@ impl Running {
         Ok(())
     }
 
-    /// Lets each lane go as far as it can.
+    /// Sends each lane until it is empty or blocked.
     fn round(
         &self,
         plan: &mut Plan,
@@ -174,15 +174,15 @@ impl Running {
         let lanes = plan.lanes.iter_mut().filter(|lane| !lane.is_empty());
         let sending = join_all(lanes.map(|lane| self.sender.lane(lane, records, &failed, outcomes, until)));
         self.runtime.block_on(async {
-            let (mut sending, mut looks) = (pin!(sending), 0);
+            let (mut sending, mut checks) = (pin!(sending), 0);
             loop {
-                match timeout(LOOK, &mut sending).await {
+                match timeout(STOP_CHECK_INTERVAL, &mut sending).await {
                     Ok(ends) => return Ok(ends),
                     Err(_) if self.context.cancelled() => {
-                        // No further requests are begun; those under way may still be answered.
+                        // Start no further requests. In-flight ones may still get their responses.
                         failed.set(true);
-                        looks += 1;
-                        if looks >= GRACE {
+                        checks += 1;
+                        if checks >= GRACE {
                             return Err(ConnectorError::cancelled());
                         }
                     }
@@ -192,8 +192,8 @@ impl Running {
         })
     }
 
-    /// Does with a bad record what the configuration says.
-    fn refuse(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
+    /// Handles a bad record as configured.
+    fn reject(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
         match self.sender.settings.on_error {
             ErrorBehavior::Fail => return self.context.report(record, error),
             ErrorBehavior::Log => tracing::warn!(

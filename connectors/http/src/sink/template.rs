@@ -1,10 +1,10 @@
-//! Texts with places for parts of a record: `https://host/users/${key}?kind=${kind}`.
+//! Templates with placeholders for parts of a record: `https://host/users/${key}?kind=${kind}`.
 
 use crate::client::check_url;
 use levada_connector_api::{ConnectorError, Schema, SinkRecord, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// What may stand in a URL as it is, wherever it stands.
+/// Everything is percent-encoded except the characters that are safe anywhere in a URL.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,21 +12,20 @@ enum Part {
     Text(String),
     Topic,
     Key,
-    /// A field of the value, or of a field of it.
+    /// A field of the value, which may be nested.
     Field(String),
 }
 
-/// A text with places.
+/// A string with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Template(Vec<Part>);
 
 impl Template {
-    /// A text without places, whatever it looks like.
+    /// A template that takes `text` literally.
     pub(super) fn literal(text: &str) -> Self {
         Self(vec![Part::Text(text.to_owned())])
     }
 
-    /// Reads one.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, behind)) = rest.split_once("${") {
@@ -50,7 +49,7 @@ impl Template {
         Ok(Self(parts))
     }
 
-    /// Checks a URL with places. Records choose no host: they would choose who gets the credentials.
+    /// Checks a URL template. The host must not depend on the record, which could then redirect the credentials.
     pub(crate) fn check_url(text: &str) -> Result<(), String> {
         let template = Self::parse(text.trim())?;
         let filled: String =
@@ -61,7 +60,7 @@ impl Template {
         if from_record { Err("the host can't come from a record's key or fields".to_owned()) } else { Ok(()) }
     }
 
-    /// The text itself, where it has no places.
+    /// The string itself, if it has no placeholders.
     pub(crate) fn fixed(&self) -> Option<&str> {
         match self.0.as_slice() {
             [] => Some(""),
@@ -79,7 +78,7 @@ impl Template {
         ends && before.ends_with('/') && !before.contains(['?', '#'])
     }
 
-    /// The text for a record. In a URL what comes from the record is percent-encoded.
+    /// Renders the template for a record. In a URL, the record's values are percent-encoded.
     pub(super) fn render(&self, record: &SinkRecord, in_url: bool) -> Result<String, ConnectorError> {
         let mut text = String::new();
         for (index, part) in self.0.iter().enumerate() {
@@ -131,13 +130,13 @@ fn inside<'a>(value: &'a Value, schema: Option<&'a Schema>, name: &str) -> Optio
 }
 
 fn missing(record: &SinkRecord, name: &str) -> ConnectorError {
-    let mend = match record.value {
+    let fix = match record.value {
         Value::String(_) | Value::Bytes(_) => {
             "; its value is a string without fields: set value.converter to org.apache.kafka.connect.json.JsonConverter"
         }
         _ => "",
     };
-    ConnectorError::data(format!("the record has no field to substitute for ${{{name}}}{mend}"))
+    ConnectorError::data(format!("the record has no field to substitute for ${{{name}}}{fix}"))
 }
 
 #[cfg(test)]
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_filled_and_encoded() {
+    fn placeholders_are_substituted_and_encoded() {
         let schema = Schema::structure([("id", Arc::new(Schema::new(SchemaType::Int32)))]);
         let inner = Value::structure(Arc::new(schema), vec![Value::Int32(7)]);
         let record = record(Value::string("a/b c"), Value::Map(vec![(Value::string("user"), inner)]));

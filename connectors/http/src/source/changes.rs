@@ -1,4 +1,4 @@
-//! castorm's way to read changes out of lists that come whole: in order of time, and only what is new.
+//! castorm's change detection for unpaged lists: orders the records by time, and keeps only the new ones.
 
 use super::{instant, marks::Marks, position::Position, response::Span};
 use std::sync::Arc;
@@ -10,18 +10,18 @@ pub(super) enum Order {
     Ascending,
     /// The newest first.
     Descending,
-    /// As the first and the last record tell.
+    /// Inferred from the first and the last record.
     Implicit,
 }
 
-/// Which records count.
+/// Which records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Filter {
     /// All.
     None,
     /// Those newer than the last one that was read.
     Timestamp,
-    /// These, and of the same time those behind it.
+    /// Those too, and the records with the same timestamp that follow it.
     Offset,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// The new records behind `position`, the oldest first.
+    /// The new records after `position`, oldest first.
     pub(super) fn select(&self, body: &str, mut records: Vec<Span>, position: &Position) -> Vec<Span> {
         let time = |values: &[(String, String)]| {
             let (_, text) = values.iter().find(|(name, _)| name == "timestamp")?;
@@ -53,14 +53,14 @@ impl Changes {
         if newest_first {
             records.reverse();
         }
-        let (last, mut behind_last) = (time(&position.named), false);
+        let (last, mut past_last) = (time(&position.named), false);
         records.retain(|record| {
             let values = offset(record);
-            // Without a time, a record counts as one of now.
+            // A record without a timestamp counts as new.
             let newer = time(&values).is_none_or(|time| last.is_none_or(|last| time > last));
-            let kept = self.filter == Filter::None || newer || (self.filter == Filter::Offset && behind_last);
+            let kept = self.filter == Filter::None || newer || (self.filter == Filter::Offset && past_last);
             // A stored offset may have its values in another order, and fewer of them.
-            behind_last |= !position.named.is_empty() && position.named.iter().all(|stored| values.contains(stored));
+            past_last |= !position.named.is_empty() && position.named.iter().all(|stored| values.contains(stored));
             kept
         });
         records
@@ -77,7 +77,7 @@ mod tests {
     use serde_json::value::RawValue;
 
     #[test]
-    fn only_what_is_new_counts() {
+    fn selects_only_new_records() {
         let list = r#"[{"t":3,"k":"d"},{"t":2,"k":"c"},{"t":2,"k":"b"},{"t":1,"k":"a"}]"#;
         let (body, list): (_, &RawValue) = (list, serde_json::from_str(list).unwrap());
         let pointer = |text| Pointer::parse(text).unwrap();

@@ -1,35 +1,35 @@
-//! What is wrong with a configuration at its endpoint, as validation and `levada doctor` tell it: the first page is read,
-//! and nothing of it is kept.
+//! Checks a source's configuration against its endpoint, for validation and `levada doctor`. The first page is read and
+//! discarded.
 
 use super::{
     config::{Dialect, Settings},
     response,
     task::now_ms,
 };
-use crate::client::{Probed, check_credentials, finding, probe};
+use crate::client::{Probed, check_credentials, finding, probe, settings_finding};
 use levada_connector_api::{Config, config::KeyError};
 use levada_http::{Auth, shown};
 use reqwest::Method;
 
-/// Errors: what no waiting mends.
+/// Errors that a retry does not fix.
 pub(super) fn check(dialect: Dialect, config: &Config) -> Vec<KeyError> {
     found(dialect, config, false)
 }
 
-/// What may pass by itself, or is odd: a connector is made all the same, and tries again.
+/// Transient problems and warnings. The connector is created anyway, and retries.
 pub(super) fn advice(dialect: Dialect, config: &Config) -> Vec<KeyError> {
     found(dialect, config, true)
 }
 
-fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
+fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
     let key = if dialect == Dialect::Castorm { "http.request.url" } else { "url" };
-    // What its own rules say is told already.
+    // Errors of the configuration itself are reported by its own rules.
     if dialect.config_def().check(config).is_err() {
         return Vec::new();
     }
     let settings = match Settings::read(dialect, config, now_ms()) {
         Ok(settings) => settings,
-        Err(error) if !passing => return vec![finding(key, error.to_string())],
+        Err(error) if !transient => return vec![settings_finding(key, &error)],
         Err(_) => return Vec::new(),
     };
     let Some(endpoint) = settings.endpoints.first() else { return Vec::new() };
@@ -37,34 +37,34 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     let call = match call {
         Ok(Some(call)) => call,
         Ok(None) => return Vec::new(),
-        Err(reason) if !passing => return vec![finding(key, reason)],
+        Err(error) if !transient => return vec![finding(key, error.to_string())],
         Err(_) => return Vec::new(),
     };
-    // A POST may do something, and without credentials there are none to refuse.
-    if call.method != Method::GET || (!passing && matches!(settings.client.auth, Auth::None)) {
-        let wrong = if passing { None } else { check_credentials(&settings.client).err() };
-        return wrong.map(|text| finding(key, text)).into_iter().collect();
+    // A POST may have side effects, and without credentials there is no authentication to check.
+    if call.method != Method::GET || (!transient && matches!(settings.client.auth, Auth::None)) {
+        let wrong = if transient { None } else { check_credentials(&settings.client).err() };
+        return wrong.map(|error| settings_finding(key, &error)).into_iter().collect();
     }
-    let answer = match probe(&settings.client, &call, settings.max_bytes) {
-        Probed::Passing(text) if passing => {
+    let response = match probe(&settings.client, &call, settings.max_bytes) {
+        Probed::Transient(text) if transient => {
             return vec![finding(key, format!("{text}; the request is retried until it responds"))];
         }
-        Probed::Lasting(text) if !passing => return vec![finding(key, text)],
-        Probed::HttpResponse(answer) => answer,
+        Probed::Permanent(error) if !transient => return vec![settings_finding(key, &error)],
+        Probed::HttpResponse(response) => response,
         _ => return Vec::new(),
     };
-    let (place, status) = (shown(&call.url), answer.status.as_u16());
+    let (place, status) = (shown(&call.url), response.status.as_u16());
     if matches!(status, 401 | 407) {
-        let text = format!("{place} responds with {}; check the credentials", answer.text());
-        return if passing { Vec::new() } else { vec![finding(key, text)] };
+        let text = format!("{place} responds with {}; check the credentials", response.text());
+        return if transient { Vec::new() } else { vec![finding(key, text)] };
     }
-    if !passing {
+    if !transient {
         return Vec::new();
     }
-    if !settings.process.as_ref().map_or(answer.status.is_success(), |codes| codes.contains(status)) {
-        return vec![finding(key, format!("{place} responds with {}", answer.text()))];
+    if !settings.process.as_ref().map_or(response.status.is_success(), |codes| codes.contains(status)) {
+        return vec![finding(key, format!("{place} responds with {}", response.text()))];
     }
-    let rows = response::text(&answer.headers, &answer.body).and_then(|body| {
+    let rows = response::text(&response.headers, &response.body).and_then(|body| {
         let found = settings.reading.rows(&body)?;
         Ok(if found.missing {
             Some("it has no records at the expected location; check the JSON pointer")
@@ -75,7 +75,7 @@ fn found(dialect: Dialect, config: &Config, passing: bool) -> Vec<KeyError> {
     let text = match rows {
         Ok(None) => return Vec::new(),
         Ok(Some(text)) => text.to_owned(),
-        Err(reason) => reason,
+        Err(error) => error.to_string(),
     };
     vec![finding(key, format!("the response of {place}: {text}"))]
 }

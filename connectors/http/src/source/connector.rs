@@ -1,4 +1,4 @@
-//! The polling source's connector: one for each dialect, and what each says of itself.
+//! The polling source connector, with one class for each dialect.
 
 use super::{
     check,
@@ -17,18 +17,18 @@ use std::time::Duration;
 /// How long a preview waits for the next request to become due.
 const PREVIEW_MAX_IDLE: Duration = Duration::from_millis(200);
 
-/// A source that asks an endpoint again and again.
+/// A source that polls an endpoint.
 #[derive(Debug)]
 pub(crate) struct HttpSource {
     dialect: Dialect,
     config: Config,
 }
 
-/// The key whose names tasks share.
+/// The key that lists the entities, which are distributed among tasks.
 const ENTITIES: &str = "entity.names";
 
 impl HttpSource {
-    /// Not started yet.
+    /// Creates a connector that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, config: Config::new() }
     }
@@ -43,7 +43,7 @@ impl SourceConnector for HttpSource {
                 ("com.github.castorm.kafka.connect.http.HttpSourceConnector", &["levada.CastormHttpSource"])
             }
         };
-        // Only validation asks the server: the definition that tasks parse by does not have these rules.
+        // Only validation contacts the server: tasks parse with a definition that lacks these rules.
         let dialect = self.dialect;
         let mut config_def = dialect.config_def();
         config_def.rules.push(Rule::new(move |config| check::check(dialect, config)));
@@ -63,7 +63,7 @@ impl SourceConnector for HttpSource {
         Ok(())
     }
 
-    /// One task, but for several names of entities: tasks share them.
+    /// One task, unless there are several entities to distribute.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         let named = self.config.get(ENTITIES).filter(|_| self.dialect == Dialect::Confluent);
         let names: Vec<_> = named.into_iter().flat_map(|names| names.split(',')).map(str::trim).collect();
@@ -94,7 +94,7 @@ impl SourceConnector for HttpSource {
     }
 
     fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {
-        // Any object is a position; what it does not know is left out.
+        // Any object is a valid position. Unknown fields are ignored.
         Ok(changes
             .iter()
             .flat_map(|(_, offset)| offset)

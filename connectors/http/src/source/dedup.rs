@@ -2,7 +2,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-/// Numbers of the last ids; the oldest go first.
+/// The hashes of the most recent ids. The oldest are evicted first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SeenIds {
     order: VecDeque<i64>,
@@ -10,27 +10,27 @@ pub(super) struct SeenIds {
 }
 
 impl SeenIds {
-    /// Those of a stored offset.
+    /// Restores the hashes of a stored offset.
     pub(super) fn new(numbers: impl IntoIterator<Item = i64>) -> Self {
         let order: VecDeque<i64> = numbers.into_iter().collect();
         Self { known: order.iter().copied().collect(), order }
     }
 
-    /// Takes note of an id; false when it is known. Keeps at most `most`.
-    pub(super) fn is_new(&mut self, id: &str, most: usize) -> bool {
+    /// Records an id, and returns false if it is already known. Keeps at most `max` ids.
+    pub(super) fn is_new(&mut self, id: &str, max: usize) -> bool {
         let number = number_of(id);
         if !self.known.insert(number) {
             return false;
         }
         self.order.push_back(number);
-        while self.order.len() > most.max(1) {
+        while self.order.len() > max.max(1) {
             let Some(oldest) = self.order.pop_front() else { break };
             self.known.remove(&oldest);
         }
         true
     }
 
-    /// The numbers, oldest first.
+    /// The hashes, oldest first.
     pub(super) fn numbers(&self) -> impl Iterator<Item = i64> {
         self.order.iter().copied()
     }
@@ -41,7 +41,7 @@ impl SeenIds {
     }
 }
 
-/// The same for an id in every version: it is stored.
+/// The hash of an id. It is stored in offsets, so it must never change.
 fn number_of(id: &str) -> i64 {
     let hash = ring::digest::digest(&ring::digest::SHA256, id.as_bytes());
     hash.as_ref().iter().take(8).fold(0, |number, byte| number << 8 | i64::from(*byte))
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ids_are_known() {
+    fn remembers_the_most_recent_ids() {
         let mut seen = SeenIds::default();
         assert!(["a", "b", "c"].iter().all(|id| seen.is_new(id, 2)));
         assert!(!seen.is_new("b", 2) && !seen.is_new("c", 2));

@@ -26,7 +26,7 @@ fn public_url(url: &str) -> String {
     let (start, query) = url.split_once('?').map_or((url, None), |(start, query)| (start, Some(query)));
     let (scheme, rest) = start.split_at(start.find("://").map_or(0, |at| at + 3));
     let mut segments = rest.split('/');
-    let host = segments.next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default();
+    let host = segments.next().and_then(|ca| ca.rsplit('@').next()).unwrap_or_default();
     let mut out = format!("{scheme}{host}");
     for segment in segments {
         out.push('/');
@@ -161,7 +161,7 @@ pub(super) fn locate(
     let own = with_url(public_url(context.unresolved_value(URL).as_deref().map_or(resolved, str::trim)));
     let mut entries = context.stored_offsets()?;
     entries.retain(|(partition, _)| partition.get(ENTITY) == legacy.get(ENTITY) && *partition != own);
-    // The newest entry of a URL counts, and the one of the current URL most.
+    // The newest entry of each URL wins, and the entry of the current URL takes precedence.
     entries.reverse();
     entries.sort_by_key(|(partition, _)| partition != legacy);
     for (partition, offset) in &entries {

@@ -1,11 +1,11 @@
-//! Points in time as APIs write them: milliseconds or seconds since 1970, or ISO 8601.
+//! Timestamps as APIs write them: milliseconds or seconds since 1970, or ISO 8601.
 
 use levada_java::{
     calendar::{DAY_MS, civil, days_from_civil},
     simple_date::ParsedTime,
 };
 
-/// Milliseconds since 1970 of a number of them, or of an ISO 8601 text; without a zone it is UTC.
+/// Parses a number of milliseconds or an ISO 8601 string to milliseconds since 1970. The default zone is UTC.
 pub(super) fn parse(text: &str) -> Option<i64> {
     let text = text.trim();
     text.parse().ok().or_else(|| iso(text).map(|time| time.local_ms - time.offset_ms.unwrap_or(0)))
@@ -59,7 +59,7 @@ pub(super) fn zone(text: &str) -> Option<i64> {
     Some(sign * (hours * 60 + minutes) * 60_000)
 }
 
-/// The text that Java's `Instant` has: `2024-02-29T12:00:00Z`, with milliseconds where there are some.
+/// Formats like Java's `Instant`: `2024-02-29T12:00:00Z`, with milliseconds if they are not zero.
 pub(crate) fn to_iso(millis: i64) -> String {
     let (year, month, day) = civil(millis.div_euclid(DAY_MS));
     let of_day = millis.rem_euclid(DAY_MS);
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_read_and_written() {
+    fn parses_and_formats_timestamps() {
         for (text, millis) in [
             ("1709208000000", 1_709_208_000_000),
             ("2024-02-29T12:00:00Z", 1_709_208_000_000),

@@ -36,7 +36,7 @@ impl TimestampParser {
     }
 }
 
-/// Where these are in a record.
+/// The pointers to a record's key, timestamp and offset values.
 #[derive(Clone, Debug)]
 pub(crate) struct Marks {
     /// `http.response.record.offset.pointer`.
@@ -66,7 +66,7 @@ impl Marks {
         self.timestamp.as_ref().and_then(|pointer| pointer.text(record)).or_else(|| self.named("timestamp", record))
     }
 
-    /// The offset of a record. It always has a key, which tells records of the same time apart.
+    /// The offset of a record. It always has a key, which distinguishes records with the same timestamp.
     pub(super) fn offset(&self, record: &RawValue) -> Vec<(String, String)> {
         let key = self.key(record).unwrap_or_else(|| name_of(&self.value.text(record).unwrap_or_default()));
         let time = self.timestamp(record).map(|text| self.parser.parse(&text).map_or(text, instant::to_iso));

@@ -1,14 +1,16 @@
-//! The polling source: answers of an endpoint into records, under the keys of three makers.
+//! The polling source: turns an endpoint's responses into records, with the keys of three dialects.
 //!
-//! One engine serves all: [`request`] writes the request of a [`position`], [`response`] finds the records of its answer,
-//! [`paging`] says where the next one begins, [`rate_limit`] when it may be sent, and [`task`] does it. The position is the
-//! source offset, stored behind each page's records: after a crash a page may come again, and none is left out.
+//! All dialects share one engine. [`request`] builds the request for a [`position`], [`response`] extracts the records,
+//! [`paging`] computes the next position, [`rate_limit`] the delay before it, and [`task`] drives them. The position is
+//! the source offset, and is stored after each page's records. After a crash a page may be repeated, but none is
+//! skipped.
 
 mod changes;
 mod check;
 mod config;
 mod connector;
 mod dedup;
+mod error;
 mod identity;
 mod instant;
 mod marks;
@@ -22,14 +24,14 @@ mod short_pages;
 mod task;
 mod text;
 
-// What the webhook receiver makes its records with.
+// The webhook receiver builds its records with these.
 pub(crate) use config::{ValueFormat, value_form};
 pub(crate) use connector::HttpSource;
+pub(crate) use error::BodyError;
 #[cfg(test)]
 pub(crate) use levada_formats::value_of as from_json;
 pub(crate) use pointer::Pointer;
-pub(crate) use response::{Format, parse};
-pub(crate) use response::{Reading, Row, ValueForm};
+pub(crate) use response::{Format, Reading, Row, ValueForm};
 
 /// The polling source connectors of this crate.
 pub(crate) fn sources() -> Vec<crate::NewSource> {

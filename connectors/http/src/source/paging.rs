@@ -1,6 +1,6 @@
 //! Where the next page begins. Pure.
 
-use super::{marks::Marks, pointer::Pointer, position::Position};
+use super::{error::BodyError, marks::Marks, pointer::Pointer, position::Position};
 use reqwest::{
     Url,
     header::{HeaderMap, LINK},
@@ -8,34 +8,34 @@ use reqwest::{
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
-/// How an endpoint gives its records in parts.
+/// How an endpoint paginates.
 #[derive(Clone, Debug)]
 pub(super) enum Paging {
-    /// It gives all at once.
+    /// No pagination.
     Single,
-    /// By numbers of pages.
+    /// By page number.
     Page {
         /// The first page.
         first: i64,
-        /// Records of a full page; where it is known, a page with fewer is the last.
+        /// The size of a full page, if known. A shorter page is the last.
         size: Option<u64>,
     },
     /// By the number of records before the page.
     Count {
-        /// That of the first page.
+        /// The offset of the first page.
         first: i64,
     },
-    /// By a text of the answer, which stands for the next page.
+    /// By a cursor in the response.
     Cursor(Pointer),
     /// By the URL in a header `Link: <...>; rel="next"`.
     Link,
-    /// By a URL in the answer.
+    /// By a URL in the response.
     NextUrl(Pointer),
-    /// By a text of the last record.
+    /// By a value of the last record.
     Last(Pointer),
-    /// By texts of the last record, each with its name.
+    /// By named values of the last record.
     Named(Arc<Marks>),
-    /// By time: what changed from here to there.
+    /// By time windows.
     Window(Window),
 }
 
@@ -48,44 +48,44 @@ pub(super) struct Window {
     pub overlap: i64,
 }
 
-/// An answer, as far as paging needs it.
+/// The parts of a response that paging needs.
 pub(super) struct Page<'a> {
-    /// Where it came from.
+    /// The URL of the request.
     pub url: &'a Url,
     /// Headers.
     pub headers: &'a HeaderMap,
     /// The body, if it is JSON.
     pub root: Option<&'a RawValue>,
-    /// Records in it, also those that were handed over before.
+    /// The number of its records, including those that were already emitted.
     pub count: u64,
     /// The last of them, if it is JSON.
     pub last: Option<&'a RawValue>,
-    /// Milliseconds since 1970 when it was asked for.
+    /// When it was requested, in milliseconds since 1970.
     pub now: i64,
     /// Parameter of the URL that holds a secret: it is never part of a position, which is stored.
     pub secret: Option<&'a str>,
 }
 
-/// The position behind a page.
+/// The position after a page.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Step {
-    /// Where to read on. Validators and ids are not its business.
+pub(super) struct PageStep {
+    /// The next position. The caller fills in the validators and ids.
     pub position: Position,
-    /// Whether there is more now; else the interval begins.
+    /// Whether the next page is due now. Otherwise the poll interval starts.
     pub more: bool,
 }
 
 impl Paging {
-    /// The position behind `page`, which was asked for at `position`. With `restart` the end is followed by the begin;
-    /// else the last page is read again, without the records that were taken.
-    pub(crate) fn advance(&self, position: &Position, page: &Page<'_>, restart: bool) -> Result<Step, String> {
+    /// The position after `page`, which was requested at `position`. With `restart`, the first page follows the last.
+    /// Otherwise the last page is read again, skipping the records that were emitted.
+    pub(crate) fn advance(&self, position: &Position, page: &Page<'_>, restart: bool) -> Result<PageStep, BodyError> {
         let next = self.next(position, page)?;
         // A server that repeats the cursor has nothing new yet. Only a missing cursor is the end.
         let restart = restart && !(matches!(self, Self::Cursor(_)) && next.is_some());
         if let Some(next) = next.filter(|next| position.at.as_ref() != Some(next)) {
             let position = Position { at: Some(next), previous: page.count, ..Position::default() };
             let more = !matches!(self, Self::Window(_)) || self.window(&position, page.now).is_some();
-            return Ok(Step { position, more });
+            return Ok(PageStep { position, more });
         }
         let stay = |taken, previous| Position { at: position.at.clone(), taken, previous, ..Position::default() };
         let position = match self {
@@ -101,17 +101,17 @@ impl Paging {
             Self::Count { .. } | Self::Last(_) | Self::Window(_) => stay(0, 0),
             _ => stay(page.count, position.previous),
         };
-        Ok(Step { position, more: false })
+        Ok(PageStep { position, more: false })
     }
 
-    /// The end of what was read of the numbered page before `position`.
+    /// The position at the end of the numbered page before `position`.
     pub(super) fn page_before(&self, position: &Position) -> Option<Position> {
         let Self::Page { first, .. } = self else { return None };
         let at = number(position, *first).filter(|at| at > first)?;
         Some(Position { at: Some((at - 1).to_string()), taken: position.previous, ..Position::default() })
     }
 
-    fn next(&self, position: &Position, page: &Page<'_>) -> Result<Option<String>, String> {
+    fn next(&self, position: &Position, page: &Page<'_>) -> Result<Option<String>, BodyError> {
         let text = |pointer: &Pointer| page.root.and_then(|root| pointer.text(root)).filter(|text| !text.is_empty());
         Ok(match self {
             Self::Single | Self::Named(_) => None,
@@ -134,7 +134,7 @@ impl Paging {
         })
     }
 
-    /// Begin and end of the window at a position, in milliseconds; none while it has no length.
+    /// The start and end of the window at a position, in milliseconds; `None` while it is empty.
     pub(super) fn window(&self, position: &Position, now: i64) -> Option<(i64, i64)> {
         let Self::Window(window) = self else { return None };
         let at: i64 = position.at.as_ref()?.parse().ok()?;
@@ -143,7 +143,7 @@ impl Paging {
     }
 }
 
-/// Whether a position is a URL of its own.
+/// Whether a position is a complete URL.
 pub(crate) fn is_url(text: &str) -> bool {
     text.starts_with("http://") || text.starts_with("https://")
 }
@@ -152,15 +152,12 @@ fn number(position: &Position, first: i64) -> Option<i64> {
     position.at.as_ref().map_or(Some(first), |at| at.parse().ok())
 }
 
-/// The next page's URL. Credentials go along, so it must be on the same host.
-fn resolve(page: &Page<'_>, text: &str) -> Result<String, String> {
+/// The next page's URL. Credentials are sent with it, so it must be on the same host.
+fn resolve(page: &Page<'_>, text: &str) -> Result<String, BodyError> {
     let from = page.url;
-    let mut url = from.join(text).map_err(|cause| format!("the next page's URL is invalid: {cause}"))?;
+    let mut url = from.join(text).map_err(BodyError::NextUrl)?;
     if url.origin() != from.origin() {
-        return Err(format!(
-            "the next page is on another host, {}; credentials are not sent there",
-            url.host_str().unwrap_or_default()
-        ));
+        return Err(BodyError::OtherHost(url.host_str().unwrap_or_default().to_owned()));
     }
     if let Some(secret) = page.secret.filter(|secret| url.query_pairs().any(|(name, _)| name == *secret)) {
         let kept: Vec<_> = url.query_pairs().into_owned().filter(|(name, _)| name != secret).collect();
@@ -192,7 +189,7 @@ mod tests {
         Position { at, taken, previous, ..Position::default() }
     }
 
-    /// Position and whether there is more behind a page of `count` records with this body.
+    /// The position after a page of `count` records with this body, and whether more follows.
     fn behind(paging: &Paging, position: &Position, count: u64, body: &str, restart: bool) -> (Position, bool) {
         let (url, headers) = (Url::parse("https://h/list?x=1").unwrap(), HeaderMap::new());
         let root: Option<&RawValue> = serde_json::from_str(body).ok();
@@ -217,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn cursors_and_urls_come_from_the_answer() {
+    fn cursors_and_urls_come_from_the_response() {
         let cursor = Paging::Cursor(Pointer::parse("/next").unwrap());
         assert_eq!(behind(&cursor, &at("", 0, 0), 2, r#"{"next":"c1"}"#, false), (at("c1", 0, 2), true));
         assert_eq!(behind(&cursor, &at("c1", 0, 2), 2, r#"{"next":null}"#, false), (at("c1", 2, 2), false));
@@ -239,7 +236,7 @@ mod tests {
             now: 0,
             secret: None,
         };
-        assert!(next.advance(&at("", 0, 0), &page, false).unwrap_err().contains("another host"));
+        assert!(next.advance(&at("", 0, 0), &page, false).unwrap_err().to_string().contains("another host"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! JSON pointers (RFC 6901) into JSON text, which stays as it came: no number is rounded.
+//! JSON pointers (RFC 6901) into unparsed JSON text, so that no number is rounded.
 
 use serde_json::value::RawValue;
 
@@ -7,7 +7,6 @@ use serde_json::value::RawValue;
 pub(crate) struct Pointer(Vec<String>);
 
 impl Pointer {
-    /// Reads one.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         match text.strip_prefix('/') {
@@ -18,12 +17,12 @@ impl Pointer {
         }
     }
 
-    /// Checks one, for keys.
+    /// Validates a pointer in the configuration.
     pub(crate) fn check(text: &str) -> Result<(), String> {
         Self::parse(text).map(drop)
     }
 
-    /// What it points to.
+    /// The value that the pointer selects.
     pub(crate) fn find<'a>(&self, root: &'a RawValue) -> Option<&'a RawValue> {
         self.0.iter().try_fold(root, |value, step| {
             if let Some(mut items) = items(value) {
@@ -40,7 +39,7 @@ impl Pointer {
         })
     }
 
-    /// The text of what it points to: of a string without its quotes. None for null and for nothing.
+    /// The selected value as text, with strings unquoted. `None` if it is null or missing.
     pub(crate) fn text(&self, root: &RawValue) -> Option<String> {
         let found = self.find(root)?.get();
         match found.as_bytes().first()? {
@@ -51,7 +50,7 @@ impl Pointer {
     }
 }
 
-/// The values of an array, one at a time; none for what is no array.
+/// Iterates over the items of an array; `None` for any other value.
 pub(super) fn items(value: &RawValue) -> Option<impl Iterator<Item = &RawValue>> {
     value.get().strip_prefix('[').map(parts)
 }
@@ -74,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pointers_find_what_is_there() {
+    fn pointers_select_values() {
         let text = r#" {"a": {"b/c": [1, 2.50, 12345678901234567890123]}, "~": null, "s": "x\u00e9", "t": true} "#;
         let root: &RawValue = serde_json::from_str(text).unwrap();
         let text = |pointer: &str| Pointer::parse(pointer).unwrap().text(root);

@@ -1,23 +1,23 @@
-//! Where an endpoint is read: the source offset.
+//! The read position of an endpoint, which is the source offset.
 
 use super::dedup::SeenIds;
 use levada_connector_api::SourceOffset;
 use serde_json::{Value as Json, json};
 
-/// Where the next request begins, and what of its answer was handed over already.
+/// Where the next request starts, and how much of its response was already emitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// Page, offset, cursor, URL or begin of a window, as the paging writes it; none at the very begin.
+    /// The page, offset, cursor, URL or window start, depending on the paging. `None` before the first request.
     pub at: Option<String>,
-    /// Records of that page that were handed over.
+    /// The number of that page's records that were emitted.
     pub taken: u64,
-    /// The same of the page before, for a page that turns out to be empty.
+    /// The same count for the previous page, in case this page turns out to be empty.
     pub previous: u64,
     /// Values of the last record, by castorm's names.
     pub named: Vec<(String, String)>,
-    /// Validators of the last answer, where the same request comes again.
+    /// The `ETag` of the last response, if the same request is repeated.
     pub etag: Option<String>,
-    /// The same by time.
+    /// The `Last-Modified` of that response.
     pub modified: Option<String>,
     /// Ids of the last records.
     pub seen: SeenIds,
@@ -57,7 +57,7 @@ impl Position {
         offset
     }
 
-    /// Of a stored offset. What other versions or people have written and is of no use is left out.
+    /// Parses a stored offset. Unusable fields that other versions or users wrote are ignored.
     pub(crate) fn from_offset(offset: &SourceOffset) -> Self {
         let text = |value: &Json| match value {
             Json::String(text) => Some(text.clone()),

@@ -1,18 +1,18 @@
-//! How long the headers of a response ask to wait before the next request. Pure.
+//! Computes the delay that a response's headers request before the next request. Pure.
 
 use levada_http::{HttpResponse, wait_of};
 use reqwest::header::HeaderMap;
 use std::time::{Duration, SystemTime};
 
-/// Longest wait that a server can ask for.
-const LONGEST: Duration = Duration::from_secs(3600);
-/// Numbers from here on are points in time, in seconds since 1970, and no waits.
+/// The maximum delay that a server can request.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
+/// Numbers from this value on are timestamps in seconds since 1970, not delays.
 const POINT_IN_TIME: u64 = 1_000_000_000;
 
-/// The wait that `Retry-After` asks for, or the time until a used-up limit begins anew: `X-RateLimit-*`, `RateLimit-*`
-/// and the header `RateLimit` of the IETF's draft.
-pub(crate) fn asked_wait(answer: &HttpResponse, now: SystemTime) -> Option<Duration> {
-    answer.retry_after(now).or_else(|| limited(&answer.headers, now)).map(|wait| wait.min(LONGEST))
+/// The delay of `Retry-After`, or the time until an exhausted rate limit resets, from `X-RateLimit-*`, `RateLimit-*` or
+/// the IETF draft's `RateLimit` header.
+pub(crate) fn requested_wait(response: &HttpResponse, now: SystemTime) -> Option<Duration> {
+    response.retry_after(now).or_else(|| limited(&response.headers, now)).map(|wait| wait.min(MAX_WAIT))
 }
 
 fn limited(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
@@ -43,13 +43,13 @@ mod tests {
     use reqwest::{StatusCode, header::HeaderName};
 
     #[test]
-    fn limits_are_kept_to() {
+    fn honors_rate_limit_headers() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let wait = |headers: &[(&str, &str)]| {
             let header = |(name, value): &(&str, &str)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
             let headers = headers.iter().map(header).collect();
-            let answer = HttpResponse { status: StatusCode::OK, headers, body: bytes::Bytes::new(), cut: false };
-            asked_wait(&answer, now).map(|wait| wait.as_secs())
+            let response = HttpResponse { status: StatusCode::OK, headers, body: bytes::Bytes::new(), cut: false };
+            requested_wait(&response, now).map(|wait| wait.as_secs())
         };
         assert_eq!(wait(&[("retry-after", "7"), ("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "9")]), Some(7));
         assert_eq!(wait(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "1700000020")]), Some(20));

@@ -1,6 +1,7 @@
-//! The request of a position.
+//! Builds the request for a position.
 
 use super::{
+    error::RequestError,
     paging::{Paging, is_url},
     position::Position,
     text::{Text, Variables},
@@ -22,7 +23,7 @@ pub(super) enum TimeForm {
     Seconds,
 }
 
-/// What requests are made of.
+/// The template of the requests.
 #[derive(Clone, Debug)]
 pub(super) struct RequestTemplate {
     /// Method.
@@ -37,32 +38,32 @@ pub(super) struct RequestTemplate {
     pub body: Text,
     /// Parameter that the position is sent as.
     pub position: Option<String>,
-    /// Parameter and length of pages.
+    /// The parameter for the page size, and its value.
     pub size: Option<(String, u64)>,
-    /// Parameters of a window's begin and end, and how they are written.
+    /// The parameters for a window's start and end, and their format.
     pub window: (String, String, TimeForm),
 }
 
 impl RequestTemplate {
-    /// Whether any text has a place for one of these.
+    /// Whether any template has a placeholder with one of these names.
     pub(crate) fn mentions(&self, names: &[&str]) -> bool {
         let parameters = self.parameters.iter().map(|(_, text)| text);
         let mut texts = parameters.chain(self.headers.iter().map(|(_, text)| text)).chain([&self.url, &self.body]);
         texts.any(|text| text.variables().any(|name| names.contains(&name)))
     }
 
-    /// The request at a position; none while a window has no length yet. `fixed` are variables that never change.
+    /// The request for a position; `None` while a window is still empty. `fixed` has the constant variables.
     pub(super) fn call(
         &self,
         fixed: &Variables,
         paging: &Paging,
         position: &Position,
         now: i64,
-    ) -> Result<Option<Call>, String> {
+    ) -> Result<Option<Call>, RequestError> {
         let mut variables = fixed.clone();
         variables.extend(position.named.iter().cloned());
         variables.extend(position.at.clone().map(|at| ("offset".to_owned(), at)));
-        // The parameter is left out for the first page. A place in a text can't be.
+        // The parameter is omitted for the first page, but a placeholder needs a value.
         if let Paging::Page { first, .. } | Paging::Count { first } = paging
             && self.mentions(&["offset"])
         {
@@ -75,16 +76,14 @@ impl RequestTemplate {
         }
         let url = match &position.at {
             Some(url) if is_url(url) && matches!(paging, Paging::Link | Paging::NextUrl(_) | Paging::Cursor(_)) => {
-                Url::parse(url).map_err(|cause| format!("the stored URL of the next page is invalid: {cause}"))?
+                Url::parse(url).map_err(RequestError::StoredUrl)?
             }
             _ => self.url(&variables, paging)?,
         };
         let mut headers = HeaderMap::new();
         for (name, text) in &self.headers {
             let value = HeaderValue::from_str(&text.fill(&variables, false));
-            let value = value.map_err(|_| {
-                format!("the value of header {name} contains characters that are not allowed in a header")
-            })?;
+            let value = value.map_err(|_| RequestError::HeaderValue(name.clone()))?;
             headers.append(name, value);
         }
         for (name, value) in [(IF_NONE_MATCH, &position.etag), (IF_MODIFIED_SINCE, &position.modified)] {
@@ -96,9 +95,8 @@ impl RequestTemplate {
         Ok(Some(Call { method: self.method.clone(), url, headers, body }))
     }
 
-    pub(super) fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, String> {
-        let mut url =
-            Url::parse(&self.url.fill(variables, true)).map_err(|cause| format!("the URL is invalid: {cause}"))?;
+    pub(super) fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, RequestError> {
+        let mut url = Url::parse(&self.url.fill(variables, true)).map_err(RequestError::Url)?;
         let mut more: Vec<(&str, String)> =
             self.parameters.iter().map(|(name, text)| (name.as_str(), text.fill(variables, false))).collect();
         if let (Some(name), Some(at)) = (&self.position, variables.get("offset")) {

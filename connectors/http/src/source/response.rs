@@ -1,6 +1,7 @@
 //! Extracts the records from a response.
 
 use super::{
+    error::BodyError,
     instant,
     marks::Marks,
     pointer::{Pointer, items},
@@ -16,7 +17,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-/// What bodies are.
+/// The format of response bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     /// One JSON document.
@@ -27,14 +28,14 @@ pub(crate) enum Format {
     Text,
 }
 
-/// What values become.
+/// The format of record values.
 #[derive(Clone, Debug)]
 pub(crate) enum ValueForm {
-    /// The JSON as text, as it came.
+    /// The JSON text as it was received.
     Text,
-    /// Maps, lists, numbers and texts without a schema.
+    /// Maps, lists, numbers and strings without a schema.
     Structured,
-    /// Structs of castorm's, with the text in a field.
+    /// castorm's structs, with the text in a field.
     Envelope(Box<Envelope>),
 }
 
@@ -45,12 +46,12 @@ pub(crate) struct Envelope {
     value: Arc<Schema>,
 }
 
-/// How records are found and made.
+/// How records are extracted from a body.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
-    /// Form of bodies.
+    /// The format of response bodies.
     pub format: Format,
-    /// The list of records; a value that is no list is one record.
+    /// The pointer to the list of records. Any other value is a single record.
     pub list: Pointer,
     /// Within a record: its value.
     pub value: Pointer,
@@ -58,13 +59,13 @@ pub(crate) struct Reading {
     pub key: Option<Pointer>,
     /// Within a record: its timestamp.
     pub timestamp: Option<Pointer>,
-    /// castorm's key and timestamp, instead of those.
+    /// castorm's key and timestamp, which take precedence.
     pub marks: Option<Arc<Marks>>,
-    /// What values become.
+    /// The format of record values.
     pub form: ValueForm,
 }
 
-/// A record before it is made.
+/// An item of a body, before it is converted to a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Row<'a> {
     /// JSON.
@@ -99,39 +100,33 @@ impl Span {
 
 /// The rows of a body.
 pub(crate) struct Found<'a> {
-    /// The whole, if it is one JSON document.
+    /// The whole body, if it is one JSON document.
     pub root: Option<&'a RawValue>,
     /// The rows.
     pub rows: Vec<Span>,
-    /// Whether there is nothing where the list should be.
+    /// Whether the list pointer selects nothing.
     pub missing: bool,
 }
 
 static TEXT: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::String)));
 
 /// A body as text, in the encoding that its content type names.
-pub(super) fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<Cow<'a, str>, String> {
+pub(super) fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<Cow<'a, str>, BodyError> {
     let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let charset = kind
         .split(';')
         .filter_map(|part| part.split_once('='))
         .find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"));
     let label = charset.map_or("utf-8", |(_, label)| label.trim().trim_matches('"'));
-    let encoding =
-        Encoding::for_label(label.as_bytes()).ok_or_else(|| format!("its charset {label:?} is not known"))?;
+    let encoding = Encoding::for_label(label.as_bytes()).ok_or_else(|| BodyError::UnknownCharset(label.to_owned()))?;
     let (text, used, bad) = encoding.decode(body);
-    if bad { Err(format!("it is not valid text in {}", used.name())) } else { Ok(text) }
-}
-
-/// A text as one JSON document.
-pub(crate) fn parse(text: &str) -> Result<&RawValue, String> {
-    serde_json::from_str(text).map_err(|cause| format!("it is not valid JSON: {cause}"))
+    if bad { Err(BodyError::InvalidText(used.name())) } else { Ok(text) }
 }
 
 impl Reading {
     /// Finds the rows of a body.
-    pub(crate) fn rows<'a>(&self, body: &'a str) -> Result<Found<'a>, String> {
-        let parse = |text| parse(text).map_err(|reason| format!("{reason}; see response.format"));
+    pub(crate) fn rows<'a>(&self, body: &'a str) -> Result<Found<'a>, BodyError> {
+        let parse = |text| serde_json::from_str::<&RawValue>(text).map_err(BodyError::WrongFormat);
         let blank = body.trim().is_empty();
         match self.format {
             _ if blank => Ok(Found { root: None, rows: Vec::new(), missing: false }),
@@ -170,8 +165,8 @@ impl Reading {
         Some((text, millis))
     }
 
-    /// Makes a record for `topic`.
-    pub(crate) fn record(&self, topic: &Arc<str>, row: Row<'_>) -> Result<SourceRecord, String> {
+    /// Builds a record for `topic`.
+    pub(crate) fn record(&self, topic: &Arc<str>, row: Row<'_>) -> Result<SourceRecord, BodyError> {
         let raw = match row {
             Row::Json(raw) => raw,
             Row::Text(text) => {
@@ -179,15 +174,13 @@ impl Reading {
                 return Ok(SourceRecord { value_schema: Some(Arc::clone(&TEXT)), ..record });
             }
         };
-        let value = self.value.find(raw).ok_or("a record has no value at the expected location")?;
+        let value = self.value.find(raw).ok_or(BodyError::MissingValue)?;
         let key = self.marks.as_ref().map_or_else(|| self.key.as_ref()?.text(raw), |marks| marks.key(raw));
         let timestamp = match self.time(raw) {
             Some((text, None)) => {
                 let text: String = text.chars().take(60).collect();
                 let fix = if self.marks.is_some() { "; set http.response.record.timestamp.parser.pattern" } else { "" };
-                return Err(format!(
-                    "a record's timestamp {text:?} is neither milliseconds since 1970 nor ISO 8601{fix}"
-                ));
+                return Err(BodyError::InvalidTimestamp { text, fix });
             }
             time => time.and_then(|(_, millis)| millis),
         };
@@ -210,7 +203,7 @@ impl Reading {
 }
 
 impl Envelope {
-    /// Of fields with these names.
+    /// Builds the schemas with these field names.
     pub(crate) fn new(key: &str, value: &str) -> Self {
         let text = |doc: &str, optional| {
             Arc::new(Schema { optional, doc: Some(doc.to_owned()), ..Schema::new(SchemaType::String) })
@@ -235,7 +228,7 @@ impl Envelope {
 
     fn fill(&self, record: &mut SourceRecord, value: &RawValue, key: Option<String>) {
         let timestamp = record.timestamp.map_or(Value::Null, Value::Int64);
-        // Texts and numbers by themselves, all else as JSON.
+        // Strings and numbers are used as they are, and everything else as JSON.
         let text = Pointer::default().text(value).unwrap_or_default();
         let key = Value::string(key.unwrap_or_else(|| name_of(&text)));
         record.key_schema = Some(Arc::clone(&self.key));
@@ -255,15 +248,12 @@ pub(super) fn name_of(text: &str) -> String {
     format!("{}-{}-{}-{}-{}", part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32))
 }
 
-fn structured(raw: &RawValue) -> Result<Value, String> {
+fn structured(raw: &RawValue) -> Result<Value, BodyError> {
     let limits = ReadLimits::default();
     if json_read::has_too_many_values(raw.get().as_bytes(), limits) {
-        return Err(format!(
-            "a record has more than {} values; point to the list of records, or keep values as text",
-            limits.values()
-        ));
+        return Err(BodyError::TooManyValues(limits.values()));
     }
-    serde_json::from_str(raw.get()).map(value_of).map_err(|cause| format!("a record is not valid JSON: {cause}"))
+    serde_json::from_str(raw.get()).map(value_of).map_err(BodyError::InvalidRecord)
 }
 
 #[cfg(test)]
@@ -271,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_records_without_one_are_javas() {
+    fn generated_keys_match_javas_name_uuids() {
         // UUID.nameUUIDFromBytes("hello".getBytes())
         assert_eq!(name_of("hello"), "5d41402a-bc4b-3a76-b971-9d911017c592");
     }

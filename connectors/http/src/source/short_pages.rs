@@ -7,7 +7,7 @@ use super::{paging::Paging, position::Position};
 /// A page is final only once its successor has records. Nothing here is stored, so a restart costs one more check.
 #[derive(Debug, Default)]
 pub(super) struct ShortPages {
-    /// The most records that a final page had.
+    /// The largest number of records in a final page.
     full: u64,
     /// The page that had records before its predecessor was requested again.
     postponed: Option<String>,

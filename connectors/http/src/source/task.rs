@@ -1,14 +1,15 @@
-//! The polling task: one request at a time, each answer a batch with the position behind it.
+//! The polling task: sends one request at a time, and emits each response's records followed by the next position.
 //!
-//! A request that takes long goes on from poll to poll, so that pause, stop and commits are prompt. Waits are here and not
-//! in the runtime, since they are as long as the server asks; what holds them up is reported as a problem.
+//! A slow request spans several polls, so that pauses, stops and commits stay prompt. The task does its own backoff,
+//! because the server dictates the delays. The cause of a delay is reported as a problem.
 
 use super::{
     config::{Dialect, Endpoint, Settings},
+    error::BodyError,
     identity::{self, UrlSecrets},
-    paging::{Page, Paging, Step},
+    paging::{Page, PageStep, Paging},
     position::Position,
-    rate_limit::asked_wait,
+    rate_limit::requested_wait,
     response::{self, Found, Row, Span},
     short_pages::ShortPages,
 };
@@ -30,15 +31,15 @@ use std::{
 };
 use tokio::{runtime::Runtime, time::timeout};
 
-/// Time between two looks whether the task shall stop.
-const LOOK: Duration = Duration::from_millis(100);
-/// Longest wait between tries that grows by itself.
-const LONGEST_GROWN: Duration = Duration::from_secs(60);
+/// The interval between two checks for a stop.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum exponential backoff.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Memory of records after which a batch ends (invariant 9).
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// About what a record takes besides its key and value.
+/// The approximate memory of a record besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
-/// Positions that are remembered against circles. A feed may never end.
+/// The number of positions that are remembered to detect paging cycles. A feed may be endless.
 const MAX_WALK: usize = 10_000;
 
 /// Milliseconds since 1970.
@@ -53,30 +54,30 @@ pub(super) struct HttpSourceTask {
     running: Option<Running>,
 }
 
-/// An endpoint with where it stands.
+/// An endpoint and its read state.
 struct Reader {
     endpoint: Endpoint,
     secrets: UrlSecrets,
     position: Position,
-    /// The position that was last given out as an offset.
+    /// The last position that was emitted as an offset.
     stored: Position,
     /// When the next request may be sent.
     due: Instant,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     failures: u32,
-    /// Positions of this walk through the pages, against circles.
+    /// The positions of the current walk through the pages, to detect cycles.
     walk: HashSet<String>,
     short_pages: ShortPages,
-    /// Why nothing comes.
-    trouble: Option<Problem>,
+    /// Why the endpoint yields no records.
+    problem: Option<Problem>,
 }
 
-/// A request under way.
-struct Asked {
+/// A request that awaits its response.
+struct InFlightRequest {
     reader: usize,
     call: Call,
     now: i64,
-    answer: Pin<Box<dyn Future<Output = Result<HttpResponse, CallError>> + Send>>,
+    response: Pin<Box<dyn Future<Output = Result<HttpResponse, CallError>> + Send>>,
 }
 
 /// A response whose records are being handed over, a batch at a time.
@@ -118,13 +119,13 @@ struct Running {
     settings: Settings,
     client: Arc<HttpClient>,
     readers: Vec<Reader>,
-    asked: Option<Asked>,
+    in_flight: Option<InFlightRequest>,
     pending: Option<PendingPage>,
     last_request: Option<Instant>,
 }
 
 impl HttpSourceTask {
-    /// Not started yet.
+    /// Creates a task that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, running: None }
     }
@@ -154,7 +155,7 @@ impl SourceTask for HttpSourceTask {
                 failures: 0,
                 walk: HashSet::new(),
                 short_pages: ShortPages::default(),
-                trouble: None,
+                problem: None,
             })
         };
         let readers = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
@@ -165,7 +166,7 @@ impl SourceTask for HttpSourceTask {
             settings,
             client,
             readers,
-            asked: None,
+            in_flight: None,
             pending: None,
             last_request: None,
         });
@@ -200,8 +201,8 @@ impl Running {
                 }
             }
             let left = until.saturating_duration_since(Instant::now());
-            let Some(asked) = &mut self.asked else {
-                match self.ask()? {
+            let Some(in_flight) = &mut self.in_flight else {
+                match self.send_request()? {
                     None => {}
                     Some(wait) if left.is_zero() || self.context.wait(wait.min(left)) => {
                         return Ok(SourceBatch::default());
@@ -210,23 +211,24 @@ impl Running {
                 }
                 continue;
             };
-            let waited = self.runtime.block_on(async { timeout(LOOK.min(left), &mut asked.answer).await });
-            let Ok(answered) = waited else {
+            let waited =
+                self.runtime.block_on(async { timeout(STOP_CHECK_INTERVAL.min(left), &mut in_flight.response).await });
+            let Ok(result) = waited else {
                 if left.is_zero() {
                     return Ok(SourceBatch::default());
                 }
                 continue;
             };
-            let Some(asked) = self.asked.take() else { continue };
-            self.pending = self.take(&asked, answered)?;
+            let Some(in_flight) = self.in_flight.take() else { continue };
+            self.pending = self.take(&in_flight, result)?;
         }
     }
 
-    /// Sends the next request, or tells how long to wait for its time.
-    fn ask(&mut self) -> Result<Option<Duration>> {
+    /// Sends the next request, or returns the time until it is due.
+    fn send_request(&mut self) -> Result<Option<Duration>> {
         let now = Instant::now();
         let next = self.readers.iter().enumerate().min_by_key(|(_, reader)| reader.due);
-        let Some((index, reader)) = next else { return Ok(Some(LOOK)) };
+        let Some((index, reader)) = next else { return Ok(Some(STOP_CHECK_INTERVAL)) };
         let spaced = self.last_request.map_or(now, |last| last + self.settings.spacing);
         let due = reader.due.max(spaced);
         if due > now {
@@ -235,31 +237,35 @@ impl Running {
         let wall = now_ms();
         let (request, paging) = (&self.settings.request, &self.settings.paging);
         let call = request.call(&reader.endpoint.variables, paging, &reader.position, wall);
-        let Some(call) = call.map_err(ConnectorError::config)? else {
+        let Some(call) = call.map_err(|error| ConnectorError::config(error.to_string()))? else {
             if let Some(reader) = self.readers.get_mut(index) {
                 reader.due = now + self.settings.interval;
             }
             return Ok(None);
         };
         let (client, limit, sent) = (Arc::clone(&self.client), self.settings.max_bytes, call.clone());
-        let answer = Box::pin(async move { client.call(&sent, limit).await });
+        let response = Box::pin(async move { client.call(&sent, limit).await });
         self.last_request = Some(now);
-        self.asked = Some(Asked { reader: index, call, now: wall, answer });
+        self.in_flight = Some(InFlightRequest { reader: index, call, now: wall, response });
         Ok(None)
     }
 
-    fn take(&mut self, asked: &Asked, answered: Result<HttpResponse, CallError>) -> Result<Option<PendingPage>> {
+    fn take(
+        &mut self,
+        in_flight: &InFlightRequest,
+        result: Result<HttpResponse, CallError>,
+    ) -> Result<Option<PendingPage>> {
         let (settings, context) = (&self.settings, &self.context);
-        let Some(reader) = self.readers.get_mut(asked.reader) else { return Ok(None) };
-        let taken = reader.take(settings, &**context, &self.client, asked, answered);
-        let mut troubles: Vec<_> = self.readers.iter().filter_map(|reader| reader.trouble.clone()).collect();
-        if self.readers.iter().any(|reader| reader.trouble.is_none()) {
-            // Others are read all the same.
-            for trouble in &mut troubles {
-                trouble.severity = trouble.severity.min(Severity::Degraded);
+        let Some(reader) = self.readers.get_mut(in_flight.reader) else { return Ok(None) };
+        let taken = reader.take(settings, &**context, &self.client, in_flight, result);
+        let mut problems: Vec<_> = self.readers.iter().filter_map(|reader| reader.problem.clone()).collect();
+        if self.readers.iter().any(|reader| reader.problem.is_none()) {
+            // Other endpoints are still being read.
+            for problem in &mut problems {
+                problem.severity = problem.severity.min(Severity::Degraded);
             }
         }
-        self.context.set_problems(troubles);
+        self.context.set_problems(problems);
         taken
     }
 }
@@ -270,57 +276,60 @@ impl Reader {
         settings: &Settings,
         context: &dyn SourceTaskContext,
         client: &HttpClient,
-        asked: &Asked,
-        answered: Result<HttpResponse, CallError>,
+        in_flight: &InFlightRequest,
+        result: Result<HttpResponse, CallError>,
     ) -> Result<Option<PendingPage>> {
         let now = Instant::now();
-        let answer = match answered {
-            Ok(answer) => answer,
+        let response = match result {
+            Ok(response) => response,
             Err(CallError::Credentials(text)) => return Err(ConnectorError::config(text)),
             Err(CallError::NoAnswer(text)) => return self.failed(settings, text, None),
         };
-        let asked_for = asked_wait(&answer, SystemTime::now());
-        let status = answer.status;
+        let retry_after = requested_wait(&response, SystemTime::now());
+        let status = response.status;
         let has_records =
             settings.process.as_ref().map_or(status.is_success(), |codes| codes.contains(status.as_u16()));
         if !has_records && status != StatusCode::NOT_MODIFIED {
-            let answer = HttpResponse { body: client.without_credentials(&asked.call, &answer.body), ..answer };
-            let text = format!("{} responds with {}", shown(&asked.call.url), answer.text());
+            let response =
+                HttpResponse { body: client.without_credentials(&in_flight.call, &response.body), ..response };
+            let text = format!("{} responds with {}", shown(&in_flight.call.url), response.text());
             if settings.skip.contains(status.as_u16()) {
-                self.due = now + asked_for.unwrap_or_default().max(settings.interval);
+                self.due = now + retry_after.unwrap_or_default().max(settings.interval);
                 return Ok(None);
             }
             if status.is_server_error() || matches!(status.as_u16(), 408 | 425 | 429) {
-                return self.failed(settings, text, asked_for);
+                return self.failed(settings, text, retry_after);
             }
             if !settings.ignore_errors {
-                // Cursors are kept for as long as the connector rests, and many servers forget them.
+                // A cursor is kept for as long as the connector is idle, but many servers let it expire.
                 let kept = matches!(settings.paging, Paging::Cursor(_) | Paging::Link | Paging::NextUrl(_));
-                let mend = if kept && self.position.at.is_some() {
+                let fix = if kept && self.position.at.is_some() {
                     "; if the server does not know this page any more, stop the connector, DELETE its offsets, and \
                      resume it to read from the beginning"
                 } else {
                     ""
                 };
-                return Err(ConnectorError::config(text + mend));
+                return Err(ConnectorError::config(text + fix));
             }
             context.warn(&text);
-            self.trouble = Some(Problem::stalled(text));
-            self.due = now + asked_for.unwrap_or_default().max(settings.interval);
+            self.problem = Some(Problem::stalled(text));
+            self.due = now + retry_after.unwrap_or_default().max(settings.interval);
             return Ok(None);
         }
-        if answer.cut {
-            let text = format!("the response of {} has more than {} bytes", shown(&asked.call.url), settings.max_bytes);
+        if response.cut {
+            let text =
+                format!("the response of {} has more than {} bytes", shown(&in_flight.call.url), settings.max_bytes);
             return Err(ConnectorError::config(format!("{text}; set response.max.bytes, or request smaller pages")));
         }
-        (self.failures, self.trouble) = (0, None);
-        let unreadable =
-            |reason: String| ConnectorError::data(format!("the response of {}: {reason}", shown(&asked.call.url)));
-        let body = response::text(&answer.headers, &answer.body).map_err(unreadable)?;
-        let (rows, step) = self.read(settings, asked, &answer, &body).map_err(unreadable)?;
+        (self.failures, self.problem) = (0, None);
+        let unreadable = |reason: BodyError| {
+            ConnectorError::data(format!("the response of {}: {reason}", shown(&in_flight.call.url)))
+        };
+        let body = response::text(&response.headers, &response.body).map_err(unreadable)?;
+        let (rows, step) = self.read(settings, in_flight, &response, &body).map_err(unreadable)?;
         let last_time = rows.last().and_then(|last| settings.reading.time(last.json(&body)?)?.1);
-        let wait = self.go_on(settings, context, step, last_time);
-        self.due = now + wait.max(asked_for.unwrap_or_default());
+        let wait = self.advance(settings, context, step, last_time);
+        self.due = now + wait.max(retry_after.unwrap_or_default());
         let mut checkpoint = None;
         // Between the pages of a walk without records nothing needs to be stored.
         if self.position != self.stored && (!rows.is_empty() || self.walk.is_empty()) {
@@ -328,27 +337,28 @@ impl Reader {
             let (partition, offset) = (Arc::clone(&self.endpoint.partition), self.secrets.offset(&self.position));
             checkpoint = Some(Checkpoint::new(0, partition, offset));
         }
-        let (topic, url) = (Arc::clone(&self.endpoint.topic), shown(&asked.call.url));
+        let (topic, url) = (Arc::clone(&self.endpoint.topic), shown(&in_flight.call.url));
         Ok(Some(PendingPage { topic, url, body: body.into_owned(), rows: rows.into_iter(), checkpoint }))
     }
 
-    /// The records of an answer that are new, and the step behind it.
+    /// The new records of a response, and the position after it.
     fn read(
         &mut self,
         settings: &Settings,
-        asked: &Asked,
-        answer: &HttpResponse,
+        in_flight: &InFlightRequest,
+        response: &HttpResponse,
         body: &str,
-    ) -> Result<(Vec<Span>, Step), String> {
-        let unchanged = answer.status == StatusCode::NOT_MODIFIED;
+    ) -> Result<(Vec<Span>, PageStep), BodyError> {
+        let unchanged = response.status == StatusCode::NOT_MODIFIED;
         let found = if unchanged {
             Found { root: None, rows: Vec::new(), missing: false }
         } else {
             settings.reading.rows(body)?
         };
         if found.missing {
-            let text = format!("the response of {} has no records at the expected location", shown(&asked.call.url));
-            self.trouble = Some(Problem::note(format!("{text}; check the JSON pointer")));
+            let text =
+                format!("the response of {} has no records at the expected location", shown(&in_flight.call.url));
+            self.problem = Some(Problem::note(format!("{text}; check the JSON pointer")));
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
         // With `restart`, the next round reads every page again anyway.
@@ -357,7 +367,7 @@ impl Reader {
         {
             self.walk.clear();
             let position = Position { seen: std::mem::take(&mut self.position.seen), ..earlier };
-            return Ok((Vec::new(), Step { position, more: true }));
+            return Ok((Vec::new(), PageStep { position, more: true }));
         }
         let mut rows = found.rows;
         if let Some(changes) = &settings.changes {
@@ -370,17 +380,17 @@ impl Reader {
             _ => None,
         };
         let page = Page {
-            url: &asked.call.url,
-            headers: &answer.headers,
+            url: &in_flight.call.url,
+            headers: &response.headers,
             root: found.root,
             count,
             last,
-            now: asked.now,
+            now: in_flight.now,
             secret,
         };
         let mut step = settings.paging.advance(&self.position, &page, settings.restart)?;
         if step.position.at.is_none() {
-            // A walk that begins again begins at the configured start.
+            // A new walk starts at the configured start.
             step.position.at.clone_from(&settings.start.at);
         }
         let mut seen = std::mem::take(&mut self.position.seen);
@@ -389,10 +399,10 @@ impl Reader {
             rows.retain(|row| json(row).and_then(|raw| pointer.text(raw)).is_none_or(|id| seen.is_new(&id, *kept)));
         }
         step.position.seen = seen;
-        // The same request comes again: it may say what it knows.
+        // The same request is repeated, so it can be conditional.
         if step.position.at == self.position.at && step.position.named == self.position.named {
             let text = |name, before: &Option<String>| {
-                validator(&answer.headers, name).or_else(|| before.clone().filter(|_| unchanged))
+                validator(&response.headers, name).or_else(|| before.clone().filter(|_| unchanged))
             };
             step.position.etag = text(ETAG, &self.position.etag);
             step.position.modified = text(LAST_MODIFIED, &self.position.modified);
@@ -400,15 +410,15 @@ impl Reader {
         Ok((rows, step))
     }
 
-    /// Goes to the next position and tells how long to wait before it is asked for.
-    fn go_on(
+    /// Moves to the next position, and returns the delay before it is requested.
+    fn advance(
         &mut self,
         settings: &Settings,
         context: &dyn SourceTaskContext,
-        step: Step,
+        step: PageStep,
         last_time: Option<i64>,
     ) -> Duration {
-        let Step { position, mut more } = step;
+        let PageStep { position, mut more } = step;
         if self.walk.len() >= MAX_WALK {
             self.walk.clear();
         }
@@ -430,12 +440,12 @@ impl Reader {
         if old { settings.catchup } else { settings.interval }
     }
 
-    /// The same request again later, or the end.
+    /// Schedules a retry, or fails when the retries are exhausted.
     fn failed(
         &mut self,
         settings: &Settings,
         text: String,
-        asked_for: Option<Duration>,
+        retry_after: Option<Duration>,
     ) -> Result<Option<PendingPage>> {
         self.failures = self.failures.saturating_add(1);
         if let Some(max) = settings.tries.max.filter(|max| self.failures > *max) {
@@ -443,10 +453,10 @@ impl Reader {
             return Err(ConnectorError::retries_used_up(text.clone(), ConnectorError::retriable(text)));
         }
         let backoff = settings.tries.backoff;
-        let grown = Backoff::new(backoff, LONGEST_GROWN.max(backoff)).delay(self.failures - 1);
-        let wait = asked_for.unwrap_or(grown);
+        let grown = Backoff::new(backoff, MAX_BACKOFF.max(backoff)).delay(self.failures - 1);
+        let wait = retry_after.unwrap_or(grown);
         tracing::warn!(error = %text, wait_ms = wait.as_millis() as u64, "a request failed; retrying");
-        self.trouble = Some(Problem::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
+        self.problem = Some(Problem::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
         self.due = Instant::now() + wait;
         Ok(None)
     }

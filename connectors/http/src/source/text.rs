@@ -1,14 +1,14 @@
-//! Texts of a request with places for the position: `https://host/items?since=${offset}`.
+//! Request templates with placeholders for the position: `https://host/items?since=${offset}`.
 
 use super::instant;
 use levada_java::simple_date::SimpleDate;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 
-/// What may stand in a URL as it is, wherever it stands.
+/// Everything is percent-encoded except the characters that are safe anywhere in a URL.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// What the places stand for.
+/// The values of the placeholders.
 pub(super) type Variables = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ enum Part {
     Variable { name: String, form: Form },
 }
 
-/// The expressions of FreeMarker, which castorm's connector has, that are supported.
+/// The supported FreeMarker expressions of castorm's connector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
     Plain,
@@ -28,7 +28,7 @@ enum Form {
 }
 
 impl Form {
-    /// Of what follows the first `?`.
+    /// Parses the built-ins after the first `?`.
     fn parse(built_ins: &str) -> Option<Self> {
         let conversion = built_ins.strip_prefix("datetime.iso?")?;
         if matches!(conversion, "long" | "long?c") {
@@ -53,12 +53,11 @@ impl Form {
     }
 }
 
-/// A text with places.
+/// A string with placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Text(Vec<Part>);
 
 impl Text {
-    /// Reads one.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, behind)) = rest.split_once("${") {
@@ -87,7 +86,7 @@ impl Text {
         Ok(Self(parts))
     }
 
-    /// Names of the places.
+    /// The names of the placeholders.
     pub(super) fn variables(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|part| match part {
             Part::Fixed(_) => None,
@@ -95,7 +94,7 @@ impl Text {
         })
     }
 
-    /// The text; in a URL what stands in the places is percent-encoded. What has no value is left empty.
+    /// Renders the template. In a URL, the values are percent-encoded. A placeholder without a value is empty.
     pub(super) fn fill(&self, variables: &Variables, in_url: bool) -> String {
         let mut text = String::new();
         for part in &self.0 {
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_filled() {
+    fn placeholders_are_substituted() {
         let variables = [("timestamp", "1970-01-01T00:00:01Z"), ("offset", "a b")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let filled = |text: &str, in_url| Text::parse(text).unwrap().fill(&variables, in_url);

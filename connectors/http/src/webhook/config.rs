@@ -7,10 +7,10 @@ use levada_connector_api::{
 };
 use std::{net::SocketAddr, time::Duration};
 
-/// How requests prove who sends them.
+/// How requests are authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum SignatureKind {
-    /// They don't.
+    /// No authentication.
     None,
     /// `X-Hub-Signature-256`.
     Github,
@@ -102,7 +102,7 @@ fn secret_rule(config: &Config) -> Vec<KeyError> {
     vec![KeyError { key: "webhook.secret".to_owned(), message }]
 }
 
-/// What may be unintended.
+/// Warnings about settings that may be unintended.
 pub(super) fn advice(config: &Config) -> Vec<KeyError> {
     let listen = config.get("webhook.listen").and_then(|text| address(text).ok());
     let open = listen.is_some_and(|address| !address.ip().is_loopback());

@@ -9,7 +9,7 @@ use levada_connector_api::{
     config::Rule,
 };
 
-/// A source that others send to.
+/// A source that receives HTTP requests.
 #[derive(Debug, Default)]
 pub struct WebhookSource {
     config: Config,
@@ -31,7 +31,7 @@ impl SourceConnector for WebhookSource {
         Ok(())
     }
 
-    /// One, since an address has one listener.
+    /// One task, because an address has one listener.
     fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone()])
     }

@@ -1,4 +1,4 @@
-//! Records between the listener and the task, with who waits for them.
+//! The queue of records from the listener to the task, with the requests that wait for them.
 
 use levada_connector_api::SourceRecord;
 use parking_lot::Mutex;
@@ -11,40 +11,40 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Most records of one poll.
-const MOST: usize = 4096;
+/// The maximum number of records in a poll.
+const MAX_POLL_RECORDS: usize = 4096;
 
-/// A record and who waits for it.
+/// A record and the request that waits for it.
 pub(super) struct Delivery {
     /// The record.
     pub record: SourceRecord,
-    /// Told when the record is in the log. Closed when nobody waits any more.
-    pub answer: oneshot::Sender<()>,
-    /// The room that it takes.
+    /// Notified when the record is in the log. Closed once the request no longer waits.
+    pub responder: oneshot::Sender<()>,
+    /// Its share of the memory limit.
     pub held: Held,
 }
 
 /// What the listener and the task share.
 pub(super) struct Inbox {
-    /// None when the task has ended.
+    /// `None` once the task has ended.
     queue: Mutex<Option<VecDeque<Delivery>>>,
     held: Arc<AtomicUsize>,
-    most: usize,
+    max: usize,
     wake: Option<Arc<dyn Fn() + Send + Sync>>,
 }
 
-/// Bytes of a request that are in memory until this is dropped.
+/// A request's memory reservation, which is released on drop.
 pub(super) struct Held {
     bytes: usize,
     of: Arc<AtomicUsize>,
 }
 
 impl Held {
-    /// Whether there was room for `more` bytes.
-    pub(super) fn grow(&mut self, more: usize, most: usize) -> bool {
+    /// Reserves `more` bytes. Returns false if that would exceed `max`.
+    pub(super) fn grow(&mut self, more: usize, max: usize) -> bool {
         let before = self.of.fetch_add(more, Ordering::AcqRel);
         self.bytes += more;
-        before + more <= most
+        before + more <= max
     }
 }
 
@@ -55,22 +55,22 @@ impl Drop for Held {
 }
 
 impl Inbox {
-    /// Holds at most `most` bytes; `wake` ends the task's wait.
-    pub(super) fn new(most: usize, wake: Option<Arc<dyn Fn() + Send + Sync>>) -> Self {
-        Self { queue: Mutex::new(Some(VecDeque::new())), held: Arc::default(), most, wake }
+    /// Holds at most `max` bytes. `wake` interrupts the task's wait.
+    pub(super) fn new(max: usize, wake: Option<Arc<dyn Fn() + Send + Sync>>) -> Self {
+        Self { queue: Mutex::new(Some(VecDeque::new())), held: Arc::default(), max, wake }
     }
 
-    /// Room for a request, none yet.
+    /// An empty reservation for a request.
     pub(super) fn hold(&self) -> Held {
         Held { bytes: 0, of: Arc::clone(&self.held) }
     }
 
-    /// Takes room for more bytes of a request; false when there is none.
+    /// Reserves more bytes for a request. Returns false if the inbox is full.
     pub(super) fn grow(&self, held: &mut Held, more: usize) -> bool {
-        held.grow(more, self.most)
+        held.grow(more, self.max)
     }
 
-    /// Hands a record to the task. When that has ended, who waits for it is told so at once.
+    /// Queues a record for the task. If the task has ended, the waiting request fails at once.
     pub(super) fn push(&self, delivery: Delivery) {
         if let Some(queue) = &mut *self.queue.lock() {
             queue.push_back(delivery);
@@ -80,15 +80,15 @@ impl Inbox {
         }
     }
 
-    /// The records that came, without those that nobody waits for any more: they come again.
+    /// Takes the queued records. Those whose request no longer waits are dropped, because the sender will retry them.
     pub(super) fn take(&self) -> Vec<Delivery> {
         let mut queue = self.queue.lock();
         let Some(queue) = &mut *queue else { return Vec::new() };
-        let count = queue.len().min(MOST);
-        queue.drain(..count).filter(|delivery| !delivery.answer.is_closed()).collect()
+        let count = queue.len().min(MAX_POLL_RECORDS);
+        queue.drain(..count).filter(|delivery| !delivery.responder.is_closed()).collect()
     }
 
-    /// Takes no records any more, and lets go of those that came.
+    /// Stops accepting records, and drops the queued ones.
     pub(super) fn close(&self) {
         *self.queue.lock() = None;
     }

@@ -1,9 +1,9 @@
-//! The listener: each request checked, handed on, and answered when its record is in the log.
+//! The listener: validates each request, queues its record, and responds once the record is in the log.
 
 use super::{
     config::WebhookConfig,
     inbox::{Delivery, Inbox},
-    record::{Maker, Refusal},
+    record::{RecordBuilder, Rejection},
     signature::Signature,
 };
 use bytes::{Bytes, BytesMut};
@@ -33,26 +33,26 @@ use tokio::{
     time::timeout,
 };
 
-/// Most connections.
+/// The maximum number of connections.
 const CONNECTIONS: u32 = 1024;
-/// Longest time for the headers of a request, and then for its body.
+/// The timeout for reading the headers of a request, and again for its body.
 const READ_TIME: Duration = Duration::from_secs(10);
-/// How long open requests are waited for at the end.
+/// How long open requests may take to finish at shutdown.
 const END_TIME: Duration = Duration::from_secs(2);
-/// How long an address that is still in use is tried again: the task before this one may be ending.
+/// How long binding is retried while the address is in use. The previous task may still be stopping.
 const BIND_TIME: Duration = Duration::from_secs(3);
 
-/// What requests are checked by.
+/// How requests are validated and converted.
 pub(super) struct Rules {
     /// Path.
     pub path: String,
     /// Signature.
     pub signature: Signature,
-    /// Records.
-    pub maker: Maker,
-    /// Largest body.
+    /// Builds the records.
+    pub builder: RecordBuilder,
+    /// The maximum size of a body.
     pub max_bytes: usize,
-    /// Longest time until the record is in the log.
+    /// The maximum time until the record is in the log.
     pub timeout: Duration,
 }
 
@@ -79,7 +79,7 @@ impl Listener {
 }
 
 impl Drop for Listener {
-    /// Answers that are on their way are sent: who got none would send the same again.
+    /// Lets pending responses be sent, because a sender without a response would resend its request.
     fn drop(&mut self) {
         let _ = self.end.send(true);
         if let Some(runtime) = self.runtime.take() {
@@ -101,8 +101,8 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
             }
             Err(cause) => {
                 let text = format!("webhook.listen: cannot listen on {address}: {cause}");
-                let passing = cause.kind() == ErrorKind::AddrInUse;
-                return Err(if passing { ConnectorError::retriable(text) } else { ConnectorError::config(text) });
+                let transient = cause.kind() == ErrorKind::AddrInUse;
+                return Err(if transient { ConnectorError::retriable(text) } else { ConnectorError::config(text) });
             }
         }
     }
@@ -121,7 +121,7 @@ async fn accept(
             _ = ends.wait_for(|end| *end) => return,
         };
         let Ok((stream, _)) = stream else {
-            // Out of descriptors, or a client that was gone at once.
+            // The process is out of file descriptors, or the client disconnected at once.
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
@@ -134,7 +134,7 @@ async fn accept(
 }
 
 async fn serve(stream: TcpStream, shared: Arc<(Rules, Arc<Inbox>)>, mut ends: watch::Receiver<bool>) {
-    let service = service_fn(move |request| answer(request, Arc::clone(&shared)));
+    let service = service_fn(move |request| responder(request, Arc::clone(&shared)));
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(READ_TIME);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
@@ -154,14 +154,14 @@ async fn serve(stream: TcpStream, shared: Arc<(Rules, Arc<Inbox>)>, mut ends: wa
     }
 }
 
-async fn answer(
+async fn responder(
     request: Request<Incoming>,
     shared: Arc<(Rules, Arc<Inbox>)>,
 ) -> std::result::Result<Response<Full<Bytes>>, Infallible> {
     let (rules, inbox) = &*shared;
     let (status, text) = match rules.take(request, inbox).await {
         Ok(()) => (200, String::new()),
-        Err(refusal) => refusal,
+        Err(rejection) => rejection,
     };
     if status != 200 {
         tracing::debug!(status, text, "rejected a webhook request");
@@ -176,47 +176,47 @@ async fn answer(
     Ok(response)
 }
 
-fn refuse<T>(status: u16, text: impl Into<String>) -> std::result::Result<T, Refusal> {
+fn reject<T>(status: u16, text: impl Into<String>) -> std::result::Result<T, Rejection> {
     Err((status, text.into()))
 }
 
 impl Rules {
-    /// Takes a request; done when its record is in the log.
-    async fn take(&self, request: Request<Incoming>, inbox: &Inbox) -> std::result::Result<(), Refusal> {
+    /// Handles a request, and returns once its record is in the log.
+    async fn take(&self, request: Request<Incoming>, inbox: &Inbox) -> std::result::Result<(), Rejection> {
         if request.uri().path() != self.path {
-            return refuse(404, "there is no webhook at this path");
+            return reject(404, "there is no webhook at this path");
         }
         if !matches!(*request.method(), Method::POST | Method::PUT) {
-            return refuse(405, "a webhook accepts only POST and PUT");
+            return reject(405, "a webhook accepts only POST and PUT");
         }
         let encoding = request.headers().get(CONTENT_ENCODING).map_or(&b"identity"[..], |value| value.as_bytes());
-        let packed = match encoding.to_ascii_lowercase().as_slice() {
+        let compressed = match encoding.to_ascii_lowercase().as_slice() {
             b"identity" | b"" => false,
             b"gzip" | b"x-gzip" => true,
-            _ => return refuse(415, "the body's Content-Encoding is neither gzip nor identity"),
+            _ => return reject(415, "the body's Content-Encoding is neither gzip nor identity"),
         };
         let (head, body) = request.into_parts();
         let mut held = inbox.hold();
         let read = timeout(READ_TIME, self.read(body, inbox, &mut held)).await;
-        let mut body = read.unwrap_or_else(|_| refuse(408, "timed out reading the body"))?;
-        if packed {
-            body = unpack(&body, self.max_bytes)?;
+        let mut body = read.unwrap_or_else(|_| reject(408, "timed out reading the body"))?;
+        if compressed {
+            body = decompress(&body, self.max_bytes)?;
         }
-        // What is made of the body takes room beside it.
+        // The record needs memory in addition to the body.
         if !inbox.grow(&mut held, body.len()) {
-            return refuse(429, "too many requests are waiting for the log");
+            return reject(429, "too many requests are waiting for the log");
         }
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let signed = self.signature.check(&head.headers, &body, i64::try_from(now).unwrap_or(i64::MAX));
-        signed.or_else(|reason| refuse(401, reason))?;
-        let record = self.maker.record(&head.headers, &body)?;
+        signed.or_else(|reason| reject(401, reason))?;
+        let record = self.builder.record(&head.headers, &body)?;
         drop(body);
-        let (answer, done) = oneshot::channel();
-        inbox.push(Delivery { record, answer, held });
+        let (responder, done) = oneshot::channel();
+        inbox.push(Delivery { record, responder, held });
         match timeout(self.timeout, done).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => refuse(503, "the webhook is shutting down; resend the request"),
-            Err(_) => refuse(503, "the record is not in the log yet; resend the request"),
+            Ok(Err(_)) => reject(503, "the webhook is shutting down; resend the request"),
+            Err(_) => reject(503, "the record is not in the log yet; resend the request"),
         }
     }
 
@@ -225,20 +225,20 @@ impl Rules {
         mut body: Incoming,
         inbox: &Inbox,
         held: &mut super::inbox::Held,
-    ) -> std::result::Result<Bytes, Refusal> {
-        let too_large = || refuse(413, format!("the body has more than webhook.max.bytes={} bytes", self.max_bytes));
+    ) -> std::result::Result<Bytes, Rejection> {
+        let too_large = || reject(413, format!("the body has more than webhook.max.bytes={} bytes", self.max_bytes));
         if body.size_hint().lower() > self.max_bytes as u64 {
             return too_large();
         }
         let mut read = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            let Ok(frame) = frame else { return refuse(400, "the body is truncated") };
+            let Ok(frame) = frame else { return reject(400, "the body is truncated") };
             let Ok(data) = frame.into_data() else { continue };
             if read.len() + data.len() > self.max_bytes {
                 return too_large();
             }
             if !inbox.grow(held, data.len()) {
-                return refuse(429, "too many requests are waiting for the log");
+                return reject(429, "too many requests are waiting for the log");
             }
             read.extend_from_slice(&data);
         }
@@ -246,15 +246,15 @@ impl Rules {
     }
 }
 
-/// Unpacks a body, up to `most` bytes.
-fn unpack(body: &[u8], most: usize) -> std::result::Result<Bytes, Refusal> {
-    let mut unpacked = Vec::new();
-    let read = MultiGzDecoder::new(body).take(most as u64 + 1).read_to_end(&mut unpacked);
+/// Decompresses a body, up to `max` bytes.
+fn decompress(body: &[u8], max: usize) -> std::result::Result<Bytes, Rejection> {
+    let mut decompressed = Vec::new();
+    let read = MultiGzDecoder::new(body).take(max as u64 + 1).read_to_end(&mut decompressed);
     match read {
-        Err(_) => refuse(400, "the body is not valid gzip, although its Content-Encoding is gzip"),
-        Ok(length) if length > most => {
-            refuse(413, format!("the decompressed body has more than webhook.max.bytes={most} bytes"))
+        Err(_) => reject(400, "the body is not valid gzip, although its Content-Encoding is gzip"),
+        Ok(length) if length > max => {
+            reject(413, format!("the decompressed body has more than webhook.max.bytes={max} bytes"))
         }
-        Ok(_) => Ok(unpacked.into()),
+        Ok(_) => Ok(decompressed.into()),
     }
 }

@@ -1,9 +1,9 @@
-//! The webhook receiver: requests of others into a topic.
+//! The webhook receiver: writes incoming HTTP requests to a topic.
 //!
-//! A [`listener`] checks each request and puts its record into the [`inbox`]; the [`task`] hands the records to the runtime
-//! and answers when they are in the log. Invariants: no request is answered with success before its record is
-//! acknowledged (invariant 1 for who sent it); memory is bounded by bytes held and by connections (invariant 9); nothing
-//! that a request can contain fails the task.
+//! A [`listener`] validates each request and puts its record into the [`inbox`]. The [`task`] hands the records to the
+//! runtime, and releases the responses once they are in the log. Invariants: no request gets a success response before
+//! its record is acknowledged (invariant 1 for the sender); memory is bounded by the bytes held and the number of
+//! connections (invariant 9); no request content can fail the task.
 
 mod config;
 mod connector;

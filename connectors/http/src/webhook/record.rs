@@ -1,24 +1,23 @@
 //! The record of a request, and how large it may become in the log.
 
 use super::config::WebhookConfig;
-use crate::source::{Format, Pointer, Reading, Row, ValueForm, parse, value_form};
+use crate::source::{BodyError, Format, Pointer, Reading, Row, ValueForm, value_form};
 use levada_connector_api::{Config, Header, SourceRecord, Str, Value, java_text::Double};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName};
 use std::sync::Arc;
 
-/// Makes records.
-pub(super) struct Maker {
+/// Builds records from requests.
+pub(super) struct RecordBuilder {
     topic: Arc<str>,
     headers: Vec<(HeaderName, Str)>,
     reading: Reading,
     max_bytes: usize,
 }
 
-/// Why a request becomes no record: status and text.
-pub(super) type Refusal = (u16, String);
+/// The status and message of a rejected request.
+pub(super) type Rejection = (u16, String);
 
-impl Maker {
-    /// Of a configuration.
+impl RecordBuilder {
     pub(super) fn new(keys: &WebhookConfig, config: &Config) -> Result<Self, String> {
         let header = |name: &String| {
             let parsed = HeaderName::try_from(name.as_str());
@@ -44,18 +43,21 @@ impl Maker {
     }
 
     /// The record of a request.
-    pub(super) fn record(&self, headers: &HeaderMap, body: &[u8]) -> Result<SourceRecord, Refusal> {
+    pub(super) fn record(&self, headers: &HeaderMap, body: &[u8]) -> Result<SourceRecord, Rejection> {
         let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         let mut record = if kind == "application/json" || kind.ends_with("+json") {
-            let bad = |reason: String| (400, format!("the body can't be read: {reason}"));
-            let text = std::str::from_utf8(body).map_err(|_| bad("it is not valid text in UTF-8".to_owned()))?;
-            let root = parse(text).map_err(bad)?;
+            let bad = |reason: BodyError| (400, format!("the body can't be read: {reason}"));
+            let text = std::str::from_utf8(body).map_err(|_| bad(BodyError::InvalidText("UTF-8")))?;
+            let root = serde_json::from_str(text).map_err(BodyError::InvalidJson).map_err(bad)?;
             self.reading.record(&self.topic, Row::Json(root)).map_err(bad)?
         } else {
             match std::str::from_utf8(body) {
-                // No body is an empty text: a record without a value would delete others of its key.
-                Ok(text) => self.reading.record(&self.topic, Row::Text(text)).map_err(|reason| (400, reason))?,
+                // An empty body becomes an empty string, because a record without a value would be a tombstone for its
+                // key.
+                Ok(text) => {
+                    self.reading.record(&self.topic, Row::Text(text)).map_err(|reason| (400, reason.to_string()))?
+                }
                 Err(_) => SourceRecord::new(Arc::clone(&self.topic), Value::Bytes(body.to_vec().into())),
             }
         };
@@ -76,8 +78,8 @@ impl Maker {
     }
 }
 
-/// An upper bound of what a record takes in the log: a larger one than its topic takes would fail the task, and who sends
-/// requests must not be able to do that.
+/// An upper bound of a record's size in the log. A record above the topic's limit would fail the task, which a sender
+/// must not be able to cause.
 fn size(record: &SourceRecord, plain: bool) -> usize {
     let value = match &record.value {
         Value::String(text) if plain => text.len(),

@@ -1,11 +1,11 @@
-//! Whether a request is from who knows the secret. Comparisons take the same time for every wrong answer.
+//! Verifies that a request's sender knows the secret. All comparisons take constant time.
 
 use super::config::SignatureKind;
 use levada_connector_api::config::Secret;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use ring::hmac::{HMAC_SHA256, Key, verify};
 
-/// Seconds that a Stripe signature may be old, or from a clock that is ahead.
+/// The maximum age of a Stripe signature in seconds, and the allowed clock skew.
 const TOLERANCE: i64 = 300;
 
 /// Checks requests.
@@ -17,12 +17,11 @@ pub(super) struct Signature {
 }
 
 impl Signature {
-    /// Of a secret.
     pub(super) fn new(kind: SignatureKind, secret: Secret) -> Self {
         Self { kind, key: Key::new(HMAC_SHA256, secret.reveal().as_bytes()), secret }
     }
 
-    /// Why a request is not taken; `now` is in seconds since 1970.
+    /// Returns the reason if the request is rejected. `now` is in seconds since 1970.
     pub(super) fn check(&self, headers: &HeaderMap, body: &[u8], now: i64) -> Result<(), &'static str> {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         match self.kind {
@@ -40,7 +39,7 @@ impl Signature {
                 let time = time.ok_or("the header Stripe-Signature has no timestamp")?;
                 let signed = [time.as_bytes(), b".", body].concat();
                 let tags = parts.iter().filter(|(name, _)| *name == "v1").filter_map(|(_, tag)| hex::decode(tag).ok());
-                // While a secret is changed there are several.
+                // There are several signatures while a secret is rotated.
                 if !tags.into_iter().any(|tag| verify(&self.key, &signed, &tag).is_ok()) {
                     return Err("the signature does not match the secret");
                 }
@@ -50,7 +49,7 @@ impl Signature {
             SignatureKind::Bearer => {
                 let given = headers.get(AUTHORIZATION).map(|value| value.as_bytes()).unwrap_or_default();
                 let token = given.strip_prefix(b"Bearer ").ok_or("the header Authorization has no bearer token")?;
-                // Both signed by the same key: equal in constant time only if the texts are equal.
+                // Sign both with the same key, so that the comparison takes constant time.
                 let expected = ring::hmac::sign(&self.key, self.secret.reveal().as_bytes());
                 let right = verify(&self.key, token, expected.as_ref()).is_ok();
                 if right { Ok(()) } else { Err("the bearer token does not match the secret") }
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_are_those_of_the_makers() {
+    fn verifies_signatures_of_each_vendor() {
         // GitHub's own example.
         let (secret, body) = ("It's a Secret to Everybody", "Hello, World!");
         let right = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";

@@ -1,10 +1,10 @@
-//! The webhook's task: hands records on, and answers who sent them when they are in the log.
+//! The webhook's task: hands records to the runtime, and releases their responses once they are in the log.
 
 use super::{
     config::WebhookConfig,
     inbox::{Held, Inbox},
     listener::{Listener, Rules},
-    record::Maker,
+    record::RecordBuilder,
     signature::Signature,
 };
 use levada_connector_api::{
@@ -18,10 +18,10 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// How long a poll waits while somebody waits for an answer: so often the runtime looks what is in the log.
-const ANSWERING: Duration = Duration::from_millis(2);
-/// How long it waits for requests in a runtime that nothing can wake.
-const ASLEEP: Duration = Duration::from_millis(10);
+/// The poll timeout while a request waits for its response. The runtime checks for acknowledgements this often.
+const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The poll timeout in a runtime that cannot be woken.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The offset's key: the number of the last request since the task's start. Nothing is read from it.
 const NUMBER: &str = "request";
 
@@ -31,10 +31,10 @@ pub(super) struct WebhookTask {
     running: Option<Running>,
 }
 
-/// Records that were handed on together, with who waits for them and the room they take.
+/// The waiting requests and the memory reservations of one batch.
 struct Waiting {
     number: u64,
-    answers: Vec<(oneshot::Sender<()>, Held)>,
+    responders: Vec<(oneshot::Sender<()>, Held)>,
 }
 
 struct Running {
@@ -44,15 +44,15 @@ struct Running {
     partition: Arc<SourcePartition>,
     number: u64,
     waiting: VecDeque<Waiting>,
-    /// Ends with this value.
+    /// Stops when it is dropped.
     _listener: Listener,
 }
 
 impl SourceTask for WebhookTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let keys = WebhookConfig::parse(&config)?;
-        let (waker, told) = (context.waker(), context.tell_acknowledged());
-        if !told {
+        let (waker, reports_acknowledgements) = (context.waker(), context.tell_acknowledged());
+        if !reports_acknowledgements {
             context.warn(
                 "responses are sent at the next offset commit: this runtime does not acknowledge records earlier",
             );
@@ -62,7 +62,7 @@ impl SourceTask for WebhookTask {
         let rules = Rules {
             path: keys.path.clone(),
             signature: Signature::new(keys.signature, keys.secret.clone().unwrap_or_default()),
-            maker: Maker::new(&keys, &config).map_err(ConnectorError::config)?,
+            builder: RecordBuilder::new(&keys, &config).map_err(ConnectorError::config)?,
             max_bytes: usize::try_from(keys.max_bytes).unwrap_or(usize::MAX),
             timeout: keys.timeout,
         };
@@ -80,7 +80,7 @@ impl SourceTask for WebhookTask {
 
     fn acknowledged(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
         if let Some(running) = &mut self.running {
-            running.answer(offsets);
+            running.responder(offsets);
         }
     }
 
@@ -91,7 +91,7 @@ impl SourceTask for WebhookTask {
 
     fn stop(&mut self) {
         if let Some(running) = self.running.take() {
-            // Whoever still waits is told to send it again.
+            // The requests that still wait get a response that makes their senders retry.
             running.inbox.close();
             let Running { waiting, _listener: listener, .. } = running;
             drop(waiting);
@@ -111,37 +111,39 @@ impl Running {
             let deliveries = self.inbox.take();
             if !deliveries.is_empty() {
                 self.number += 1;
-                let (records, answers): (Vec<_>, _) =
-                    deliveries.into_iter().map(|delivery| (delivery.record, (delivery.answer, delivery.held))).unzip();
-                self.waiting.push_back(Waiting { number: self.number, answers });
+                let (records, responders): (Vec<_>, _) = deliveries
+                    .into_iter()
+                    .map(|delivery| (delivery.record, (delivery.responder, delivery.held)))
+                    .unzip();
+                self.waiting.push_back(Waiting { number: self.number, responders });
                 let offset = [(NUMBER.to_owned(), self.number.into())].into_iter().collect();
                 let checkpoint = Checkpoint::new(records.len(), Arc::clone(&self.partition), offset);
                 return SourceBatch { records, checkpoints: vec![checkpoint] };
             }
             let left = until.saturating_duration_since(Instant::now());
             let wait = match (self.waiting.is_empty(), self.wakes) {
-                (false, _) => ANSWERING,
+                (false, _) => ACK_POLL_INTERVAL,
                 (true, true) => left,
-                (true, false) => ASLEEP,
+                (true, false) => IDLE_POLL_INTERVAL,
             };
             let stopping = self.context.wait(wait.min(left));
             if stopping || left.is_zero() || !self.waiting.is_empty() {
-                // Requests that came in the meantime are the next poll's.
+                // Requests that arrived meanwhile go to the next poll.
                 return SourceBatch::default();
             }
         }
     }
 
-    fn answer(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
+    fn responder(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
         let number = |(_, offset): &(_, SourceOffset)| offset.get(NUMBER)?.as_u64();
         let Some(done) = offsets.iter().filter(|(partition, _)| *partition == self.partition).filter_map(number).max()
         else {
             return;
         };
         while self.waiting.front().is_some_and(|waiting| waiting.number <= done) {
-            for (answer, held) in self.waiting.pop_front().into_iter().flat_map(|waiting| waiting.answers) {
-                // Who has gone gets none.
-                let _ = answer.send(());
+            for (responder, held) in self.waiting.pop_front().into_iter().flat_map(|waiting| waiting.responders) {
+                // This fails harmlessly if the client has disconnected.
+                let _ = responder.send(());
                 drop(held);
             }
         }

@@ -1,4 +1,4 @@
-//! What validation and `levada doctor` say of servers: errors for what no waiting mends, advice for the rest.
+//! Findings of validation and `levada doctor` about servers: errors for permanent problems, and advice for the rest.
 
 use crate::{
     server::{Reply, Server},
@@ -15,8 +15,8 @@ fn found(def: &ConfigDef, config: &Config) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn a_sinks_server_is_asked_without_a_record() {
-    let server = Server::start(|asked, _| match asked.path.as_str() {
+fn validation_probes_a_sinks_server_without_a_record() {
+    let server = Server::start(|received, _| match received.path.as_str() {
         "/token" => Reply::new(400, r#"{"error":"invalid_client"}"#),
         "/closed" => Reply::new(401, ""),
         _ => Reply::new(405, ""),
@@ -37,7 +37,7 @@ fn a_sinks_server_is_asked_without_a_record() {
     ];
     let (errors, _) = found("/", &oauth);
     assert!(errors.len() == 1 && errors[0].contains("invalid_client") && errors[0].contains("oauth2"), "{errors:?}");
-    assert!(server.asked().iter().all(|asked| asked.path == "/token" || asked.method == "OPTIONS"));
+    assert!(server.received().iter().all(|received| received.path == "/token" || received.method == "OPTIONS"));
     drop(server);
     let def = sinks::connector(sinks::AIVEN).info().config_def;
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -49,8 +49,8 @@ fn a_sinks_server_is_asked_without_a_record() {
 }
 
 #[test]
-fn a_sources_first_page_is_looked_at() {
-    let server = Server::start(|asked, _| match asked.header("authorization") {
+fn validation_checks_a_sources_first_page() {
+    let server = Server::start(|received, _| match received.header("authorization") {
         "Bearer right" => Reply::new(200, r#"{"items":[]}"#),
         _ => Reply::new(401, ""),
     });

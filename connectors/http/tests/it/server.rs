@@ -1,4 +1,4 @@
-//! A scripted HTTP server: a function gives the answers, and what was asked is kept.
+//! A scripted HTTP server: a function supplies the responses, and the requests are recorded.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -13,29 +13,29 @@ use std::{
 use tokio::{net::TcpListener, runtime::Runtime};
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
-/// A request as it came.
+/// A request as it was received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct ReceivedRequest {
     /// Method.
     pub method: String,
     /// Path with parameters.
     pub path: String,
-    /// Headers by their small names.
+    /// Headers by their lower-case names.
     pub headers: BTreeMap<String, String>,
-    /// Body as text; what is none is replaced.
+    /// The body as text, with invalid UTF-8 replaced.
     pub body: String,
     /// The same as bytes.
     pub bytes: Bytes,
 }
 
-impl Asked {
+impl ReceivedRequest {
     /// A header's value; empty without it.
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 }
 
-/// An answer.
+/// A response.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     /// Status.
@@ -49,57 +49,62 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// Of a status and a body.
     pub(crate) fn new(status: u16, body: impl Into<Bytes>) -> Self {
         Self { status, headers: Vec::new(), body: body.into(), delay: Duration::ZERO }
     }
 
-    /// With a header more.
+    /// Adds a header.
     pub(crate) fn header(mut self, name: &str, value: impl ToString) -> Self {
         self.headers.push((name.to_owned(), value.to_string()));
         self
     }
 
-    /// Later.
+    /// Delays the response.
     pub(crate) fn after(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self
     }
 }
 
-/// A running server; it ends with this value.
+/// A running server, which stops when it is dropped.
 pub(crate) struct Server {
     /// `http://127.0.0.1:PORT`.
     pub url: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    received: Arc<Mutex<Vec<ReceivedRequest>>>,
     runtime: Option<Runtime>,
 }
 
 impl Server {
-    /// Answers with what `answer` makes of the request and of the number of requests before it.
-    pub(crate) fn start(answer: impl Fn(&Asked, usize) -> Reply + Send + Sync + 'static) -> Self {
-        Self::with(None, answer)
+    /// Responds with the result of `handler`, which gets the request and the number of earlier requests.
+    pub(crate) fn start(handler: impl Fn(&ReceivedRequest, usize) -> Reply + Send + Sync + 'static) -> Self {
+        Self::with(None, handler)
     }
 
     /// The same over TLS.
-    pub(crate) fn over_tls(tls: ServerConfig, answer: impl Fn(&Asked, usize) -> Reply + Send + Sync + 'static) -> Self {
-        Self::with(Some(TlsAcceptor::from(Arc::new(tls))), answer)
+    pub(crate) fn over_tls(
+        tls: ServerConfig,
+        handler: impl Fn(&ReceivedRequest, usize) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        Self::with(Some(TlsAcceptor::from(Arc::new(tls))), handler)
     }
 
-    fn with(tls: Option<TlsAcceptor>, answer: impl Fn(&Asked, usize) -> Reply + Send + Sync + 'static) -> Self {
+    fn with(
+        tls: Option<TlsAcceptor>,
+        handler: impl Fn(&ReceivedRequest, usize) -> Reply + Send + Sync + 'static,
+    ) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let url = format!("{}://{}", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (answer, log) = (Arc::new(answer), Arc::clone(&asked));
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let (handler, log) = (Arc::new(handler), Arc::clone(&received));
         runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (answer, log) = (Arc::clone(&answer), Arc::clone(&log));
-                let service = service_fn(move |request| reply(request, Arc::clone(&answer), Arc::clone(&log)));
+                let (handler, log) = (Arc::clone(&handler), Arc::clone(&log));
+                let service = service_fn(move |request| reply(request, Arc::clone(&handler), Arc::clone(&log)));
                 let tls = tls.clone();
                 tokio::spawn(async move {
                     let http = hyper::server::conn::http1::Builder::new();
-                    // Connections that break are a test's own doing.
+                    // Tests break connections on purpose.
                     let _ = match tls {
                         None => http.serve_connection(TokioIo::new(stream), service).await,
                         Some(tls) => match tls.accept(stream).await {
@@ -110,17 +115,17 @@ impl Server {
                 });
             }
         });
-        Self { url, asked, runtime: Some(runtime) }
+        Self { url, received, runtime: Some(runtime) }
     }
 
-    /// What was asked so far.
-    pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().unwrap().clone()
+    /// The requests so far.
+    pub(crate) fn received(&self) -> Vec<ReceivedRequest> {
+        self.received.lock().unwrap().clone()
     }
 
-    /// The bodies of what was asked so far.
+    /// The bodies of the requests so far.
     pub(crate) fn bodies(&self) -> Vec<String> {
-        self.asked().into_iter().map(|asked| asked.body).collect()
+        self.received().into_iter().map(|received| received.body).collect()
     }
 }
 
@@ -134,15 +139,15 @@ impl Drop for Server {
 
 async fn reply(
     request: Request<Incoming>,
-    answer: Arc<impl Fn(&Asked, usize) -> Reply>,
-    log: Arc<Mutex<Vec<Asked>>>,
+    handler: Arc<impl Fn(&ReceivedRequest, usize) -> Reply>,
+    log: Arc<Mutex<Vec<ReceivedRequest>>>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     let header = |(name, value): (&hyper::header::HeaderName, &hyper::header::HeaderValue)| {
         (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
     };
-    let asked = Asked {
+    let received = ReceivedRequest {
         method: head.method.to_string(),
         path: head.uri.to_string(),
         headers: head.headers.iter().map(header).collect(),
@@ -151,10 +156,10 @@ async fn reply(
     };
     let before = {
         let mut log = log.lock().unwrap();
-        log.push(asked.clone());
+        log.push(received.clone());
         log.len() - 1
     };
-    let reply = answer(&asked, before);
+    let reply = handler(&received, before);
     tokio::time::sleep(reply.delay).await;
     let mut response = Response::new(Full::new(reply.body));
     *response.status_mut() = StatusCode::from_u16(reply.status).unwrap();

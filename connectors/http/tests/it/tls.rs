@@ -1,4 +1,4 @@
-//! Certificates: whom the connectors trust, and what they show.
+//! TLS: which servers the connectors trust, and which client certificates they present.
 
 use crate::{
     server::{Reply, Server},
@@ -13,23 +13,23 @@ use tokio_rustls::rustls::{
     server::WebPkiClientVerifier,
 };
 
-/// Writes `ca.pem` and `client.pem`, and gives a server that wants a certificate of the authority.
+/// Writes `ca.pem` and `client.pem`, and returns a server that requires a client certificate from that CA.
 fn server(home: &Path) -> Server {
-    let mut authority = CertificateParams::new(Vec::new()).unwrap();
-    authority.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    fs::write(home.join("ca.pem"), authority.pem()).unwrap();
+    let mut ca = CertificateParams::new(Vec::new()).unwrap();
+    ca.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
+    fs::write(home.join("ca.pem"), ca.pem()).unwrap();
     let signed = |name: &str| {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        (params.signed_by(&key, &authority).unwrap(), key)
+        (params.signed_by(&key, &ca).unwrap(), key)
     };
     let (client, key) = signed("client");
     fs::write(home.join("client.pem"), key.serialize_pem() + &client.pem()).unwrap();
     let (certificate, key) = signed("127.0.0.1");
     let provider = Arc::new(ring::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from(authority.der().to_vec())).unwrap();
+    roots.add(CertificateDer::from(ca.der().to_vec())).unwrap();
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build().unwrap();
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = config
@@ -39,7 +39,7 @@ fn server(home: &Path) -> Server {
 }
 
 #[test]
-fn both_sides_show_their_certificates() {
+fn mutual_tls_verifies_both_sides() {
     let home = tempfile::tempdir().unwrap();
     let server = server(home.path());
     let file = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
@@ -70,7 +70,7 @@ fn both_sides_show_their_certificates() {
         let more = [("https.ssl.truststore.location", jks.as_str()), password, confluent[1]];
         put(&mut run(CONFLUENT, &server.url, &more).unwrap(), &texts(["j"])).unwrap();
     }
-    // A server that nobody vouches for, and a client without a certificate.
+    // An untrusted server, and a client without a certificate.
     for more in [&[("https.ssl.keystore.location", client.as_str())], &[("https.ssl.truststore.location", ca.as_str())]]
     {
         let more = [more[0], ("max.retries", "0")];

@@ -1,4 +1,4 @@
-//! The webhook receiver: what it takes, what it refuses, and when it answers.
+//! The webhook receiver: which requests it accepts and rejects, and when it responds.
 
 use flate2::{Compression, write::GzEncoder};
 use levada_connector_api::{
@@ -37,7 +37,7 @@ fn start(more: &[(&str, &str)]) -> Hook {
     try_start(port, more).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Sends a request on a thread; gives the status and all that was answered.
+/// Sends a request on a thread, which returns the status and the whole response.
 fn send(
     port: u16,
     method: &str,
@@ -55,11 +55,11 @@ fn send(
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         stream.write_all(format!("{request}\r\n").as_bytes()).unwrap();
-        // A refusal may come before all is sent.
+        // The rejection may arrive before the whole body is sent.
         let _ = stream.write_all(&body);
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        let text = String::from_utf8_lossy(&answer).into_owned();
+        let mut handler = Vec::new();
+        let _ = stream.read_to_end(&mut handler);
+        let text = String::from_utf8_lossy(&handler).into_owned();
         (text.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0), text)
     })
 }
@@ -71,14 +71,14 @@ impl Hook {
         send(self.port, "POST", "/in", headers, body)
     }
 
-    /// The status of a request that is refused without a record.
-    fn refused(&mut self, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) -> u16 {
+    /// The status of a request that is rejected without a record.
+    fn rejected(&mut self, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) -> u16 {
         let (status, _) = self.post(headers, body).join().unwrap();
         self.run.expect_nothing();
         status
     }
 
-    /// The record of a request, which is then answered.
+    /// The record of a request, which is then acknowledged.
     fn taken(&mut self, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) -> SourceRecord {
         let sent = self.post(headers, body);
         let record = self.run.take(1).unwrap().remove(0);
@@ -89,7 +89,7 @@ impl Hook {
 }
 
 #[test]
-fn a_request_is_answered_when_its_record_is_in_the_log_and_not_before() {
+fn responds_only_after_the_record_is_in_the_log() {
     let mut hook = start(&[]);
     let sent: Vec<_> = (0..20).map(|number| hook.post(&[JSON], format!("{{\"n\":{number}}}"))).collect();
     let mut values = hook.run.take_texts(20);
@@ -110,20 +110,20 @@ fn a_slow_log_is_503_and_a_full_queue_429() {
     assert_eq!(hook.run.take_texts(1), ["late"]);
     let (status, text) = late.join().unwrap();
     assert!(status == 503 && text.to_lowercase().contains("retry-after: 2"), "{text}");
-    // One that nobody waits for any more is sent again by its sender, and left out here.
+    // A request whose client has disconnected is dropped, because its sender will retry it.
     let gone = hook.post(&[], "gone");
     assert_eq!(gone.join().unwrap().0, 503);
     hook.run.expect_nothing();
     let held = hook.post(&[], "x".repeat(400));
     hook.run.take(1).unwrap();
-    assert_eq!(hook.refused(&[], "y".repeat(400)), 429);
+    assert_eq!(hook.rejected(&[], "y".repeat(400)), 429);
     hook.run.commit().unwrap();
     assert_eq!(held.join().unwrap().0, 200);
     assert_eq!(hook.taken(&[], "z".repeat(400)).value, Value::string("z".repeat(400)), "there is room again");
 }
 
 #[test]
-fn records_have_what_the_request_has() {
+fn records_carry_the_body_and_headers_of_the_request() {
     let mut hook = start(&[("record.key.pointer", "/user/id"), ("webhook.headers", "X-GitHub-Event,X-Other")]);
     let record =
         hook.taken(&[JSON, ("X-GitHub-Event", "push"), ("Authorization", "Bearer x")], r#"{"user": {"id": 7}}"#);
@@ -133,47 +133,51 @@ fn records_have_what_the_request_has() {
     assert_eq!(hook.taken(&[], "plain text").value, Value::string("plain text"));
     assert_eq!(hook.taken(&[], "").value, Value::string(""), "no tombstone");
     assert_eq!(hook.taken(&[], vec![0xff, 0]).value, Value::Bytes(vec![0xff, 0].into()));
-    let packed = |text: &str| {
+    let compressed = |text: &str| {
         let mut packer = GzEncoder::new(Vec::new(), Compression::best());
         packer.write_all(text.as_bytes()).unwrap();
         packer.finish().unwrap()
     };
     let gzip = ("Content-Encoding", "gzip");
-    assert_eq!(hook.taken(&[gzip], packed("small")).value, Value::string("small"));
-    assert_eq!(hook.refused(&[gzip], packed(&" ".repeat(10_000_000))), 413, "a small body that unpacks to a large one");
-    assert_eq!(hook.refused(&[gzip], "text"), 400);
+    assert_eq!(hook.taken(&[gzip], compressed("small")).value, Value::string("small"));
+    assert_eq!(
+        hook.rejected(&[gzip], compressed(&" ".repeat(10_000_000))),
+        413,
+        "a small body that unpacks to a large one"
+    );
+    assert_eq!(hook.rejected(&[gzip], "text"), 400);
     let mut data = start(&[("value.format", "json")]);
     let expected = Value::Map(vec![(Value::string("a"), Value::Array(vec![Value::Int64(1), Value::Null]))]);
     assert_eq!(data.taken(&[JSON], r#"{"a":[1,null]}"#).value, expected);
 }
 
 #[test]
-fn bad_requests_are_refused_and_fail_nothing() {
+fn bad_requests_are_rejected_without_failing_the_task() {
     let mut hook = start(&[("webhook.max.bytes", "100"), ("value.format", "json")]);
     assert_eq!(send(hook.port, "POST", "/other", &[], "x").join().unwrap().0, 404);
     let (status, text) = send(hook.port, "GET", "/in?x=1", &[], "").join().unwrap();
     assert!(status == 405 && text.to_lowercase().contains("allow: post, put"), "{text}");
-    assert_eq!(hook.refused(&[JSON], "{\"a\":"), 400);
-    assert_eq!(hook.refused(&[JSON], ""), 400);
-    assert_eq!(hook.refused(&[JSON], "[".repeat(90) + &"]".repeat(10)), 400);
-    assert_eq!(hook.refused(&[], "x".repeat(101)), 413);
-    assert_eq!(hook.refused(&[("Content-Encoding", "br")], "x"), 415);
-    // As a record the text would take more than its topic may have.
-    assert_eq!(hook.refused(&[], "\"".repeat(60)), 413);
+    assert_eq!(hook.rejected(&[JSON], "{\"a\":"), 400);
+    assert_eq!(hook.rejected(&[JSON], ""), 400);
+    assert_eq!(hook.rejected(&[JSON], "[".repeat(90) + &"]".repeat(10)), 400);
+    assert_eq!(hook.rejected(&[], "x".repeat(101)), 413);
+    assert_eq!(hook.rejected(&[("Content-Encoding", "br")], "x"), 415);
+    // As a record, the text would exceed the size limit.
+    assert_eq!(hook.rejected(&[], "\"".repeat(60)), 413);
     assert_eq!(hook.taken(&[JSON], "[1]").value, Value::Array(vec![Value::Int64(1)]));
 }
 
 #[test]
-fn only_who_knows_the_secret_can_send() {
+fn requests_need_the_secret() {
     let mut hook = start(&[("webhook.signature", "github"), ("webhook.secret", "It's a Secret to Everybody")]);
     let right = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
-    assert_eq!(hook.refused(&[], "Hello, World!"), 401);
-    assert_eq!(hook.refused(&[("X-Hub-Signature-256", right)], "Hello, World"), 401);
+    assert_eq!(hook.rejected(&[], "Hello, World!"), 401);
+    assert_eq!(hook.rejected(&[("X-Hub-Signature-256", right)], "Hello, World"), 401);
     assert_eq!(hook.taken(&[("X-Hub-Signature-256", right)], "Hello, World!").value, Value::string("Hello, World!"));
 }
 
 #[test]
-fn at_the_end_who_waits_is_told_and_the_address_is_free() {
+fn stopping_fails_pending_requests_and_frees_the_address() {
     let mut hook = start(&[]);
     let (acknowledged, waiting) = (hook.post(&[], "a"), hook.post(&[], "b"));
     hook.run.take(2).unwrap();

@@ -134,7 +134,7 @@ pub(super) struct AivenConfig {
     /// Status codes that are retried, as `429,500-`. By default, all from 400 on.
     #[config(key = "retry.on.status.codes", check = check_statuses, group = "Errors")]
     pub retry_on: Option<String>,
-    /// Keys of Levada's own.
+    /// Keys that are specific to Levada.
     #[config(flatten)]
     pub own: OwnKeys,
 }

@@ -39,10 +39,10 @@ pub(super) struct ConfluentConfig {
     /// Timeout of a request, including its response.
     #[config(key = "http.request.timeout.ms", default = "30000", importance = "low", group = "Connection")]
     pub request_timeout: Duration,
-    /// Who sends the requests.
+    /// Authentication keys.
     #[config(flatten)]
     pub auth: AuthKeys,
-    /// How the server is reached.
+    /// Proxy and TLS keys.
     #[config(flatten)]
     pub connection: ConnectionKeys,
     /// Body of a record: `string` is the value's text, `json` its JSON.
@@ -110,7 +110,7 @@ pub(super) struct ConfluentConfig {
     /// Result and error topics.
     #[config(flatten)]
     pub reporter: ReporterKeys,
-    /// Keys of Levada's own.
+    /// Keys that are specific to Levada.
     #[config(flatten)]
     pub own: OwnKeys,
 }
@@ -125,7 +125,7 @@ fn patterns_rule(config: &Config) -> Vec<KeyError> {
     let count =
         |key: &str| config.get(key).filter(|text| !text.is_empty()).map_or(0, |text| text.split(separator).count());
     let (patterns, replacements) = (count("regex.patterns"), count("regex.replacements"));
-    // One empty replacement is no text at all.
+    // A single empty replacement counts as zero entries.
     if patterns == replacements || (patterns == 1 && replacements == 0) {
         return Vec::new();
     }
@@ -135,7 +135,7 @@ fn patterns_rule(config: &Config) -> Vec<KeyError> {
     vec![KeyError::invalid("regex.replacements", given, &reason)]
 }
 
-/// Keys that are set and change nothing, though somebody may count on them.
+/// Keys that are set but have no effect, although the user may rely on them.
 pub(crate) fn without_effect(dialect: Dialect, config: &Config) -> Vec<KeyError> {
     let is_set = |key: &str| config.get(key).is_some_and(|value| !value.trim().is_empty());
     let is_off = dialect == Dialect::Confluent && !is_set("reporter.bootstrap.servers");

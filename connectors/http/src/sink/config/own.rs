@@ -1,18 +1,18 @@
-//! Keys of Levada's own that both classes have.
+//! Keys that are specific to Levada, for both classes.
 
 use levada_connector_api::{ConfigEnum, ConnectorConfig};
 use std::time::Duration;
 
-/// How bodies are packed.
+/// The compression of request bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum Compression {
-    /// They are not.
+    /// No compression.
     None,
     /// With `Content-Encoding: gzip`.
     Gzip,
 }
 
-/// Keys of Levada's own.
+/// Keys that are specific to Levada.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct OwnKeys {
     /// Maximum in-flight requests per task. Records of one key, or of one partition where they have no key, always

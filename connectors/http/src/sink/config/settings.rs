@@ -1,4 +1,4 @@
-//! What both dialects come to.
+//! The sink's settings, which both dialects are parsed into.
 
 use super::{
     aiven::AivenConfig,
@@ -7,12 +7,12 @@ use super::{
 };
 use crate::{
     client::headers,
-    sink::{body::Replacement, reporter::Reporter, template::Template},
+    sink::{replacement::Replacement, reporter::Reporter, template::Template},
 };
-use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result};
+use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError};
 use levada_http::{
-    Auth, ClientAuthentication, ClientSettings, OauthSettings, ProxySettings, Redirects, StatusRanges, StoreFile,
-    TlsSettings,
+    Auth, ClientAuthentication, ClientSettings, OauthSettings, ProxySettings, Redirects, SettingsError, StatusRanges,
+    StoreFile, TlsSettings,
 };
 use reqwest::{
     Method, Url,
@@ -20,7 +20,7 @@ use reqwest::{
 };
 use std::time::Duration;
 
-/// Whose keys a configuration has.
+/// The connector whose keys a configuration uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// `io.confluent.connect.http.HttpSinkConnector`.
@@ -29,61 +29,61 @@ pub(crate) enum Dialect {
     Aiven,
 }
 
-/// What becomes of a record without a value.
+/// What to do with a record that has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NullBehavior {
-    /// It is left out.
+    /// It is skipped.
     Ignore,
-    /// It is left out, with a line in the log.
+    /// It is skipped and logged.
     Log,
-    /// It is a bad record.
+    /// It is handled as a bad record.
     Fail,
     /// A DELETE request.
     Delete,
 }
 
-/// What becomes of a record that the server refuses.
+/// What to do with a record that the server rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorBehavior {
     /// The connector's error handling decides.
     Fail,
-    /// It is left out, with a line in the log.
+    /// It is skipped and logged.
     Log,
-    /// It is left out.
+    /// It is skipped.
     Ignore,
 }
 
-/// How records become one body.
+/// How records are combined into one body.
 #[derive(Clone, Debug)]
 pub(crate) struct BatchSettings {
-    /// Most records.
+    /// The maximum number of records.
     pub max: usize,
-    /// Before the first one.
+    /// Written before the first record.
     pub prefix: String,
-    /// Behind the last one.
+    /// Written after the last record.
     pub suffix: String,
-    /// Between two.
+    /// Written between two records.
     pub separator: String,
-    /// Only records with the same text go together.
+    /// Only records for which this template has the same value share a request.
     pub group: Option<Template>,
 }
 
-/// How often a request is tried again, and when.
+/// How often and when a request is retried.
 #[derive(Clone, Debug)]
 pub(crate) struct Retries {
-    /// Most tries after the first.
+    /// The maximum number of retries.
     pub max: u32,
-    /// First wait.
+    /// The delay before the first retry.
     pub backoff: Duration,
-    /// Whether waits grow and are spread.
+    /// Whether the delay grows exponentially, with jitter.
     pub growing: bool,
-    /// Answers after which it is tried again.
+    /// The status codes that are retried.
     pub on: StatusRanges,
-    /// After the last try records wait so long, and all begins anew.
+    /// When the retries are exhausted, the records wait this long and the retries start over.
     pub redeliver: Option<Duration>,
 }
 
-/// What a sink task works by.
+/// The settings of a sink task.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// Where records go.
@@ -94,25 +94,24 @@ pub(crate) struct Settings {
     pub headers: HeaderMap,
     /// Whether bodies are JSON.
     pub json: bool,
-    /// Whether a value that is neither text nor structured is refused.
+    /// Whether a value that is neither a string nor structured is rejected.
     pub strict: bool,
     /// Whether decimals are numbers in JSON.
     pub numeric_decimals: bool,
     /// Replacements in the text of a record.
     pub replacements: Vec<Replacement>,
-    /// Records without a value.
+    /// What to do with records that have no value.
     pub on_null: NullBehavior,
-    /// Refused records.
+    /// What to do with rejected records.
     pub on_error: ErrorBehavior,
     /// Batches.
     pub batch: BatchSettings,
-    /// Tries.
     pub retries: Retries,
-    /// Most requests under way.
+    /// The maximum number of in-flight requests.
     pub max_in_flight: usize,
-    /// Whether requests name their records.
+    /// Whether requests have an `Idempotency-Key` header.
     pub idempotency_key: bool,
-    /// Whether bodies are packed.
+    /// Whether bodies are compressed.
     pub gzip: bool,
     /// Result and error topics.
     pub reporter: Reporter,
@@ -120,8 +119,8 @@ pub(crate) struct Settings {
     pub client: ClientSettings,
 }
 
-/// Answers that another try may mend.
-const PASSING: &str = "408,425,429,500,502-504";
+/// The status codes of transient errors.
+const TRANSIENT_STATUSES: &str = "408,425,429,500,502-504";
 
 impl Dialect {
     /// The keys.
@@ -133,35 +132,31 @@ impl Dialect {
     }
 }
 
-fn wrong(key: &str, reason: impl std::fmt::Display) -> ConnectorError {
-    ConnectorError::config(format!("{key}: {reason}"))
-}
-
-/// A value with the blanks and line breaks that it was given.
+/// A value with its original whitespace and line breaks.
 fn untrimmed(config: &Config, key: &str, default: &str) -> String {
     config.get(key).map_or(default, String::as_str).to_owned()
 }
 
-fn statuses(given: Option<&String>, default: &str) -> Result<StatusRanges> {
+fn statuses(given: Option<&String>, default: &str) -> Result<StatusRanges, SettingsError> {
     let text = given.map_or(default, String::as_str);
-    text.parse().map_err(|reason| wrong("retry.on.status.codes", reason))
+    text.parse().map_err(|reason| SettingsError::new("retry.on.status.codes", reason))
 }
 
 impl Settings {
-    /// Of a configuration in `dialect`.
-    pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self> {
+    /// Parses a configuration in `dialect`.
+    pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self, SettingsError> {
         match dialect {
             Dialect::Confluent => Self::confluent(config, ConfluentConfig::parse(config)?),
             Dialect::Aiven => Self::aiven(config, AivenConfig::parse(config)?),
         }
     }
 
-    fn confluent(config: &Config, keys: ConfluentConfig) -> Result<Self> {
-        let template = |key, text: &str| Template::parse(text).map_err(|reason| wrong(key, reason));
+    fn confluent(config: &Config, keys: ConfluentConfig) -> Result<Self, SettingsError> {
+        let template = |key, text: &str| Template::parse(text).map_err(|reason| SettingsError::new(key, reason));
         let json = keys.body_format.eq_ignore_ascii_case("json");
         let array = json && keys.batch_array;
-        let mut all_headers =
-            headers(keys.headers.split(&keys.header_separator)).map_err(|reason| wrong("headers", reason))?;
+        let mut all_headers = headers(keys.headers.split(&keys.header_separator))
+            .map_err(|reason| ConnectorError::config(format!("headers: {reason}")))?;
         if json && !all_headers.contains_key(CONTENT_TYPE) {
             all_headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
@@ -213,7 +208,7 @@ impl Settings {
                 max: keys.max_retries.unsigned_abs(),
                 backoff: keys.retry_backoff,
                 growing: true,
-                on: statuses(keys.retry_on.as_ref(), PASSING)?,
+                on: statuses(keys.retry_on.as_ref(), TRANSIENT_STATUSES)?,
                 redeliver: keys.own.redeliver,
             },
             max_in_flight: in_flight(&keys.own),
@@ -224,15 +219,16 @@ impl Settings {
         })
     }
 
-    fn aiven(config: &Config, keys: AivenConfig) -> Result<Self> {
+    fn aiven(config: &Config, keys: AivenConfig) -> Result<Self, SettingsError> {
         let mut all_headers = headers(keys.additional.iter().map(String::as_str))
-            .map_err(|reason| wrong("http.headers.additional", reason))?;
+            .map_err(|reason| SettingsError::new("http.headers.additional", reason))?;
         if let Some(name) = all_headers.keys().find(|name| all_headers.get_all(*name).iter().count() > 1) {
-            return Err(wrong("http.headers.additional", format!("header {name} is given twice")));
+            return Err(SettingsError::new("http.headers.additional", format!("header {name} is given twice")));
         }
         if let Some(kind) = keys.content_type.as_ref().filter(|kind| !kind.is_empty()) {
             let value = HeaderValue::from_str(kind);
-            let value = value.map_err(|_| wrong("http.headers.content.type", "it is not a valid header value"))?;
+            let value =
+                value.map_err(|_| SettingsError::new("http.headers.content.type", "it is not a valid header value"))?;
             all_headers.insert(CONTENT_TYPE, value);
         }
         let (trusted, own) = (keys.truststore.as_ref(), keys.keystore.as_ref());
@@ -309,11 +305,12 @@ fn in_flight(own: &OwnKeys) -> usize {
     usize::try_from(own.max_in_flight).unwrap_or(1).max(1)
 }
 
-fn method(text: &str) -> Result<Method> {
-    Method::from_bytes(text.to_ascii_uppercase().as_bytes()).map_err(|cause| wrong("request.method", cause))
+fn method(text: &str) -> Result<Method, SettingsError> {
+    Method::from_bytes(text.to_ascii_uppercase().as_bytes())
+        .map_err(|cause| SettingsError::new("request.method", cause))
 }
 
-fn aiven_auth(keys: &AivenConfig) -> Result<Auth> {
+fn aiven_auth(keys: &AivenConfig) -> Result<Auth, SettingsError> {
     let secret = |given: &Option<_>| Option::clone(given).unwrap_or_default();
     match keys.auth_type.to_ascii_lowercase().as_str() {
         "static" => Ok(Auth::Header(reqwest::header::AUTHORIZATION, secret(&keys.authorization))),
@@ -322,7 +319,7 @@ fn aiven_auth(keys: &AivenConfig) -> Result<Auth> {
             let mut form = vec![(keys.grant_field.clone(), keys.grant.clone())];
             form.extend(keys.scope.clone().filter(|scope| !scope.is_empty()).map(|scope| ("scope".to_owned(), scope)));
             Ok(Auth::Oauth(Box::new(OauthSettings {
-                url: url.map_err(|cause| wrong("oauth2.access.token.url", cause))?,
+                url: url.map_err(|cause| SettingsError::new("oauth2.access.token.url", cause))?,
                 form,
                 client_id: (keys.id_field.clone(), keys.client_id.clone().unwrap_or_default()),
                 client_secret: (keys.secret_field.clone(), secret(&keys.client_secret)),
@@ -335,7 +332,7 @@ fn aiven_auth(keys: &AivenConfig) -> Result<Auth> {
                 renew_on: keys
                     .renew_on
                     .parse()
-                    .map_err(|reason| wrong("oauth2.token.renew.on.status.codes", reason))?,
+                    .map_err(|reason| SettingsError::new("oauth2.token.renew.on.status.codes", reason))?,
             })))
         }
         _ => Ok(Auth::None),

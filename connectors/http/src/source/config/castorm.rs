@@ -3,7 +3,8 @@
 use super::own::{check_text, check_url};
 use crate::source::{instant, marks::TimestampParser, pointer::Pointer};
 use jiff::tz::{Offset, TimeZone};
-use levada_connector_api::{Config, ConnectorConfig, ConnectorError, config::KeyError, config::Secret};
+use levada_connector_api::{Config, ConnectorConfig, config::KeyError, config::Secret};
+use levada_http::SettingsError;
 use levada_java::{java_time::TimePattern, regex::JavaRegex};
 use std::time::Duration;
 
@@ -196,7 +197,7 @@ pub(super) struct CastormConfig {
 }
 
 impl CastormConfig {
-    pub(super) fn timestamp_parser(&self) -> Result<TimestampParser, ConnectorError> {
+    pub(super) fn timestamp_parser(&self) -> Result<TimestampParser, SettingsError> {
         let is = |class: &Option<String>, prefix: &str| {
             class.as_deref().and_then(|class| class.rsplit('.').next()).is_some_and(|simple| simple.starts_with(prefix))
         };
@@ -205,9 +206,7 @@ impl CastormConfig {
         let regex = self.regex.as_deref().filter(|_| has_regex).map(JavaRegex::new).transpose();
         let pattern = self.pattern.as_deref().filter(|pattern| !pattern.is_empty());
         Ok(TimestampParser {
-            regex: regex.map_err(|cause| {
-                ConnectorError::config(format!("http.response.record.timestamp.parser.regex: {cause}"))
-            })?,
+            regex: regex.map_err(|cause| SettingsError::new("http.response.record.timestamp.parser.regex", cause))?,
             millis_first: if has_regex { is(&self.regex_delegate, "EpochMillis") } else { delegates },
             pattern: pattern.and_then(|pattern| TimePattern::parse_pattern(pattern).ok()),
             zone: zone(&self.zone).unwrap_or(TimeZone::UTC),
@@ -255,7 +254,7 @@ fn check_pointers(text: &str) -> Result<(), String> {
     pointers(text).map(drop)
 }
 
-/// Ranges in this connector's way to write them, `300..305, 307`, in that of the others.
+/// Converts castorm's status ranges (`300..305, 307`) to the syntax of the other dialects.
 pub(super) fn codes(text: &str) -> String {
     text.replace("..", "-").replace(' ', "")
 }
@@ -264,7 +263,7 @@ fn check_codes(text: &str) -> Result<(), String> {
     codes(text).parse::<levada_http::StatusRanges>().map(drop)
 }
 
-/// Keys that name Java classes, with the simple names of those whose work is done here.
+/// Keys that name Java classes, with the simple names of the classes that are implemented here.
 const CLASSES: [(&str, &[&str]); 15] = [
     ("http.timer", &["AdaptableIntervalTimer", "FixedIntervalTimer"]),
     ("http.request.factory", &["TemplateHttpRequestFactory"]),

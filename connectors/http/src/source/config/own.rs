@@ -7,35 +7,35 @@ use crate::{
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, config::KeyError};
 use std::time::Duration;
 
-/// How an endpoint gives its records in parts.
+/// How an endpoint paginates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum PagingMode {
-    /// All at once.
+    /// No pagination.
     None,
-    /// Numbers of pages.
+    /// By page number.
     Page,
-    /// Numbers of records.
+    /// By record offset.
     Offset,
-    /// A text of the answer.
+    /// By a cursor in the response.
     Cursor,
-    /// A header `Link`.
+    /// By the `Link` header.
     Link,
-    /// A URL in the answer.
+    /// By a URL in the response.
     NextUrl,
-    /// Windows of time.
+    /// By time windows.
     Window,
 }
 
 /// What follows the last page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum AfterEnd {
-    /// It is asked for again, and what is new in it counts.
+    /// It is requested again, and its new records are emitted.
     Continue,
     /// The first page.
     Restart,
 }
 
-/// Form of bodies.
+/// The format of response bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(super) enum BodyFormat {
     /// One document.
@@ -46,10 +46,10 @@ pub(super) enum BodyFormat {
     Text,
 }
 
-/// Form of values.
+/// The format of record values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum ValueFormat {
-    /// As the converter needs it.
+    /// Chosen to suit the converter.
     Auto,
     /// Text.
     Text,
@@ -149,7 +149,7 @@ pub(super) struct OwnConfig {
     pub value_format: ValueFormat,
 }
 
-/// Keys of requests that Confluent's source has too.
+/// Request keys that are shared with Confluent's source.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct RequestKeys {
     /// Method.
@@ -221,25 +221,25 @@ pub(super) struct RequestKeys {
         group = "Errors"
     )]
     pub on_error: String,
-    /// Who sends the requests.
+    /// Authentication keys.
     #[config(flatten)]
     pub auth: AuthKeys,
-    /// How the server is reached.
+    /// Proxy and TLS keys.
     #[config(flatten)]
     pub connection: ConnectionKeys,
 }
 
-/// Checks a text with places.
+/// Checks a template.
 pub(crate) fn check_text(text: &str) -> Result<(), String> {
     Text::parse(text).map(drop)
 }
 
-/// Checks a URL with places.
+/// Checks a URL template.
 pub(crate) fn check_url(text: &str) -> Result<(), String> {
     let template = Text::parse(text.trim())?;
     let anything = template.variables().map(|name| (name.to_owned(), "1".to_owned())).collect();
     let filled = template.fill(&anything, true);
-    // The whole URL may be the position: the first one is then checked when it is known.
+    // The position may be the whole URL. The first URL is then checked once it is known.
     if filled == "1" { Ok(()) } else { crate::client::check_url(&filled) }
 }
 

@@ -1,4 +1,4 @@
-//! What all dialects come to.
+//! The source's settings, which all dialects are parsed into.
 
 use super::{
     castorm::{self, CastormConfig},
@@ -16,12 +16,14 @@ use crate::source::{
     response::{Envelope, Format, Reading, ValueForm},
     text::{Text, Variables},
 };
-use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SourcePartition};
-use levada_http::{Auth, ClientSettings, ProxySettings, Redirects, StatusRanges, StoreFile, TlsSettings};
+use levada_connector_api::{Config, ConfigDef, ConnectorConfig, SourcePartition};
+use levada_http::{
+    Auth, ClientSettings, ProxySettings, Redirects, SettingsError, StatusRanges, StoreFile, TlsSettings,
+};
 use reqwest::{Method, header::HeaderName};
 use std::{sync::Arc, time::Duration};
 
-/// Whose keys a configuration has.
+/// The connector whose keys a configuration uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// `HttpSource`.
@@ -32,30 +34,30 @@ pub(crate) enum Dialect {
     Castorm,
 }
 
-/// Something that is read by itself.
+/// An endpoint that is polled independently.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// The source partition. Until a task has located it, it has the resolved URL.
     pub partition: Arc<SourcePartition>,
     /// Topic of its records.
     pub topic: Arc<str>,
-    /// What never changes in its requests.
+    /// The template variables that are the same in all its requests.
     pub variables: Variables,
 }
 
-/// How often a failed request is tried again.
+/// How often a failed request is retried.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tries {
-    /// Most tries after the first; none for ever.
+pub(crate) struct RetryPolicy {
+    /// The maximum number of retries; `None` for no limit.
     pub max: Option<u32>,
-    /// First wait.
+    /// The delay before the first retry.
     pub backoff: Duration,
 }
 
-/// What a source task works by.
+/// The settings of a source task.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// What is read.
+    /// The endpoints to poll.
     pub endpoints: Vec<Endpoint>,
     /// Requests.
     pub request: RequestTemplate,
@@ -69,25 +71,25 @@ pub(crate) struct Settings {
     pub start: Position,
     /// Records.
     pub reading: Reading,
-    /// Within a record: what tells it from others, and how many are remembered.
+    /// The pointer to a record's id, and the number of ids that are remembered.
     pub id: Option<(Pointer, usize)>,
-    /// Order and filter of castorm's.
+    /// castorm's order and filter.
     pub changes: Option<Changes>,
     /// Time between requests.
     pub interval: Duration,
-    /// The same while old records come.
+    /// The interval while the source catches up on old records.
     pub catchup: Duration,
-    /// Least time between two requests.
+    /// The minimum time between two requests.
     pub spacing: Duration,
-    /// Failed requests.
-    pub tries: Tries,
-    /// Whether an answer that no other try mends is passed over.
+    /// How failed requests are retried.
+    pub tries: RetryPolicy,
+    /// Whether a response with a permanent error is skipped.
     pub ignore_errors: bool,
     /// Responses with records; `None` for 2xx.
     pub process: Option<StatusRanges>,
-    /// Answers without records.
+    /// The status codes that are skipped.
     pub skip: StatusRanges,
-    /// Largest answer.
+    /// The maximum size of a response.
     pub max_bytes: usize,
     /// The client.
     pub client: ClientSettings,
@@ -104,19 +106,15 @@ impl Dialect {
     }
 }
 
-fn wrong(key: &str, reason: impl std::fmt::Display) -> ConnectorError {
-    ConnectorError::config(format!("{key}: {reason}"))
+fn text(key: &str, text: &str) -> Result<Text, SettingsError> {
+    Text::parse(text).map_err(|reason| SettingsError::new(key, reason))
 }
 
-fn text(key: &str, text: &str) -> Result<Text> {
-    Text::parse(text).map_err(|reason| wrong(key, reason))
+fn pointer(key: &str, text: &str) -> Result<Pointer, SettingsError> {
+    Pointer::parse(text).map_err(|reason| SettingsError::new(key, reason))
 }
 
-fn pointer(key: &str, text: &str) -> Result<Pointer> {
-    Pointer::parse(text).map_err(|reason| wrong(key, reason))
-}
-
-fn optional(key: &str, given: Option<&String>) -> Result<Option<Pointer>> {
+fn optional(key: &str, given: Option<&String>) -> Result<Option<Pointer>, SettingsError> {
     given.filter(|text| !text.trim().is_empty()).map(|text| pointer(key, text)).transpose()
 }
 
@@ -124,18 +122,19 @@ fn partition(entries: &[(&str, &str)]) -> Arc<SourcePartition> {
     Arc::new(entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect())
 }
 
-/// Headers `Name:Value` with places. The error never repeats a value.
-fn headers(key: &str, given: &str, separator: &str) -> Result<Vec<(HeaderName, Text)>> {
+/// Parses `Name:Value` headers with placeholders. The error never includes a value.
+fn headers(key: &str, given: &str, separator: &str) -> Result<Vec<(HeaderName, Text)>, SettingsError> {
     let header = |entry: &str| {
-        let (name, value) = entry.split_once(':').ok_or_else(|| wrong(key, "a header has no colon after its name"))?;
+        let (name, value) =
+            entry.split_once(':').ok_or_else(|| SettingsError::new(key, "a header has no colon after its name"))?;
         let parsed = HeaderName::try_from(name.trim())
-            .map_err(|_| wrong(key, format!("{name:?} is not a valid header name")))?;
+            .map_err(|_| SettingsError::new(key, format!("{name:?} is not a valid header name")))?;
         Ok((parsed, text(key, value.trim())?))
     };
     given.split(separator).filter(|entry| !entry.trim().is_empty()).map(header).collect()
 }
 
-fn parameters(key: &str, given: &str, separator: &str) -> Result<Vec<(String, Text)>> {
+fn parameters(key: &str, given: &str, separator: &str) -> Result<Vec<(String, Text)>, SettingsError> {
     let parameter = |entry: &str| {
         let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
         Ok((name.trim().to_owned(), text(key, value.trim())?))
@@ -143,7 +142,7 @@ fn parameters(key: &str, given: &str, separator: &str) -> Result<Vec<(String, Te
     given.split(separator).filter(|entry| !entry.trim().is_empty()).map(parameter).collect()
 }
 
-/// What values become: text for converters that write texts as they are, else data that they can convert.
+/// Chooses the format of values: text for converters that write strings unchanged, and structured data for the others.
 pub(crate) fn value_form(given: ValueFormat, config: &Config) -> ValueForm {
     let converter = config.get("value.converter").map_or("", |class| class.trim());
     let plain = ["StringConverter", "ByteArrayConverter"].iter().any(|class| converter.ends_with(class));
@@ -154,20 +153,20 @@ pub(crate) fn value_form(given: ValueFormat, config: &Config) -> ValueForm {
     }
 }
 
-/// What Levada's keys and Confluent's have in common.
+/// The settings that Levada's and Confluent's keys share.
 struct Common {
     request: RequestTemplate,
     client: ClientSettings,
-    tries: Tries,
+    tries: RetryPolicy,
     spacing: Duration,
     ignore_errors: bool,
 }
 
-fn common(url: &str, keys: &RequestKeys) -> Result<Common> {
+fn common(url: &str, keys: &RequestKeys) -> Result<Common, SettingsError> {
     let method = Method::from_bytes(keys.method.to_ascii_uppercase().as_bytes());
     Ok(Common {
         request: RequestTemplate {
-            method: method.map_err(|cause| wrong("http.request.method", cause))?,
+            method: method.map_err(|cause| SettingsError::new("http.request.method", cause))?,
             url: text("url", url)?,
             parameters: parameters("http.request.parameters", &keys.parameters, &keys.parameter_separator)?,
             headers: headers("http.request.headers", &keys.headers, &keys.header_separator)?,
@@ -184,15 +183,15 @@ fn common(url: &str, keys: &RequestKeys) -> Result<Common> {
             auth: keys.auth.clone().auth()?,
             redirects: Redirects::All,
         },
-        tries: Tries { max: keys.max_retries.map(i32::unsigned_abs), backoff: keys.retry_backoff },
+        tries: RetryPolicy { max: keys.max_retries.map(i32::unsigned_abs), backoff: keys.retry_backoff },
         spacing: if keys.rate > 0.0 { Duration::from_secs_f64(1.0 / keys.rate.max(0.0001)) } else { Duration::ZERO },
         ignore_errors: keys.on_error.eq_ignore_ascii_case("ignore"),
     })
 }
 
 impl Settings {
-    /// Of a configuration in `dialect`. `now` is in milliseconds since 1970.
-    pub(crate) fn read(dialect: Dialect, config: &Config, now: i64) -> Result<Self> {
+    /// Parses a configuration in `dialect`. `now` is in milliseconds since 1970.
+    pub(crate) fn read(dialect: Dialect, config: &Config, now: i64) -> Result<Self, SettingsError> {
         match dialect {
             Dialect::Own => Self::own(config, &OwnConfig::parse(config)?, now),
             Dialect::Confluent => Self::confluent(config, &ConfluentConfig::parse(config)?),
@@ -200,7 +199,7 @@ impl Settings {
         }
     }
 
-    fn own(config: &Config, keys: &OwnConfig, now: i64) -> Result<Self> {
+    fn own(config: &Config, keys: &OwnConfig, now: i64) -> Result<Self, SettingsError> {
         let mut common = common(&keys.url, &keys.request)?;
         let start = keys.start.clone().filter(|start| !start.is_empty());
         let size = keys.size.map(|size| u64::from(size.unsigned_abs()));
@@ -231,7 +230,7 @@ impl Settings {
         common.request.window = (keys.from_param.clone(), keys.to_param.clone(), form);
         let at = match &paging {
             Paging::Window(_) => Some(start.as_deref().and_then(instant::parse).unwrap_or(now).to_string()),
-            // Only where it was given: many endpoints take no first page's number.
+            // Send it only if it is configured: many endpoints reject a number for the first page.
             _ => start,
         };
         let reading = Reading {
@@ -274,7 +273,7 @@ impl Settings {
         })
     }
 
-    fn confluent(config: &Config, keys: &ConfluentConfig) -> Result<Self> {
+    fn confluent(config: &Config, keys: &ConfluentConfig) -> Result<Self, SettingsError> {
         let common = common(&keys.url, &keys.request)?;
         let first = keys.initial.parse().unwrap_or(0);
         let last = || pointer("http.offset.json.pointer", keys.offset_pointer.as_deref().unwrap_or_default());
@@ -330,13 +329,13 @@ impl Settings {
         })
     }
 
-    fn castorm(keys: &CastormConfig, config: &Config) -> Result<Self> {
-        let pointers =
-            castorm::pointers(&keys.pointers).map_err(|reason| wrong("http.response.record.offset.pointer", reason))?;
+    fn castorm(keys: &CastormConfig, config: &Config) -> Result<Self, SettingsError> {
+        let pointers = castorm::pointers(&keys.pointers)
+            .map_err(|reason| SettingsError::new("http.response.record.offset.pointer", reason))?;
         let key_parts = keys.key_pointers.iter().map(|part| pointer("http.response.record.key.pointer", part));
         let marks = Arc::new(Marks {
             named: pointers,
-            key: key_parts.collect::<Result<_>>()?,
+            key: key_parts.collect::<Result<_, _>>()?,
             timestamp: optional("http.response.record.timestamp.pointer", keys.timestamp_pointer.as_ref())?,
             value: pointer("http.response.record.pointer", &keys.record)?,
             parser: keys.timestamp_parser()?,
@@ -349,9 +348,11 @@ impl Settings {
             .former_catchup
             .filter(|_| !config.contains_key("http.timer.catchup.interval.millis"))
             .unwrap_or(keys.catchup);
-        let codes =
-            |key: &str, text: &str| castorm::codes(text).parse::<StatusRanges>().map_err(|reason| wrong(key, reason));
-        let named = castorm::pairs(&keys.initial).map_err(|reason| wrong("http.offset.initial", reason))?;
+        let codes = |key: &str, text: &str| {
+            castorm::codes(text).parse::<StatusRanges>().map_err(|reason| SettingsError::new(key, reason))
+        };
+        let named =
+            castorm::pairs(&keys.initial).map_err(|reason| SettingsError::new("http.offset.initial", reason))?;
         let fixed_interval = config.get("http.timer").is_some_and(|class| class.ends_with("FixedIntervalTimer"));
         let structs = !keys.mapper.ends_with("StringKvSourceRecordMapper");
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
@@ -359,13 +360,13 @@ impl Settings {
         let method = Method::from_bytes(keys.method.to_ascii_uppercase().as_bytes());
         Ok(Self {
             endpoints: vec![Endpoint {
-                // As castorm's, whose offsets have no partition.
+                // castorm's offsets have an empty partition.
                 partition: partition(&[]),
                 topic: keys.topic.as_str().into(),
                 variables: Variables::new(),
             }],
             request: RequestTemplate {
-                method: method.map_err(|cause| wrong("http.request.method", cause))?,
+                method: method.map_err(|cause| SettingsError::new("http.request.method", cause))?,
                 url: text("http.request.url", &keys.url)?,
                 parameters: parameters("http.request.params", &keys.params, "&")?,
                 headers: headers("http.request.headers", &keys.headers, ",")?,
@@ -408,7 +409,7 @@ impl Settings {
             interval,
             catchup: if fixed_interval { interval } else { catchup },
             spacing: Duration::ZERO,
-            tries: Tries { max: None, backoff: Duration::from_secs(3) },
+            tries: RetryPolicy { max: None, backoff: Duration::from_secs(3) },
             ignore_errors: false,
             process: Some(codes("http.response.policy.codes.process", &keys.process)?),
             skip: codes("http.response.policy.codes.skip", &keys.skip)?,

@@ -1,4 +1,4 @@
-//! Credentials, proxies and what validation says of them.
+//! Credentials, proxies, and their validation.
 
 use super::world::*;
 use crate::server::{Reply, Server};
@@ -9,7 +9,7 @@ fn fixed_credentials_are_sent() {
     let server = Server::start(|_, _| Reply::new(200, ""));
     let sent = |class, more: &[(&str, &str)]| {
         put(&mut run_to(class, &server, more), &texts(["a"])).unwrap();
-        server.asked().pop().unwrap()
+        server.received().pop().unwrap()
     };
     let basic = [("auth.type", "BASIC"), ("connection.user", "u"), ("connection.password", "p")];
     assert_eq!(sent(CONFLUENT, &basic).header("authorization"), "Basic dTpw");
@@ -24,24 +24,24 @@ fn fixed_credentials_are_sent() {
     assert_eq!(sent(AIVEN, &own).header("authorization"), "Custom x");
 }
 
-/// Gives tokens `t1`, `t2`, ...; the endpoint takes the newest only.
+/// Issues the tokens `t1`, `t2`, ... The endpoint accepts only the newest.
 fn with_tokens(life: u64) -> Server {
     let tokens = std::sync::atomic::AtomicUsize::new(0);
-    Server::start(move |asked, before| {
+    Server::start(move |received, before| {
         let given = &tokens;
-        if asked.path == "/token" {
+        if received.path == "/token" {
             let number = given.fetch_add(1, std::sync::atomic::Ordering::SeqCst) + 1;
             return Reply::new(200, format!(r#"{{"access_token":"t{number}","expires_in":{life}}}"#));
         }
         // The fourth request finds its token revoked.
         let newest = given.load(std::sync::atomic::Ordering::SeqCst);
-        let known = asked.header("authorization") == format!("Bearer t{newest}") && before != 4;
+        let known = received.header("authorization") == format!("Bearer t{newest}") && before != 4;
         Reply::new(if known { 200 } else { 401 }, "")
     })
 }
 
 #[test]
-fn a_token_is_fetched_once_and_renewed_when_it_is_refused() {
+fn a_token_is_fetched_once_and_renewed_when_it_is_rejected() {
     let server = with_tokens(3600);
     let url = format!("{}/token", server.url);
     let more = [
@@ -52,15 +52,15 @@ fn a_token_is_fetched_once_and_renewed_when_it_is_refused() {
     ];
     put(&mut run_to(CONFLUENT, &server, &more), &texts(["a", "b", "c", "d"])).unwrap();
     // Validation fetches one for itself.
-    let asked = &server.asked()[1..];
-    let paths: Vec<_> = asked.iter().map(|asked| asked.path.as_str()).collect();
+    let received = &server.received()[1..];
+    let paths: Vec<_> = received.iter().map(|received| received.path.as_str()).collect();
     assert_eq!(paths, ["/token", "/", "/", "/", "/token", "/", "/"]);
     assert_eq!(
-        (asked[0].body.as_str(), asked[0].header("authorization")),
+        (received[0].body.as_str(), received[0].header("authorization")),
         ("grant_type=client_credentials&scope=any", "Basic bWU6cyYx")
     );
-    assert_eq!((asked[5].body.as_str(), asked[5].header("authorization")), ("c", "Bearer t3"));
-    // One that has expired is not sent at all, and Aiven's names are its own.
+    assert_eq!((received[5].body.as_str(), received[5].header("authorization")), ("c", "Bearer t3"));
+    // An expired token is never sent. Aiven's sink has its own key names.
     let server = with_tokens(0);
     let url = format!("{}/token", server.url);
     let more = [
@@ -72,15 +72,16 @@ fn a_token_is_fetched_once_and_renewed_when_it_is_refused() {
         ("oauth2.request.client.id.property", "id"),
     ];
     put(&mut run_to(AIVEN, &server, &more), &texts(["a", "b"])).unwrap();
-    let asked = server.asked();
-    assert_eq!(asked[0].body, "grant_type=client_credentials&id=me&client_secret=s%261");
-    assert_eq!(asked.iter().filter(|asked| asked.path == "/token").count(), 4);
+    let received = server.received();
+    assert_eq!(received[0].body, "grant_type=client_credentials&id=me&client_secret=s%261");
+    assert_eq!(received.iter().filter(|received| received.path == "/token").count(), 4);
 }
 
 #[test]
-fn refused_credentials_name_the_mend_and_no_secret() {
-    let server =
-        Server::start(|asked, _| Reply::new(401, format!("bad: {} {}", asked.header("authorization"), asked.body)));
+fn rejected_credentials_name_the_fix_and_no_secret() {
+    let server = Server::start(|received, _| {
+        Reply::new(401, format!("bad: {} {}", received.header("authorization"), received.body))
+    });
     let url = format!("{}/token?x=s3cr3t", server.url);
     let basic = [("auth.type", "basic"), ("connection.user", "u"), ("connection.password", "s3cr3t")];
     let oauth = [
@@ -91,7 +92,7 @@ fn refused_credentials_name_the_mend_and_no_secret() {
         ("oauth2.client.auth.mode", "url"),
     ];
     for more in [&basic[..], &oauth] {
-        // A token server is asked by validation already.
+        // Validation already contacts the token server.
         let error = match run(CONFLUENT, &server.url, more) {
             Err(error) => error,
             Ok(mut run) => {
@@ -118,8 +119,11 @@ fn a_proxy_gets_all_requests() {
         ("http.proxy.password", "p"),
     ];
     put(&mut run(CONFLUENT, "http://nowhere.invalid/x", &more).unwrap(), &texts(["a"])).unwrap();
-    let asked = &proxy.asked()[0];
-    assert_eq!((asked.path.as_str(), asked.header("proxy-authorization")), ("http://nowhere.invalid/x", "Basic dTpw"));
+    let received = &proxy.received()[0];
+    assert_eq!(
+        (received.path.as_str(), received.header("proxy-authorization")),
+        ("http://nowhere.invalid/x", "Basic dTpw")
+    );
 }
 
 #[test]

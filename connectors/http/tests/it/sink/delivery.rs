@@ -1,4 +1,4 @@
-//! What arrives: bodies, batches, headers, places in the URL, order.
+//! What the server receives: bodies, batches, headers, URL placeholders and order.
 
 use super::world::*;
 use crate::server::{Reply, Server};
@@ -16,10 +16,13 @@ fn aivens_sink_posts_each_value_by_itself_in_order() {
     let mut run = run_to(AIVEN, &server, &more);
     put(&mut run, &texts(["a", "b", "c"])).unwrap();
     assert_eq!(server.bodies(), ["a", "b", "c"]);
-    let asked = &server.asked()[1];
-    assert_eq!((asked.method.as_str(), asked.path.as_str()), ("POST", "/"));
-    assert_eq!((asked.header("content-type"), asked.header("x-a"), asked.header("x-b")), ("text/plain", "1", "2"));
-    assert_eq!(asked.header("idempotency-key"), "t-0-1");
+    let received = &server.received()[1];
+    assert_eq!((received.method.as_str(), received.path.as_str()), ("POST", "/"));
+    assert_eq!(
+        (received.header("content-type"), received.header("x-a"), received.header("x-b")),
+        ("text/plain", "1", "2")
+    );
+    assert_eq!(received.header("idempotency-key"), "t-0-1");
     assert_eq!(run.pre_commit().unwrap()[0].1, 3);
     run.stop();
 }
@@ -30,7 +33,7 @@ fn aivens_batches_have_its_separators() {
     let mut run = run_to(AIVEN, &server, &[("batching.enabled", "true"), ("batch.max.size", "2")]);
     put(&mut run, &texts(["a", "b", "c"])).unwrap();
     assert_eq!(server.bodies(), ["a\nb\n", "c\n"]);
-    assert_eq!(server.asked()[0].header("idempotency-key"), "t-0-0-1");
+    assert_eq!(server.received()[0].header("idempotency-key"), "t-0-0-1");
     let array = [("batch.prefix", "["), ("batch.suffix", "]"), ("batch.separator", ", "), ("batching.enabled", "true")];
     put(&mut run_to(AIVEN, &server, &array), &texts(["1", "2", "3"])).unwrap();
     assert_eq!(server.bodies()[2], "[1, 2, 3]");
@@ -64,11 +67,11 @@ fn structured_values_are_json_as_connect_writes_it() {
     let base64 = r#"{"id":7,"price":"MDk=","names":["x\"y",null],"note":null}"#;
     let numeric = r#"{"id":7,"price":123.45,"names":["x\"y",null],"note":null}"#;
     assert_eq!(server.bodies(), [base64, numeric, base64, &format!("[{base64},{base64}]")]);
-    assert_eq!(server.asked()[2].header("content-type"), "application/json");
+    assert_eq!(server.received()[2].header("content-type"), "application/json");
 }
 
 #[test]
-fn confluents_places_groups_and_replacements_are_filled() {
+fn applies_confluents_placeholders_groups_and_replacements() {
     let server = fine();
     let url = format!("{}/${{topic}}/${{kind}}", server.url);
     let more = [
@@ -90,20 +93,20 @@ fn confluents_places_groups_and_replacements_are_filled() {
     };
     let mut run = run(CONFLUENT, &url, &more).unwrap();
     put(&mut run, &[value("a b", 1), value("c", 2), value("a b", 3)]).unwrap();
-    let asked = server.asked();
+    let received = server.received();
     let text = |kind: &str, id: i64| format!(r#"{{"kind":"{kind}","id":{id},"secret":"-"}}"#);
-    assert_eq!(asked.len(), 2);
-    assert_eq!((asked[0].method.as_str(), asked[0].path.as_str()), ("PUT", "/t/a%20b"));
-    assert_eq!(asked[0].body, format!("{},{}", text("a b", 1), text("a b", 3)));
-    assert_eq!((asked[1].path.as_str(), asked[1].body.as_str()), ("/t/c", text("c", 2).as_str()));
-    assert_eq!((asked[0].header("x-one"), asked[0].header("x-two")), ("1", "b:c"));
-    assert_eq!(asked[0].header("idempotency-key"), "", "a PUT can be repeated as it is");
+    assert_eq!(received.len(), 2);
+    assert_eq!((received[0].method.as_str(), received[0].path.as_str()), ("PUT", "/t/a%20b"));
+    assert_eq!(received[0].body, format!("{},{}", text("a b", 1), text("a b", 3)));
+    assert_eq!((received[1].path.as_str(), received[1].body.as_str()), ("/t/c", text("c", 2).as_str()));
+    assert_eq!((received[0].header("x-one"), received[0].header("x-two")), ("1", "b:c"));
+    assert_eq!(received[0].header("idempotency-key"), "", "a PUT can be repeated as it is");
 }
 
 #[test]
-fn records_without_a_value_are_left_out_or_delete() {
+fn tombstones_are_skipped_or_sent_as_deletes() {
     // A second deletion finds nothing.
-    let server = Server::start(|asked, _| Reply::new(if asked.method == "DELETE" { 404 } else { 200 }, ""));
+    let server = Server::start(|received, _| Reply::new(if received.method == "DELETE" { 404 } else { 200 }, ""));
     let tombstone = |offset| SinkRecord { key: Value::string("k"), ..record("t", 0, offset, Value::Null) };
     let kept = |offset| SinkRecord { key: Value::string("k"), ..record("t", 0, offset, Value::string("v")) };
     let records = [kept(0), tombstone(1), kept(2)];
@@ -112,7 +115,8 @@ fn records_without_a_value_are_left_out_or_delete() {
     let url = format!("{}/x/${{key}}", server.url);
     let delete = [("behavior.on.null.values", "delete"), ("batch.max.size", "9")];
     put(&mut run(CONFLUENT, &url, &delete).unwrap(), &records).unwrap();
-    let methods: Vec<_> = server.asked()[2..].iter().map(|asked| (asked.method.clone(), asked.path.clone())).collect();
+    let methods: Vec<_> =
+        server.received()[2..].iter().map(|received| (received.method.clone(), received.path.clone())).collect();
     let expected = ["POST", "DELETE", "POST"].map(|method| (method.to_owned(), "/x/k".to_owned()));
     assert_eq!(methods, expected, "the order is kept around a deletion");
     let error = put(&mut run_to(CONFLUENT, &server, &[("behavior.on.null.values", "fail")]), &records).unwrap_err();
@@ -122,12 +126,14 @@ fn records_without_a_value_are_left_out_or_delete() {
 
 #[test]
 fn with_requests_in_flight_each_key_stays_in_order() {
-    // Some answers are slow, and some requests fail once.
-    let server = Server::start(|asked, before| match before % 7 {
+    // Some responses are slow, and some requests fail once.
+    let server = Server::start(|received, before| match before % 7 {
         3 => Reply::new(503, "busy"),
-        at => {
-            Reply::new(200, "").after(Duration::from_millis(if asked.body.len() % 2 == 0 { at as u64 * 3 } else { 0 }))
-        }
+        at => Reply::new(200, "").after(Duration::from_millis(if received.body.len() % 2 == 0 {
+            at as u64 * 3
+        } else {
+            0
+        })),
     });
     for batch in ["1", "4"] {
         let more =
@@ -140,7 +146,7 @@ fn with_requests_in_flight_each_key_stays_in_order() {
                 ..record("t", 0, offset, Value::string(format!("{key}:{offset}")))
             }
         };
-        let before = server.asked().len();
+        let before = server.received().len();
         put(&mut run, &(0..200).map(value).collect::<Vec<_>>()).unwrap();
         let mut seen: BTreeMap<String, Vec<i64>> = BTreeMap::new();
         for body in &server.bodies()[before..] {
@@ -151,7 +157,7 @@ fn with_requests_in_flight_each_key_stays_in_order() {
         }
         assert_eq!(seen.len(), 20);
         for (key, mut offsets) in seen {
-            // A failed request comes again before the next one of its key: as a repetition, never behind others.
+            // A failed request is repeated before the next request of its key, never after it.
             offsets.dedup();
             if batch == "1" {
                 assert!(offsets.is_sorted(), "{key}: {offsets:?}");
@@ -164,11 +170,11 @@ fn with_requests_in_flight_each_key_stays_in_order() {
 }
 
 #[test]
-fn bodies_can_be_packed() {
+fn bodies_can_be_compressed() {
     let server = fine();
     put(&mut run_to(CONFLUENT, &server, &[("request.compression", "gzip")]), &texts(["hello"])).unwrap();
-    let asked = &server.asked()[0];
+    let received = &server.received()[0];
     let mut text = String::new();
-    flate2::read::GzDecoder::new(&asked.bytes[..]).read_to_string(&mut text).unwrap();
-    assert_eq!((asked.header("content-encoding"), text.as_str()), ("gzip", "hello"));
+    flate2::read::GzDecoder::new(&received.bytes[..]).read_to_string(&mut text).unwrap();
+    assert_eq!((received.header("content-encoding"), text.as_str()), ("gzip", "hello"));
 }

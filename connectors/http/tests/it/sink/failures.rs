@@ -1,4 +1,4 @@
-//! What the server refuses, and what it has no time for.
+//! Rejected records, and unavailable servers.
 
 use super::world::*;
 use crate::server::{Reply, Server};
@@ -6,7 +6,7 @@ use levada_connector_api::{ErrorKind, Value, testkit::record};
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_busy_server_gets_the_same_again_and_nothing_twice() {
+fn retries_a_busy_server_without_duplicates() {
     let server = Server::start(|_, before| match before {
         1 => Reply::new(503, "busy"),
         2 => Reply::new(429, "").header("retry-after", 0),
@@ -19,20 +19,19 @@ fn a_busy_server_gets_the_same_again_and_nothing_twice() {
     assert!(run.pre_commit().unwrap().is_empty(), "nothing is committed before the server has it");
     put(&mut run, &texts(["a", "b", "c"])).unwrap();
     assert_eq!(server.bodies(), ["a", "b", "b", "b", "c"]);
-    let keys: Vec<_> = server.asked().iter().map(|asked| asked.header("idempotency-key").to_owned()).collect();
+    let keys: Vec<_> = server.received().iter().map(|received| received.header("idempotency-key").to_owned()).collect();
     assert_eq!(keys, ["t-0-0", "t-0-1", "t-0-1", "t-0-1", "t-0-2"]);
 }
 
 #[test]
-fn a_bad_record_is_reported_while_the_others_go_on() {
-    let refuse = |bad: &'static str| {
-        Server::start(
-            move |asked, _| {
-                if asked.body.contains(bad) { Reply::new(422, "no such thing") } else { Reply::new(200, "") }
-            },
-        )
-    };
-    let server = refuse("x");
+fn a_bad_record_is_reported_and_the_others_are_sent() {
+    let reject =
+        |bad: &'static str| {
+            Server::start(move |received, _| {
+                if received.body.contains(bad) { Reply::new(422, "no such thing") } else { Reply::new(200, "") }
+            })
+        };
+    let server = reject("x");
     let mut run = run_to(CONFLUENT, &server, &[]);
     run.context.tolerate_errors();
     put(&mut run, &texts(["a", "x", "b"])).unwrap();
@@ -40,8 +39,8 @@ fn a_bad_record_is_reported_while_the_others_go_on() {
     let reported = run.context.reported();
     assert_eq!((reported.len(), reported[0].0.offset), (1, 1));
     assert!(reported[0].1.contains("responds with 422 Unprocessable Entity: no such thing"), "{}", reported[0].1);
-    // In a batch it is found by halves.
-    let server = refuse("x");
+    // In a batch, the bad record is found by bisection.
+    let server = reject("x");
     let mut run = run_to(CONFLUENT, &server, &[("batch.max.size", "8")]);
     run.context.tolerate_errors();
     put(&mut run, &texts(["a", "b", "c", "d", "e", "x", "f", "g"])).unwrap();
@@ -53,7 +52,7 @@ fn a_bad_record_is_reported_while_the_others_go_on() {
 
 #[test]
 fn without_tolerance_the_bad_record_fails_the_task() {
-    let server = Server::start(|asked, _| Reply::new(if asked.body == "x" { 400 } else { 200 }, ""));
+    let server = Server::start(|received, _| Reply::new(if received.body == "x" { 400 } else { 200 }, ""));
     let mut run = run_to(CONFLUENT, &server, &[]);
     let error = put(&mut run, &texts(["a", "x", "b"])).unwrap_err();
     assert!(error.kind == ErrorKind::Data && error.to_string().contains("responds with 400 Bad Request"), "{error}");
@@ -64,8 +63,8 @@ fn without_tolerance_the_bad_record_fails_the_task() {
 }
 
 #[test]
-fn aivens_sink_tries_every_refusal_again_first() {
-    let server = Server::start(|asked, _| Reply::new(if asked.body == "x" { 400 } else { 200 }, ""));
+fn aivens_sink_retries_every_rejection_first() {
+    let server = Server::start(|received, _| Reply::new(if received.body == "x" { 400 } else { 200 }, ""));
     let mut run = run_to(AIVEN, &server, &[("max.retries", "2")]);
     run.context.tolerate_errors();
     put(&mut run, &texts(["x", "b"])).unwrap();
@@ -78,7 +77,7 @@ fn aivens_sink_tries_every_refusal_again_first() {
 }
 
 #[test]
-fn a_server_that_stays_away_makes_no_dead_letters() {
+fn an_outage_produces_no_dead_letter_records() {
     let mut run = {
         let server = Server::start(|_, _| Reply::new(200, ""));
         run_to(CONFLUENT, &server, &[("max.retries", "2")])
@@ -94,7 +93,7 @@ fn a_server_that_stays_away_makes_no_dead_letters() {
 }
 
 #[test]
-fn a_slow_server_is_given_up_in_time_and_so_is_a_stopping_task() {
+fn slow_requests_end_on_timeout_and_on_stop() {
     let server = Server::start(|_, _| Reply::new(200, "").after(Duration::from_secs(100)));
     let mut run = run_to(CONFLUENT, &server, &[("http.request.timeout.ms", "100"), ("max.retries", "0")]);
     let error = put(&mut run, &texts(["a"])).unwrap_err();
@@ -118,21 +117,21 @@ fn what_a_stopping_task_leaves_unsent_does_not_count_as_put() {
         });
         let records: Vec<_> = texts(["a"; 50]);
         assert_eq!(run.put(&records).unwrap_err().kind, ErrorKind::Cancelled);
-        assert!(server.asked().len() < 50 && run.pre_commit().unwrap().is_empty());
+        assert!(server.received().len() < 50 && run.pre_commit().unwrap().is_empty());
         stopping.join().unwrap();
     }
 }
 
 #[test]
 fn a_body_too_large_is_halved() {
-    let server = Server::start(|asked, _| Reply::new(if asked.body.len() > 3 { 413 } else { 200 }, ""));
+    let server = Server::start(|received, _| Reply::new(if received.body.len() > 3 { 413 } else { 200 }, ""));
     put(&mut run_to(CONFLUENT, &server, &[("batch.max.size", "4")]), &texts(["a", "b", "c", "d"])).unwrap();
     assert_eq!(server.bodies(), ["a,b,c,d", "a,b", "c,d"]);
 }
 
 #[test]
 fn a_redirect_never_loses_a_record() {
-    let server = Server::start(|asked, _| match asked.path.as_str() {
+    let server = Server::start(|received, _| match received.path.as_str() {
         "/old" => Reply::new(301, "").header("location", "/new"),
         "/moved" => Reply::new(308, "").header("location", "/new"),
         _ => Reply::new(200, ""),
@@ -144,12 +143,12 @@ fn a_redirect_never_loses_a_record() {
     }
     put(&mut run(CONFLUENT, &format!("{}/moved", server.url), &[("redirect.follow", "true")]).unwrap(), &texts(["b"]))
         .unwrap();
-    let last = server.asked().pop().unwrap();
+    let last = server.received().pop().unwrap();
     assert_eq!((last.method.as_str(), last.path.as_str(), last.body.as_str()), ("POST", "/new", "b"));
 }
 
 #[test]
-fn a_value_that_has_no_body_is_bad_by_itself() {
+fn an_unserializable_value_fails_only_its_record() {
     let server = Server::start(|_, _| Reply::new(200, ""));
     let mut run = run_to(AIVEN, &server, &[("batching.enabled", "true")]);
     run.context.tolerate_errors();

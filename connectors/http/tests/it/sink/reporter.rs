@@ -16,10 +16,10 @@ fn reports(run: &SinkRun) -> Vec<String> {
 
 #[test]
 fn each_record_is_reported_once_with_its_final_response() {
-    let server = Server::start(|asked, before| match asked.body.as_str() {
+    let server = Server::start(|received, before| match received.body.as_str() {
         _ if before == 0 => Reply::new(503, "later"),
         body if body.contains("bad") => Reply::new(422, "no"),
-        body => Reply::new(201, format!("{body} by {}", asked.header("authorization"))),
+        body => Reply::new(201, format!("{body} by {}", received.header("authorization"))),
     });
     let keys = [
         ("name", "shop"),

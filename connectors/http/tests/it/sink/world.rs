@@ -38,7 +38,7 @@ pub(crate) fn run(class: &str, url: &str, more: &[(&str, &str)]) -> Result<SinkR
     SinkRun::start(&mut *connector(class), config(class, url, more), &[partition], &GroupOffsets::new())
 }
 
-/// The same over a server.
+/// Like [`run`], with the URL of `server`.
 pub(crate) fn run_to(class: &str, server: &Server, more: &[(&str, &str)]) -> SinkRun {
     run(class, &server.url, more).unwrap_or_else(|error| panic!("{error}"))
 }

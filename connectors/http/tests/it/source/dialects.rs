@@ -6,8 +6,8 @@ use levada_connector_api::{ConnectorContext, Value, testkit::Offsets};
 
 #[test]
 fn confluents_simple_offset_counts_records() {
-    let server = Server::start(|asked, _| {
-        let offset: usize = asked.path.rsplit('/').next().unwrap().parse().unwrap();
+    let server = Server::start(|received, _| {
+        let offset: usize = received.path.rsplit('/').next().unwrap().parse().unwrap();
         let body = match offset {
             5 => "[5,6]",
             7 => "7",
@@ -22,14 +22,14 @@ fn confluents_simple_offset_counts_records() {
     first.expect_nothing();
     first.commit().unwrap();
     first.stop();
-    let before = server.asked().len();
+    let before = server.received().len();
     run(CONFLUENT, &url, &[("http.initial.offset", "5")], &offsets).unwrap().expect_nothing();
-    assert_eq!(server.asked()[before].path, "/api/8");
+    assert_eq!(server.received()[before].path, "/api/8");
 }
 
 #[test]
-fn confluents_other_offsets_come_from_answers() {
-    let server = Server::start(|asked, _| match asked.path.as_str() {
+fn confluents_other_offsets_come_from_responses() {
+    let server = Server::start(|received, _| match received.path.as_str() {
         "/?after=0" => Reply::new(200, r#"[{"id":"a/1"},{"id":"b 2"}]"#),
         "/?after=b+2" => Reply::new(200, r#"[{"id":"c"}]"#),
         _ => Reply::new(200, "[]"),
@@ -43,7 +43,7 @@ fn confluents_other_offsets_come_from_answers() {
     let mut chained = run(CONFLUENT, &server.url, &more, &Offsets::default()).unwrap();
     assert_eq!(chained.take_texts(3), [r#"{"id":"a/1"}"#, r#"{"id":"b 2"}"#, r#"{"id":"c"}"#]);
     chained.expect_nothing();
-    let server = Server::start(|asked, _| match asked.path.as_str() {
+    let server = Server::start(|received, _| match received.path.as_str() {
         "/?c=" => Reply::new(200, r#"{"d":[1,2],"n":"x"}"#),
         "/?c=x" => Reply::new(200, r#"{"d":[3],"n":null}"#),
         other => Reply::new(400, other.to_owned()),
@@ -60,7 +60,7 @@ fn confluents_other_offsets_come_from_answers() {
 
 #[test]
 fn confluents_entities_are_shared_by_tasks() {
-    let server = Server::start(|asked, _| Reply::new(200, format!("\"{}\"", asked.path)));
+    let server = Server::start(|received, _| Reply::new(200, format!("\"{}\"", received.path)));
     let url = format!("{}/${{entityName}}", server.url);
     let more = [("entity.names", "users,orders,items"), ("topic.name.pattern", "api-${entityName}")];
     let mut source = connector(CONFLUENT);
@@ -75,9 +75,9 @@ fn confluents_entities_are_shared_by_tasks() {
 
 #[test]
 fn castorms_changes_are_found_by_time() {
-    // The list has the newest record first, and of those at the last time all.
-    let server = Server::start(|asked, _| {
-        let body = match asked.path.as_str() {
+    // The list has the newest record first, and includes all records with the last timestamp.
+    let server = Server::start(|received, _| {
+        let body = match received.path.as_str() {
             "/?since=2020-01-01T00%3A00%3A00Z" => {
                 r#"{"issues":[{"k":"b","u":"2020-01-02T00:00:00Z","f":{"x":2}},{"k":"a","u":"2020-01-01T12:00:00Z","f":{"x":1}}]}"#
             }
@@ -116,7 +116,7 @@ fn castorms_changes_are_found_by_time() {
     ];
     assert_eq!(fields(&records[0].value), expected);
     assert_eq!(fields(&records[2].key), [("key".to_owned(), Value::string("c"))]);
-    assert_eq!(server.asked()[0].header("authorization"), "Basic dTpw");
+    assert_eq!(server.received()[0].header("authorization"), "Basic dTpw");
     first.commit().unwrap();
     let stored = offsets.get(&serde_json::Map::new()).unwrap();
     assert_eq!(serde_json::Value::Object(stored).to_string(), r#"{"key":"c","timestamp":"2020-01-03T00:00:00Z"}"#);
@@ -142,7 +142,7 @@ fn validation_names_what_is_missing_or_not_known() {
 
 #[test]
 fn confluents_cursor_waits_at_an_empty_page_that_repeats_it() {
-    let server = Server::start(|asked, before| match asked.path.as_str() {
+    let server = Server::start(|received, before| match received.path.as_str() {
         "/?c=" => Reply::new(200, r#"{"d":[1],"n":"x"}"#),
         "/?c=x" if before < 4 => Reply::new(200, r#"{"d":[],"n":"x"}"#),
         _ => Reply::new(200, r#"{"d":[2],"n":"y"}"#),
@@ -181,8 +181,8 @@ fn castorms_key_and_timestamp_come_from_their_own_pointers() {
         let mut source = run(CASTORM, &server.url, &[&more[..], &keys].concat(), &Offsets::default()).unwrap();
         let record = source.take(1).unwrap().remove(0);
         assert_eq!((record.key, record.timestamp), (Value::string("a+7"), Some(1_709_208_000_000)), "{at}");
-        assert!(source.poll_until(|_| server.asked().len() > 2).is_empty(), "it comes once");
-        assert_eq!(server.asked()[1].path, "/?since=2024%2F02%2F29+12%3A00&key=a%2B7");
+        assert!(source.poll_until(|_| server.received().len() > 2).is_empty(), "it comes once");
+        assert_eq!(server.received()[1].path, "/?since=2024%2F02%2F29+12%3A00&key=a%2B7");
     }
 }
 
@@ -192,7 +192,7 @@ fn castorms_records_of_one_time_without_keys_come_once() {
     let more = [("http.response.record.offset.pointer", "timestamp=/t")];
     let mut source = run(CASTORM, &server.url, &more, &Offsets::default()).unwrap();
     source.take(2).unwrap();
-    assert!(source.poll_until(|_| server.asked().len() > 2).is_empty());
+    assert!(source.poll_until(|_| server.received().len() > 2).is_empty());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Servers that are busy, slow, gone or wrong, and values as they are.
+//! Busy, slow, unavailable and misbehaving servers, and the formats of values.
 
 use super::world::*;
 use crate::server::{Reply, Server};
@@ -6,7 +6,7 @@ use levada_connector_api::{ErrorKind, Value, testkit::Offsets};
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_busy_server_is_waited_for_as_long_as_it_says() {
+fn waits_as_long_as_a_busy_server_requests() {
     let server = Server::start(|_, before| match before {
         0 => Reply::new(429, "").header("retry-after", 1),
         1 => Reply::new(500, ""),
@@ -22,7 +22,7 @@ fn a_busy_server_is_waited_for_as_long_as_it_says() {
 }
 
 #[test]
-fn failures_end_the_task_only_where_that_is_said() {
+fn failures_end_the_task_only_if_configured() {
     let server = Server::start(|_, _| Reply::new(503, "down"));
     let mut tries = run(OWN, &server.url, &[("max.retries", "2")], &Offsets::default()).unwrap();
     let error = tries.take_error();
@@ -36,8 +36,8 @@ fn failures_end_the_task_only_where_that_is_said() {
 }
 
 #[test]
-fn a_page_that_the_server_has_forgotten_is_told_with_its_mend() {
-    let server = Server::start(|asked, _| match asked.path.as_str() {
+fn an_expired_page_is_reported_with_the_fix() {
+    let server = Server::start(|received, _| match received.path.as_str() {
         "/" => Reply::new(200, r#"{"next":"old"}"#),
         _ => Reply::new(410, "expired"),
     });
@@ -51,18 +51,18 @@ fn a_page_that_the_server_has_forgotten_is_told_with_its_mend() {
 }
 
 #[test]
-fn a_slow_answer_holds_up_no_poll() {
+fn a_slow_response_does_not_block_poll() {
     let server = Server::start(|_, _| Reply::new(200, "1").after(Duration::from_millis(700)));
     let mut run = run(OWN, &server.url, &[], &Offsets::default()).unwrap();
     let since = Instant::now();
     assert!(run.poll().unwrap().is_empty());
     assert!(since.elapsed() < Duration::from_millis(600), "{:?}", since.elapsed());
     assert_eq!(run.take_texts(1), ["1"]);
-    assert_eq!(server.asked().len(), 1, "the request was not begun anew");
+    assert_eq!(server.received().len(), 1, "the request was not begun anew");
 }
 
 #[test]
-fn answers_that_are_no_records_are_named() {
+fn reports_responses_without_readable_records() {
     for (reply, more, text) in [
         (Reply::new(200, "<html>"), &[][..], "it is not valid JSON"),
         (Reply::new(200, "[1,2,3]"), &[("response.max.bytes", "5")], "more than 5 bytes; set response.max.bytes"),
@@ -76,7 +76,7 @@ fn answers_that_are_no_records_are_named() {
 }
 
 #[test]
-fn values_are_texts_or_data_as_the_converter_needs_them() {
+fn the_converter_selects_string_or_structured_values() {
     let body = r#"{"id": 7, "big": 12345678901234567890123, "at": "2024-02-29T12:00:00Z", "in": {"x": [1.50, null]}}"#;
     let server = Server::start(move |_, _| Reply::new(200, body));
     let more = [("record.key.pointer", "/id"), ("record.timestamp.pointer", "/at")];
@@ -97,7 +97,7 @@ fn values_are_texts_or_data_as_the_converter_needs_them() {
 }
 
 #[test]
-fn requests_keep_their_distance() {
+fn requests_obey_the_rate_limit() {
     let server = Server::start(|_, before| Reply::new(200, if before < 5 { "[1]" } else { "[]" }));
     let more = [("pagination.mode", "offset"), ("requests.per.second", "20")];
     let mut run = run(OWN, &server.url, &more, &Offsets::default()).unwrap();

@@ -1,7 +1,7 @@
-//! Every way to give records in parts: nothing is left out, nothing comes twice, and a restart goes on.
+//! Every pagination mode: no record is skipped or duplicated, and a restart resumes.
 
 use super::world::*;
-use crate::server::{Asked, Reply, Server};
+use crate::server::{ReceivedRequest, Reply, Server};
 use levada_connector_api::testkit::Offsets;
 use std::sync::{
     Arc,
@@ -9,8 +9,8 @@ use std::sync::{
 };
 
 /// A parameter of a request as a number.
-fn number(asked: &Asked, name: &str) -> Option<usize> {
-    let (_, query) = asked.path.split_once('?')?;
+fn number(received: &ReceivedRequest, name: &str) -> Option<usize> {
+    let (_, query) = received.path.split_once('?')?;
     query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')?.parse().ok())
 }
 
@@ -21,10 +21,13 @@ fn list(from: usize, to: usize) -> String {
 }
 
 /// Reads ten records, three more after they were added, and two more after a restart.
-fn reads_all(more: &[(&str, &str)], answer: impl Fn(&Asked, usize) -> Reply + Send + Sync + 'static) -> Server {
+fn reads_all(
+    more: &[(&str, &str)],
+    handler: impl Fn(&ReceivedRequest, usize) -> Reply + Send + Sync + 'static,
+) -> Server {
     let total = Arc::new(AtomicUsize::new(10));
     let now = Arc::clone(&total);
-    let server = Server::start(move |asked, _| answer(asked, now.load(Ordering::SeqCst)));
+    let server = Server::start(move |received, _| handler(received, now.load(Ordering::SeqCst)));
     let offsets = Offsets::default();
     let ids = |from: usize, to: usize| (from..to).map(|id| format!(r#"{{"id":{id}}}"#)).collect::<Vec<_>>();
     let mut first = run(OWN, &format!("{}/list", server.url), more, &offsets).unwrap();
@@ -43,8 +46,8 @@ fn reads_all(more: &[(&str, &str)], answer: impl Fn(&Asked, usize) -> Reply + Se
 }
 
 /// The requested page of four records, from a list with `total` records.
-fn numbered_page(asked: &Asked, total: usize) -> Reply {
-    let page = number(asked, "page").unwrap_or(1);
+fn numbered_page(received: &ReceivedRequest, total: usize) -> Reply {
+    let page = number(received, "page").unwrap_or(1);
     Reply::new(200, list(((page - 1) * 4).min(total), (page * 4).min(total)))
 }
 
@@ -60,7 +63,7 @@ fn pages_by_number() {
         ],
         numbered_page,
     );
-    assert_eq!(server.asked()[0].path, "/list?page=1&n=4");
+    assert_eq!(server.received()[0].path, "/list?page=1&n=4");
 }
 
 #[test]
@@ -68,8 +71,9 @@ fn no_record_is_skipped_or_repeated_whenever_numbered_pages_grow() {
     let expected: Vec<_> = (0..19).map(|id| format!(r#"{{"id":{id}}}"#)).collect();
     for more in [("pagination.start", "1"), ("record.id.pointer", "/id"), ("pagination.size", "3")] {
         for (initial, request) in [2, 4, 10].into_iter().flat_map(|initial| (1..8).map(move |at| (initial, at))) {
-            let server =
-                Server::start(move |asked, before| numbered_page(asked, if before < request { initial } else { 19 }));
+            let server = Server::start(move |received, before| {
+                numbered_page(received, if before < request { initial } else { 19 })
+            });
             let mut source = run(OWN, &server.url, &[("pagination.mode", "page"), more], &Offsets::default()).unwrap();
             assert_eq!(source.take_texts(19), expected, "{more:?}: {initial} records until request {request}");
         }
@@ -79,18 +83,18 @@ fn no_record_is_skipped_or_repeated_whenever_numbered_pages_grow() {
 #[test]
 fn only_the_first_of_the_full_pages_is_read_twice() {
     for (size, expected) in [(None, [1, 2, 1, 2, 3, 4].as_slice()), (Some(("pagination.size", "4")), &[1, 2, 3, 4])] {
-        let server = Server::start(|asked, _| numbered_page(asked, 16));
+        let server = Server::start(|received, _| numbered_page(received, 16));
         let config: Vec<_> = [("pagination.mode", "page")].into_iter().chain(size).collect();
         run(OWN, &server.url, &config, &Offsets::default()).unwrap().take_texts(16);
-        let pages: Vec<_> = server.asked().iter().map(|asked| number(asked, "page").unwrap_or(1)).collect();
+        let pages: Vec<_> = server.received().iter().map(|received| number(received, "page").unwrap_or(1)).collect();
         assert_eq!(pages[..expected.len()], *expected);
     }
 }
 
 #[test]
-fn a_place_for_the_position_is_filled_from_the_first_page_on() {
+fn the_offset_placeholder_is_substituted_on_the_first_page() {
     for (mode, first) in [("page", "/list/1"), ("offset", "/list/0")] {
-        let server = Server::start(move |asked, _| Reply::new(200, list(0, usize::from(asked.path == first))));
+        let server = Server::start(move |received, _| Reply::new(200, list(0, usize::from(received.path == first))));
         let url = format!("{}/list/${{offset}}", server.url);
         let mut source = run(OWN, &url, &[("pagination.mode", mode)], &Offsets::default()).unwrap();
         assert_eq!(source.take_texts(1), [r#"{"id":0}"#]);
@@ -99,8 +103,8 @@ fn a_place_for_the_position_is_filled_from_the_first_page_on() {
 
 #[test]
 fn pages_by_offset() {
-    reads_all(&[("pagination.mode", "offset"), ("pagination.param", "skip")], |asked, total| {
-        let from = number(asked, "skip").unwrap_or(0);
+    reads_all(&[("pagination.mode", "offset"), ("pagination.param", "skip")], |received, total| {
+        let from = number(received, "skip").unwrap_or(0);
         Reply::new(200, list(from.min(total), (from + 4).min(total)))
     });
 }
@@ -108,8 +112,8 @@ fn pages_by_offset() {
 #[test]
 fn pages_by_cursor() {
     let more = [("pagination.mode", "cursor"), ("pagination.pointer", "/meta/next"), ("record.pointer", "/data")];
-    reads_all(&more, |asked, total| {
-        let from = number(asked, "cursor").unwrap_or(0);
+    reads_all(&more, |received, total| {
+        let from = number(received, "cursor").unwrap_or(0);
         let to = (from + 4).min(total);
         let next = if from + 4 < total { format!("\"{to}\"") } else { "null".to_owned() };
         Reply::new(200, format!(r#"{{"data":{},"meta":{{"next":{next}}}}}"#, list(from, to)))
@@ -118,25 +122,25 @@ fn pages_by_cursor() {
 
 #[test]
 fn pages_by_link_and_by_url() {
-    let answer = |asked: &Asked, total: usize| {
-        let from = number(asked, "from").unwrap_or(0);
+    let handler = |received: &ReceivedRequest, total: usize| {
+        let from = number(received, "from").unwrap_or(0);
         let to = (from + 4).min(total);
         let next = if to < total { format!("/list?from={to}") } else { String::new() };
         let reply = Reply::new(200, format!(r#"{{"items":{},"next":"{next}"}}"#, list(from, to)));
         if to < total { reply.header("link", format!("<{next}>; rel=\"next\"")) } else { reply }
     };
-    reads_all(&[("pagination.mode", "link"), ("record.pointer", "/items")], answer);
+    reads_all(&[("pagination.mode", "link"), ("record.pointer", "/items")], handler);
     reads_all(
         &[("pagination.mode", "next-url"), ("pagination.pointer", "/next"), ("record.pointer", "/items")],
-        answer,
+        handler,
     );
 }
 
 #[test]
 fn pages_by_time() {
     // A record for every second since 1970-01-01T00:00:00Z, up to the 15th; each window shows its last second again.
-    let server = Server::start(|asked, _| {
-        let (from, to) = (number(asked, "since").unwrap(), number(asked, "until").unwrap());
+    let server = Server::start(|received, _| {
+        let (from, to) = (number(received, "since").unwrap(), number(received, "until").unwrap());
         Reply::new(200, list(from.min(15), (to + 1).min(15)))
     });
     let more = [
@@ -151,18 +155,18 @@ fn pages_by_time() {
     ];
     let mut run = run(OWN, &server.url, &more, &Offsets::default()).unwrap();
     assert_eq!(run.take_texts(15).last().unwrap(), r#"{"id":14}"#);
-    let paths: Vec<_> = server.asked()[..2].iter().map(|asked| asked.path.clone()).collect();
+    let paths: Vec<_> = server.received()[..2].iter().map(|received| received.path.clone()).collect();
     assert_eq!(paths, ["/?since=0&until=4", "/?since=4&until=8"]);
 }
 
 #[test]
-fn an_unchanged_answer_gives_nothing() {
+fn an_unchanged_response_yields_no_records() {
     let version = Arc::new(AtomicUsize::new(1));
     let now = Arc::clone(&version);
-    let server = Server::start(move |asked, _| {
+    let server = Server::start(move |received, _| {
         let version = now.load(Ordering::SeqCst);
         let tag = format!("\"v{version}\"");
-        if asked.header("if-none-match") == tag {
+        if received.header("if-none-match") == tag {
             Reply::new(304, "")
         } else {
             Reply::new(200, version.to_string()).header("etag", tag)
@@ -180,7 +184,7 @@ fn an_unchanged_answer_gives_nothing() {
 }
 
 #[test]
-fn a_list_that_comes_whole_is_read_anew_or_by_its_ids() {
+fn an_unpaged_list_is_reread_or_deduplicated_by_id() {
     let server = Server::start(|_, before| Reply::new(200, list(0, (before + 1).min(3))));
     let mut all = run(OWN, &server.url, &[], &Offsets::default()).unwrap();
     assert_eq!(all.take_texts(3).len(), 3, "one record, then two");
@@ -191,9 +195,9 @@ fn a_list_that_comes_whole_is_read_anew_or_by_its_ids() {
 }
 
 #[test]
-fn a_first_page_that_was_empty_is_asked_for_again() {
-    let server = Server::start(|asked, before| {
-        let filled = before > 0 && number(asked, "page") == Some(5);
+fn an_empty_first_page_is_requested_again() {
+    let server = Server::start(|received, before| {
+        let filled = before > 0 && number(received, "page") == Some(5);
         Reply::new(200, list(0, usize::from(filled)))
     });
     let more = [("pagination.mode", "page"), ("pagination.start", "5")];

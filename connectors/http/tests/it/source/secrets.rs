@@ -15,8 +15,8 @@ fn stored(offsets: &Offsets) -> String {
 
 /// Has the pages 1 to 9, and repeats the request's URL in the link to the next one.
 fn server() -> Server {
-    Server::start(|asked, _| {
-        let (start, page) = asked.path.split_once("&p=").unwrap_or((&asked.path, "1"));
+    Server::start(|received, _| {
+        let (start, page) = received.path.split_once("&p=").unwrap_or((&received.path, "1"));
         let page: u32 = page.parse().unwrap();
         let reply = Reply::new(200, format!("[{page}]"));
         if page < 9 { reply.header("link", format!("<{start}&p={}>; rel=next", page + 1)) } else { reply }
@@ -39,7 +39,7 @@ fn an_old_offset_is_migrated_and_survives_a_rotated_key() {
     first.stop();
     assert!(!stored(&offsets).contains("hush"), "{}", stored(&offsets));
     assert_eq!(run(OWN, &url("hush-2"), &[LINK], &offsets).unwrap().take_texts(1), ["4"]);
-    assert_eq!(server.asked().last().unwrap().path, "/a?api_key=hush-2&p=4");
+    assert_eq!(server.received().last().unwrap().path, "/a?api_key=hush-2&p=4");
     let other = format!("{}/b?api_key=hush-2", server.url);
     assert_eq!(run(OWN, &other, &[LINK], &offsets).unwrap().take_texts(1), ["1"], "another URL starts over");
 }
@@ -55,7 +55,7 @@ fn a_config_providers_value_is_not_stored_and_may_change() {
         let batches = std::iter::repeat_with(|| task.poll(std::time::Duration::from_secs(1)).unwrap());
         let mut batch = batches.take(60).find(|batch| !batch.records.is_empty()).unwrap();
         assert_eq!(texts(&batch.records)[0].1, page);
-        assert!(server.asked().last().unwrap().path.starts_with(&format!("/bot{secret}/a?c={secret}")));
+        assert!(server.received().last().unwrap().path.starts_with(&format!("/bot{secret}/a?c={secret}")));
         let checkpoint = batch.checkpoints.remove(0);
         offsets.set(&checkpoint.partition, checkpoint.offset);
         assert!(offsets.len() == 1 && !stored(&offsets).contains("hush"), "{}", stored(&offsets));
@@ -64,8 +64,9 @@ fn a_config_providers_value_is_not_stored_and_may_change() {
 
 #[test]
 fn an_echoed_request_has_no_secret_in_the_error() {
-    let server =
-        Server::start(|asked, _| Reply::new(400, format!("{} {} {}", asked.path, asked.header("x-token"), asked.body)));
+    let server = Server::start(|received, _| {
+        Reply::new(400, format!("{} {} {}", received.path, received.header("x-token"), received.body))
+    });
     let url = format!("{}/hush0hush1hush2hush3?sig=hush%2Furl", server.url);
     let keys = [
         ("http.request.method", "POST"),
