@@ -1,36 +1,37 @@
-//! What is wrong with a bucket, as validation, `levada doctor` and failed tasks say it.
+//! Diagnoses problems with a bucket, for validation, `levada doctor` and task failures.
 
 use crate::config::StoreSettings;
 use levada_connector_api::{ConnectorError, config::KeyError};
 use levada_s3::{Endpoint, Error};
 
-/// Errors that no waiting mends: a connector with them is not made.
+/// Errors that a retry does not fix. They prevent the creation of the connector.
 pub(crate) fn errors(store: &StoreSettings) -> Vec<KeyError> {
     found(store, false)
 }
 
-/// What may pass by itself, or concern only some requests: a connector is made all the same, and tries again.
+/// Problems that are transient or affect only some requests. The connector is created anyway, and retries.
 pub(crate) fn advice(store: &StoreSettings) -> Vec<KeyError> {
     found(store, true)
 }
 
-fn found(store: &StoreSettings, passing: bool) -> Vec<KeyError> {
+fn found(store: &StoreSettings, transient: bool) -> Vec<KeyError> {
     let Err(error) = store.quick_client().and_then(|client| client.check(&())) else { return Vec::new() };
-    // Who may write objects need not be allowed to list them.
-    let may_pass = error.is_transient() || (error.status().is_some() && matches!(error.code(), "AccessDenied" | ""));
-    if may_pass != passing {
+    // Credentials that may write objects need not be allowed to list them.
+    let is_transient =
+        error.is_transient() || (error.status().is_some() && matches!(error.code(), "AccessDenied" | ""));
+    if is_transient != transient {
         return Vec::new();
     }
-    let (key, message) = match mend(store, &error) {
-        Some((key, mend)) => (key, format!("{error}; {mend}")),
+    let (key, message) = match remedy(store, &error) {
+        Some((key, remedy)) => (key, format!("{error}; {remedy}")),
         None if matches!(error, Error::Credentials { .. }) => (store.keys.access_key, error.to_string()),
         None => (store.keys.bucket, error.to_string()),
     };
     vec![KeyError { key: key.to_owned(), message }]
 }
 
-/// The key that an error is about, and what to do.
-pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str, String)> {
+/// The key that an error concerns, and the fix.
+pub(crate) fn remedy(store: &StoreSettings, error: &Error) -> Option<(&'static str, String)> {
     let (keys, Endpoint { bucket, url, .. }) = (&store.keys, &store.options.endpoint);
     Some(match error {
         Error::Unreachable { .. } => {
@@ -50,8 +51,8 @@ pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str
             ("PermanentRedirect" | "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException", _)
             | (_, 301) => (keys.region, format!("set {} to the bucket's region", keys.region)),
             ("AccessDenied", _) | (_, 401 | 403) => {
-                let rights = "s3:ListBucket, s3:GetObject, s3:PutObject and s3:AbortMultipartUpload";
-                (keys.access_key, format!("allow {rights} on bucket {bucket} to these credentials"))
+                let permissions = "s3:ListBucket, s3:GetObject, s3:PutObject and s3:AbortMultipartUpload";
+                (keys.access_key, format!("allow {permissions} on bucket {bucket} to these credentials"))
             }
             _ => return None,
         },
@@ -66,10 +67,10 @@ pub(crate) fn mend(store: &StoreSettings, error: &Error) -> Option<(&'static str
 
 /// The message of an error, with its fix if one is known.
 pub(crate) fn with_fix(store: &StoreSettings, error: &Error) -> String {
-    mend(store, error).map_or_else(|| error.to_string(), |(_, fix)| format!("{error}; {fix}"))
+    remedy(store, error).map_or_else(|| error.to_string(), |(_, fix)| format!("{error}; {fix}"))
 }
 
-/// An error of the store with the key to set.
+/// Converts an error of the store, and adds the key to set.
 pub(crate) fn explained(store: &StoreSettings, error: Error) -> ConnectorError {
     ConnectorError { message: with_fix(store, &error), ..error.into() }
 }

@@ -5,6 +5,7 @@
 
 mod config;
 mod doctor;
+mod selection;
 mod sink;
 mod source;
 
@@ -17,10 +18,10 @@ pub(crate) use source::S3Source;
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Makes a new, not yet started source connector.
+/// Creates a source connector that is not started yet.
 pub type NewSource = fn() -> Box<dyn SourceConnector>;
 
-/// Makes a new, not yet started sink connector.
+/// Creates a sink connector that is not started yet.
 pub type NewSink = fn() -> Box<dyn SinkConnector>;
 
 /// The source connectors of this crate.

@@ -19,24 +19,24 @@ use std::time::Duration;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "older names are read under the newer ones")]
 pub(crate) struct AivenSinkConfig {
-    /// Where the objects go.
+    /// The bucket and its credentials.
     #[config(flatten)]
     pub store: AivenStore,
-    /// What is in them, and which record goes to which.
+    /// The format and naming of the objects.
     #[config(flatten)]
     pub files: AivenFiles,
     /// Older names of keys.
     #[config(flatten)]
     pub old: OldNames,
-    /// Keys of Levada's own.
+    /// Keys that are specific to Levada.
     #[config(flatten)]
     pub own: OwnKeys,
-    /// How many are written at a time.
+    /// The concurrency of uploads.
     #[config(flatten)]
     pub uploads: UploadKeys,
 }
 
-/// Where the bucket is and who asks.
+/// The bucket and its credentials.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct AivenStore {
     /// Bucket. Required; `aws_s3_bucket` is its older name.
@@ -95,12 +95,12 @@ pub(crate) struct AivenStore {
     /// Delay before a failed object write is retried.
     #[config(key = "kafka.retry.backoff.ms", importance = "low", group = "S3")]
     pub retry_backoff: Option<Duration>,
-    /// Which of AWS's addresses are used.
+    /// Which AWS endpoints are used.
     #[config(flatten)]
     pub addresses: AddressKeys,
 }
 
-/// What is in the objects, and which record goes to which.
+/// The format and naming of the objects.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct AivenFiles {
@@ -163,7 +163,7 @@ pub(crate) struct AivenFiles {
     pub envelope: bool,
 }
 
-/// Older names, which count where the newer are not given.
+/// Older key names, which apply if the newer ones are not set.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "read under their newer names")]
 pub(crate) struct OldNames {
@@ -223,7 +223,7 @@ pub(crate) fn renamed(config: &Config) -> Config {
     config
 }
 
-/// The names of these keys, for error texts.
+/// The names of these keys, for error messages.
 pub(super) const KEYS: KeyNames = KeyNames {
     bucket: "aws.s3.bucket.name",
     region: "aws.s3.region",
@@ -233,7 +233,7 @@ pub(super) const KEYS: KeyNames = KeyNames {
 };
 
 impl AivenStore {
-    /// What the keys say.
+    /// Converts the keys to settings.
     pub(crate) fn settings(&self) -> StoreSettings {
         let keys = static_keys(self.access_key.as_ref().map_or("", Secret::reveal), self.secret_key.as_ref());
         let options = Options {

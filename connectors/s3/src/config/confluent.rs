@@ -9,22 +9,22 @@ use std::time::Duration;
 /// Keys of `io.confluent.connect.s3.S3SinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct ConfluentSinkConfig {
-    /// Where the objects go.
+    /// The bucket and its credentials.
     #[config(flatten)]
     pub store: ConfluentStore,
     /// How objects are written.
     #[config(flatten)]
     pub objects: ConfluentObjects,
-    /// What is in them.
+    /// The format of the objects.
     #[config(flatten)]
     pub content: ContentKeys,
     /// Which record goes to which object.
     #[config(flatten)]
     pub layout: LayoutKeys,
-    /// Keys of Levada's own.
+    /// Keys that are specific to Levada.
     #[config(flatten)]
     pub own: OwnKeys,
-    /// How many are written at a time.
+    /// The concurrency of uploads.
     #[config(flatten)]
     pub uploads: UploadKeys,
 }

@@ -7,7 +7,7 @@ use levada_connector_api::{ConnectorConfig, config::Secret};
 use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy, Retries};
 use std::time::Duration;
 
-/// Where the bucket is and who asks.
+/// The bucket and its credentials.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct ConfluentStore {
@@ -73,12 +73,12 @@ pub(crate) struct ConfluentStore {
     /// Has no effect: requests are not held back until the store asks for their body.
     #[config(key = "s3.http.send.expect.continue", default = "true", importance = "low", group = "S3")]
     pub expect_continue: bool,
-    /// Which of AWS's addresses are used.
+    /// Which AWS endpoints are used.
     #[config(flatten)]
     pub addresses: AddressKeys,
 }
 
-/// The names of these keys, for error texts.
+/// The names of these keys, for error messages.
 pub(super) const KEYS: KeyNames = KeyNames {
     bucket: "s3.bucket.name",
     region: "s3.region",
@@ -88,7 +88,7 @@ pub(super) const KEYS: KeyNames = KeyNames {
 };
 
 impl ConfluentStore {
-    /// What the keys say.
+    /// Converts the keys to settings.
     pub(crate) fn settings(&self) -> StoreSettings {
         let credentials = match provider_named(&self.provider).unwrap_or(CredentialSource::Chain) {
             source @ (CredentialSource::Anonymous | CredentialSource::Instance) => source,

@@ -1,4 +1,4 @@
-//! What values must be, beyond their type.
+//! Validators for single values.
 
 use levada_connector_kit::sink::keys::rules::one_of;
 pub(crate) use levada_connector_kit::sink::keys::rules::simple;

@@ -1,4 +1,4 @@
-//! What a sink does, whatever the dialect of its keys.
+//! The sink's settings, which both dialects are parsed into.
 
 use super::{
     AivenSinkConfig, ConfluentSinkConfig,
@@ -23,7 +23,7 @@ use levada_formats::{Compression, DecimalFormat, Format, JsonOptions, ParquetOpt
 use levada_s3::{CustomerKey, WriteOptions};
 use std::{mem, path::PathBuf, time::Duration};
 
-/// Whose keys they are.
+/// The connector whose keys a configuration uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// Confluent's.
@@ -32,10 +32,10 @@ pub(crate) enum Dialect {
     Aiven,
 }
 
-/// What a sink does.
+/// The settings of a sink.
 #[derive(Clone, Debug)]
 pub(crate) struct SinkSettings {
-    /// Where the bucket is.
+    /// The bucket and its credentials.
     pub store: StoreSettings,
     /// How objects are written.
     pub objects: ObjectSettings,
@@ -48,7 +48,7 @@ pub(crate) struct SinkSettings {
 pub(crate) struct ObjectSettings {
     /// Encryption, tags and the like.
     pub write: WriteOptions,
-    /// Whether objects have tags that say which records are in them.
+    /// Whether objects are tagged with their range of records.
     pub range_tags: bool,
     /// Whether an object is written without those tags if the store rejects them.
     pub ignore_tagging_errors: bool,
@@ -92,8 +92,9 @@ impl SinkSettings {
 
 fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettings, ConfigErrors> {
     let ConfluentSinkConfig { store, objects, content, layout, own, uploads } = parsed;
-    let packing = Packing { compression: objects.compression, level: (objects.level >= 0).then_some(objects.level) };
-    let mut files = keys::settings(content, layout, own, packing, config)?;
+    let compression =
+        Packing { compression: objects.compression, level: (objects.level >= 0).then_some(objects.level) };
+    let mut files = keys::settings(content, layout, own, compression, config)?;
     if let Layout::Directories { topics_dir, directory_delimiter, .. } = &mut files.layout
         && directory_delimiter.as_str() == "/"
     {
@@ -152,7 +153,7 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
         errors.add("format.output.envelope", "without an envelope format.output.fields has a single field");
     }
     let mut kind = aiven_kind(files);
-    // A template has the whole name: only the default one ends with the extension.
+    // A template gives the whole name. Only the default template ends with the extension.
     let extension = mem::take(&mut kind.extension);
     let default = format!("{{{{topic}}}}-{{{{partition}}}}-{{{{start_offset}}}}{extension}");
     let text = files.template.clone().filter(|template| !template.is_empty()).unwrap_or(default);

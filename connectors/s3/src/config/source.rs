@@ -1,4 +1,4 @@
-//! What a source does, whatever the dialect of its keys, and the keys themselves.
+//! The source's keys, and the settings that both dialects are parsed into.
 
 use super::{
     ConfluentStore, Dialect, TASKS,
@@ -6,7 +6,7 @@ use super::{
     rules::{self, simple},
     store::StoreSettings,
 };
-use crate::source::Selection;
+use crate::selection::Selection;
 use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule, Secret},
@@ -16,7 +16,7 @@ use levada_java::regex::{JavaRegex, Options, PatternList, quote};
 use levada_s3::CustomerKey;
 use std::{sync::Arc, time::Duration};
 
-/// Task configurations say by this key which task they are of.
+/// The key that holds the task's index in a task configuration.
 pub(crate) const TASK: &str = "levada.task";
 
 /// Limit of `transformer.max.buffer.size`. No broker accepts a larger record.
@@ -26,7 +26,7 @@ const MAX_CHUNK_BYTES: usize = 128 * 1024 * 1024;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(super) struct ConfluentSourceConfig {
-    /// Where the objects are.
+    /// The bucket and its credentials.
     #[config(flatten)]
     pub store: ConfluentStore,
     /// `RESTORE_BACKUP` reads what the S3 sink has written, back into topics and partitions of the same names; `GENERIC` reads
@@ -131,7 +131,7 @@ pub(super) struct ConfluentSourceConfig {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(super) struct AivenSourceConfig {
-    /// Where the objects are.
+    /// The bucket and its credentials.
     #[config(flatten)]
     pub store: AivenStore,
     /// Older names of keys.
@@ -197,40 +197,40 @@ pub(super) struct AivenSourceConfig {
     pub max_record_bytes: i32,
 }
 
-/// What a source does.
+/// The settings of a source.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceSettings {
-    /// Where the bucket is.
+    /// The bucket and its credentials.
     pub store: StoreSettings,
     /// The key with which the objects are encrypted.
     pub customer_key: Option<CustomerKey>,
-    /// What the names of all objects begin with.
+    /// The prefix of all object names.
     pub prefix: String,
     /// Objects whose names come after this one are read.
     pub after: String,
     /// Which objects are read.
     pub selection: Selection,
-    /// What is in them.
+    /// The format of the objects.
     pub format: ReadFormat,
-    /// Bounds its records.
+    /// Limits on the size of records.
     pub limits: ReadLimits,
     /// Their compression, where it is known.
     pub compression: Option<Compression>,
-    /// What stands behind values that are bytes.
+    /// The separator after each value of a byte file.
     pub separator: Bytes,
-    /// Objects that were written before are left out; milliseconds since the epoch.
+    /// Objects that were written before this time are skipped. In milliseconds since the epoch.
     pub since: i64,
-    /// Time between two looks for new objects.
+    /// The interval between scans for new objects.
     pub interval: Duration,
-    /// Most records that are handed over at a time.
+    /// The maximum number of records in a poll.
     pub batch: usize,
-    /// Whether objects that can't be read are left out.
+    /// Whether unreadable objects are skipped.
     pub ignore_errors: bool,
     /// Whether records get the name of their object as key.
     pub object_as_key: bool,
-    /// Number of the task.
+    /// The index of the task.
     pub task: u64,
-    /// How many there are.
+    /// The number of tasks.
     pub tasks: u64,
 }
 
@@ -331,7 +331,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
     Ok(SourceSettings {
         store: config.store.settings(),
         customer_key: config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
-        // The default is the sink's directory, which other objects are not in.
+        // The default is the sink's directory, which would exclude all other objects.
         prefix: if restore || in_directory { prefix } else { String::new() },
         after: String::new(),
         selection,

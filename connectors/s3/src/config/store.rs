@@ -5,7 +5,7 @@ use levada_connector_kit::sink::keys::rules::simple;
 use levada_s3::{Client, CredentialSource, Options, Retries};
 use std::time::Duration;
 
-/// Longest time without progress of a task's request.
+/// How long a task's request may make no progress.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The dialect's names of keys, for error messages.
@@ -38,14 +38,14 @@ impl StoreSettings {
         Client::new(self.options.clone())
     }
 
-    /// A client that gives up after one short attempt, for a user who waits.
+    /// A client that makes one short attempt, because a user is waiting.
     pub(crate) fn quick_client(&self) -> levada_s3::Result<Client> {
         let retries = Retries { times: 0, ..self.options.retries };
         Client::new(Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() })
     }
 }
 
-/// Which of AWS's addresses are used, for both dialects.
+/// Which AWS endpoints are used, for both dialects.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct AddressKeys {
     /// Whether AWS's FIPS endpoints are used. Without this key, `AWS_USE_FIPS_ENDPOINT` or the worker's profile decides.

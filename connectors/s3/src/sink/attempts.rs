@@ -1,4 +1,4 @@
-//! How long the sink waits for the store, and what the connector's health says meanwhile.
+//! The retry policies of the sink's requests, and the health that is reported during retries.
 
 use crate::{config::StoreSettings, doctor};
 use levada_connector_kit::sink::Patience;
@@ -7,23 +7,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// For requests that write an object: they are repeated until the task stops.
 pub(super) struct Attempts<'a> {
-    patience: &'a Patience<'a>,
+    retry_policy: &'a Patience<'a>,
     stop: &'a AtomicBool,
     store: &'a StoreSettings,
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn new(patience: &'a Patience<'a>, stop: &'a AtomicBool, store: &'a StoreSettings) -> Self {
-        Self { patience, stop, store }
+    pub(super) fn new(retry_policy: &'a Patience<'a>, stop: &'a AtomicBool, store: &'a StoreSettings) -> Self {
+        Self { retry_policy, stop, store }
     }
 
     /// Calls the store until it succeeds, fails permanently, or the task stops.
     pub(super) fn persist<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
         loop {
             match call() {
-                Err(error) if error.is_transient() && self.patience.again(doctor::with_fix(self.store, &error)) => {}
+                Err(error) if error.is_transient() && self.retry_policy.again(doctor::with_fix(self.store, &error)) => {
+                }
                 other => {
-                    self.patience.is_well();
+                    self.retry_policy.is_well();
                     return other;
                 }
             }
@@ -33,11 +34,11 @@ impl<'a> Attempts<'a> {
 
 impl Observer for Attempts<'_> {
     fn stalled(&self, message: &str) {
-        self.patience.stalled(message.to_owned());
+        self.retry_policy.stalled(message.to_owned());
     }
 
     fn resumed(&self) {
-        self.patience.is_well();
+        self.retry_policy.is_well();
     }
 
     fn cancelled(&self) -> bool {

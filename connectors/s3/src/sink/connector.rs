@@ -40,18 +40,18 @@ impl SinkConnector for S3Sink {
                 &["AivenKafkaConnectS3SinkConnector", "levada.AivenS3Sink"],
             ),
         };
-        // Only validation asks the store: the definition that tasks parse by does not have these rules.
+        // Only validation contacts the store: tasks parse with a definition that lacks these rules.
         let dialect = self.dialect;
-        let ask = move |config: &Config, ask: fn(&StoreSettings) -> Vec<KeyError>| {
-            // What is wrong with the configuration alone is said by its own rules.
-            SinkSettings::read(dialect, config).map(|settings| ask(&settings.store)).unwrap_or_default()
+        let probe = move |config: &Config, probe: fn(&StoreSettings) -> Vec<KeyError>| {
+            // Errors of the configuration itself are reported by its own rules.
+            SinkSettings::read(dialect, config).map(|settings| probe(&settings.store)).unwrap_or_default()
         };
         let mut config_def = dialect.config_def();
-        config_def.rules.push(Rule::new(move |config| ask(config, doctor::errors)));
+        config_def.rules.push(Rule::new(move |config| probe(config, doctor::errors)));
         if dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
-        config_def.advice.push(Rule::new(move |config| ask(config, doctor::advice)));
+        config_def.advice.push(Rule::new(move |config| probe(config, doctor::advice)));
         ConnectorInfo {
             class: class.to_owned(),
             aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),

@@ -1,4 +1,5 @@
-//! The sink: records into objects, exactly once. The task is that of all sinks of files ([`levada_connector_kit::sink`]).
+//! The sink: writes records to objects, exactly once. It uses the task that all storage sinks share
+//! ([`levada_connector_kit::sink`]).
 
 mod attempts;
 mod connector;

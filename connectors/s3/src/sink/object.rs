@@ -1,4 +1,4 @@
-//! Objects on their way: cut into parts, completed, compared with one that is there.
+//! Uploads objects in parts, completes them, and compares them with existing objects.
 
 use super::attempts::{Attempts, Cleanup};
 use crate::{
@@ -22,40 +22,47 @@ const START: &str = "connect-start-offset";
 const START_TIME: &str = "connect-start-timestamp";
 const END: &str = "connect-end-offset";
 
-/// Parts that an object may have.
-const MOST_PARTS: i32 = 10_000;
-/// Age at which an upload that is not this task's was surely left behind.
+/// The maximum number of parts of an object.
+const MAX_PARTS: i32 = 10_000;
+/// The age at which another task's upload counts as abandoned.
 const STALE_MS: i64 = 600_000;
 
 /// The bucket that a task writes to.
-pub(super) struct Bucket(Arc<Place>);
+pub(super) struct Bucket(Arc<BucketClient>);
 
-struct Place {
+struct BucketClient {
     client: Client,
     store: StoreSettings,
     settings: ObjectSettings,
     stop: Arc<AtomicBool>,
     /// Set once the store has rejected `If-None-Match` as not implemented.
     lacks_conditional_writes: AtomicBool,
-    /// Uploads that were found open and may still be somebody's. They are given up once their object is complete.
+    /// Open uploads that may still be in use. They are aborted once their object is complete.
     young: Mutex<Vec<OpenUpload>>,
 }
 
 impl Bucket {
-    /// Of these settings; waits end when `stop` is set.
+    /// Creates the client. Retries end when `stop` is set.
     pub(super) fn new(store: StoreSettings, settings: ObjectSettings, stop: Arc<AtomicBool>) -> Result<Self> {
         let (client, lacks_conditional_writes) = (store.client()?, AtomicBool::new(false));
-        Ok(Self(Arc::new(Place { client, store, settings, stop, lacks_conditional_writes, young: Mutex::default() })))
+        Ok(Self(Arc::new(BucketClient {
+            client,
+            store,
+            settings,
+            stop,
+            lacks_conditional_writes,
+            young: Mutex::default(),
+        })))
     }
 }
 
 impl Target for Bucket {
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output> {
-        Box::new(Object { place: Arc::clone(&self.0), name, origin, upload: None, parts: Vec::new(), sent: 0 })
+        Box::new(Object { bucket: Arc::clone(&self.0), name, origin, upload: None, parts: Vec::new(), sent: 0 })
     }
 
-    /// Parts that nobody completes take room in the bucket for ever. Who may not list uploads leaves that to the bucket's
-    /// lifecycle rules.
+    /// Aborts abandoned uploads, whose parts would use storage forever. Without the permission to list uploads, this is
+    /// left to the bucket's lifecycle rules.
     fn clear(&self, names: &[NameRange]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         let prefixes: BTreeSet<_> = names.iter().map(NameRange::prefix).collect();
@@ -79,7 +86,7 @@ impl Target for Bucket {
 
 /// An object that is being written.
 struct Object {
-    place: Arc<Place>,
+    bucket: Arc<BucketClient>,
     name: String,
     origin: Origin,
     upload: Option<String>,
@@ -88,31 +95,32 @@ struct Object {
 }
 
 impl Output for Object {
-    fn write(&mut self, bytes: &mut Vec<u8>, patience: &Patience<'_>) -> Result<()> {
-        let place = Arc::clone(&self.place);
-        self.send_parts(bytes, &Attempts::new(patience, &place.stop, &place.store)).map_err(|error| place.failed(error))
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()> {
+        let bucket = Arc::clone(&self.bucket);
+        self.send_parts(bytes, &Attempts::new(retry_policy, &bucket.stop, &bucket.store))
+            .map_err(|error| bucket.failed(error))
     }
 
-    fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, patience: &Patience<'_>) -> Result<()> {
-        let place = Arc::clone(&self.place);
-        if let Err(error) = self.complete(last, range, &Attempts::new(patience, &place.stop, &place.store)) {
-            if let Err(error) = self.give_up() {
+    fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &Patience<'_>) -> Result<()> {
+        let bucket = Arc::clone(&self.bucket);
+        if let Err(error) = self.complete(last, range, &Attempts::new(retry_policy, &bucket.stop, &bucket.store)) {
+            if let Err(error) = self.abort_upload() {
                 tracing::debug!(%error, key = self.name, "cannot abort the upload of a failed object; its parts remain");
             }
-            return Err(place.failed(error));
+            return Err(bucket.failed(error));
         }
-        place.supersede(&self.name);
+        bucket.supersede(&self.name);
         Ok(())
     }
 
     fn abort(self: Box<Self>) -> Result<()> {
-        // One try: a bucket's lifecycle rules remove what is left.
-        self.give_up().map_err(|error| self.place.failed(error))
+        // One attempt is enough: the bucket's lifecycle rules remove any leftovers.
+        self.abort_upload().map_err(|error| self.bucket.failed(error))
     }
 }
 
-impl Place {
-    /// Gives up the uploads that a crash left of an object which is complete now.
+impl BucketClient {
+    /// Aborts the uploads that a crash left for an object that is now complete.
     fn supersede(&self, name: &str) {
         let mut young = self.young.lock().unwrap_or_else(PoisonError::into_inner);
         let left: Vec<_> = young.extract_if(.., |upload| upload.key == name).collect();
@@ -122,7 +130,7 @@ impl Place {
         }
     }
 
-    /// One try: a bucket's lifecycle rules remove what is left.
+    /// One attempt is enough: the bucket's lifecycle rules remove any leftovers.
     fn remove(&self, upload: &OpenUpload) {
         match self.client.abort_upload(&Cleanup, &upload.key, &upload.id) {
             Ok(()) => tracing::info!(key = upload.key, "removing the parts of an incomplete upload"),
@@ -130,7 +138,7 @@ impl Place {
         }
     }
 
-    /// The error for which the task fails: with the key to set, where the store says what is wrong.
+    /// The error that fails the task. It names the key to set, if the store's error implies one.
     fn failed(&self, error: Error) -> ConnectorError {
         match error {
             Error::Config(text) => ConnectorError::config(text),
@@ -140,10 +148,10 @@ impl Place {
 }
 
 impl Object {
-    /// Sends the parts that are whole.
+    /// Uploads the full parts.
     fn send_parts(&mut self, bytes: &mut Vec<u8>, attempts: &Attempts<'_>) -> StoreResult<()> {
         while bytes.len() >= self.part_size() {
-            // Parts are cut at the same places whenever they are sent.
+            // Parts have the same boundaries in every attempt.
             let rest = bytes.split_off(self.part_size());
             let part = mem::replace(bytes, rest);
             self.send(&part.into(), attempts)?;
@@ -152,16 +160,16 @@ impl Object {
     }
 
     fn part_size(&self) -> usize {
-        let is_aws = self.place.store.options.endpoint.url.is_none();
-        self.place.settings.part_size * part_growth(self.parts.len(), is_aws)
+        let is_aws = self.bucket.store.options.endpoint.url.is_none();
+        self.bucket.settings.part_size * part_growth(self.parts.len(), is_aws)
     }
 
     fn send(&mut self, part: &Bytes, attempts: &Attempts<'_>) -> StoreResult<()> {
         let number = self.parts.len() as i32 + 1;
-        if number > MOST_PARTS {
+        if number > MAX_PARTS {
             return Err(Error::Config(format!("{} is too large for an object; lower flush.size", self.name)));
         }
-        let Place { client, settings, .. } = &*self.place;
+        let BucketClient { client, settings, .. } = &*self.bucket;
         let mut options = settings.write.clone();
         if settings.range_tags {
             // All tags are set together, once the range is known.
@@ -188,7 +196,7 @@ impl Object {
         if !last.is_empty() {
             self.send(&last, attempts)?;
         }
-        let Place { client, settings, .. } = &*self.place;
+        let BucketClient { client, settings, .. } = &*self.bucket;
         let same = |info: &ObjectInfo| info.size == self.sent;
         let complete = |options: &WriteOptions| client.complete_upload(attempts, &self.name, &id, &self.parts, options);
         let written = match self.write_once(attempts, settings.write.clone(), &same, &complete) {
@@ -196,8 +204,8 @@ impl Object {
             Err(Error::UploadLost(_)) if self.exists_if_readable(attempts, &same)? => false,
             other => other?,
         };
-        // The object is whole. An error here would keep its offset from ever being committed.
-        if !written && let Err(error) = self.give_up() {
+        // The object is complete. An error here would keep its offset from ever being committed.
+        if !written && let Err(error) = self.abort_upload() {
             tracing::warn!(%error, key = self.name, "cannot abort the upload of an object that already exists; its parts remain");
         }
         if settings.range_tags {
@@ -211,7 +219,7 @@ impl Object {
     }
 
     fn put(&self, body: &Bytes, range: Range, attempts: &Attempts<'_>) -> StoreResult<()> {
-        let Place { client, settings, .. } = &*self.place;
+        let BucketClient { client, settings, .. } = &*self.bucket;
         let (metadata, end) = (self.metadata(Some(range)), (range.last + 1).to_string());
         let same = |info: &ObjectInfo| info.metadata.get(END) == Some(&end);
         let put = |options: &WriteOptions| client.put(attempts, &self.name, body, &metadata, options);
@@ -233,7 +241,7 @@ impl Object {
         write: &dyn Fn(&WriteOptions) -> StoreResult<()>,
     ) -> StoreResult<bool> {
         let conditional = options.only_new;
-        let lacks_conditional_writes = &self.place.lacks_conditional_writes;
+        let lacks_conditional_writes = &self.bucket.lacks_conditional_writes;
         if conditional && !lacks_conditional_writes.load(Ordering::Relaxed) {
             match attempts.persist(|| write(&options)) {
                 Err(error) if error.is_not_implemented() => {}
@@ -246,7 +254,7 @@ impl Object {
                 other => return other.map(|()| true),
             }
         }
-        // Without the store's help, the comparison comes first.
+        // If the store lacks conditional writes, compare before writing.
         let emulated = mem::take(&mut options.only_new);
         if emulated && self.exists_if_readable(attempts, same)? {
             return Ok(false);
@@ -259,10 +267,10 @@ impl Object {
         Ok(true)
     }
 
-    /// Whether the object that is there is this one, written before a crash. One that has other records of the same
-    /// beginning, or that says nothing of its records, is to be overwritten.
+    /// Whether the existing object is this one, written before a crash. An object with the same start but other
+    /// records, or without record metadata, must be overwritten.
     fn exists(&self, attempts: &Attempts<'_>, same: &dyn Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
-        let Place { client, settings, .. } = &*self.place;
+        let BucketClient { client, settings, .. } = &*self.bucket;
         let customer_key = settings.write.customer_key.as_ref();
         let Some(info) = attempts.persist(|| client.head(attempts, &self.name, customer_key))? else {
             return Ok(false);
@@ -295,8 +303,8 @@ impl Object {
 
     /// The configured tags, and those that say which records the object has.
     fn tags(&self, range: Range) -> Vec<(String, String)> {
-        let mut tags = self.place.settings.write.tags.clone();
-        if self.place.settings.range_tags {
+        let mut tags = self.bucket.settings.write.tags.clone();
+        if self.bucket.settings.range_tags {
             let numbers =
                 [("startOffset", self.origin.start), ("endOffset", range.last), ("recordCount", range.count as i64)];
             tags.extend(numbers.map(|(name, number)| (name.to_owned(), number.to_string())));
@@ -305,7 +313,7 @@ impl Object {
     }
 
     fn ignores_tagging_error(&self, error: &Error) -> bool {
-        let settings = &self.place.settings;
+        let settings = &self.bucket.settings;
         settings.range_tags && settings.ignore_tagging_errors && error.status().is_some() && !error.is_transient()
     }
 
@@ -313,16 +321,16 @@ impl Object {
         tracing::warn!(%error, key = self.name, "the object has no tags; s3.object.behavior.on.tagging.error=fail fails the task instead");
     }
 
-    fn give_up(&self) -> StoreResult<()> {
+    fn abort_upload(&self) -> StoreResult<()> {
         match &self.upload {
-            Some(id) => self.place.client.abort_upload(&Cleanup, &self.name, id),
+            Some(id) => self.bucket.client.abort_upload(&Cleanup, &self.name, id),
             None => Ok(()),
         }
     }
 }
 
-/// The size of the part after `sent` others, in multiples of the configured size. Later parts are larger, so that their number
-/// suffices for large objects. Some other stores require equal parts, so there they grow only when the numbers run out.
+/// The size of the part after `sent` others, in multiples of the configured size. Later parts are larger, so that large
+/// objects stay within the part limit. Some other stores require equal parts, so there they grow only near that limit.
 fn part_growth(sent: usize, is_aws: bool) -> usize {
     match sent {
         _ if is_aws => 1 + sent / 1000,

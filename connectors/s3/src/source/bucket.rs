@@ -6,7 +6,7 @@ use levada_connector_api::{ConnectorError, Result};
 use levada_s3::{Client, Download, Error, Listed, Listing, NextPage};
 use std::{fmt::Display, sync::Arc};
 
-/// Objects of a page of a listing.
+/// The number of objects in a page of a listing.
 const PAGE_SIZE: i32 = 1000;
 
 /// The bucket that a task reads.
@@ -48,10 +48,10 @@ impl Bucket {
             .map_err(|error| self.read_error(&object.key, error))
     }
 
-    /// What a request that failed while an object was read means.
+    /// Classifies a request that failed while an object was read.
     pub(super) fn read_error(&self, key: &str, error: Error) -> ConnectorError {
         match error {
-            // The next listing says what there is now.
+            // The object was deleted or replaced. The next listing finds its current state.
             _ if matches!(error.status(), Some(404 | 412)) => {
                 ConnectorError::retriable(format!("{key} was removed or overwritten while it was read"))
             }

@@ -43,18 +43,18 @@ impl SourceConnector for S3Source {
             }
             Dialect::Aiven => ("io.aiven.kafka.connect.s3.source.S3SourceConnector", &["levada.AivenS3Source"]),
         };
-        // Only validation asks the store: the definition that tasks parse by does not have these rules.
+        // Only validation contacts the store: tasks parse with a definition that lacks these rules.
         let dialect = self.dialect;
-        let ask = move |config: &Config, ask: fn(&StoreSettings) -> Vec<KeyError>| {
-            // What is wrong with the configuration alone is said by its own rules.
-            SourceSettings::read(dialect, config).map(|settings| ask(&settings.store)).unwrap_or_default()
+        let probe = move |config: &Config, probe: fn(&StoreSettings) -> Vec<KeyError>| {
+            // Errors of the configuration itself are reported by its own rules.
+            SourceSettings::read(dialect, config).map(|settings| probe(&settings.store)).unwrap_or_default()
         };
         let mut config_def = SourceSettings::config_def(dialect);
-        config_def.rules.push(Rule::new(move |config| ask(config, doctor::errors)));
+        config_def.rules.push(Rule::new(move |config| probe(config, doctor::errors)));
         if dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
-        config_def.advice.push(Rule::new(move |config| ask(config, doctor::advice)));
+        config_def.advice.push(Rule::new(move |config| probe(config, doctor::advice)));
         ConnectorInfo {
             class: class.to_owned(),
             aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
@@ -91,7 +91,7 @@ impl SourceConnector for S3Source {
         poll_task(self.task(), config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
-    /// Offsets go with the records, and the same objects give the same records.
+    /// Offsets are committed with the records, and the same objects always yield the same records.
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {
         ExactlyOnceSupport::Supported
     }

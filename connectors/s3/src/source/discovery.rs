@@ -1,11 +1,13 @@
-//! Finds the next objects: a page of the listing at a time, of which the first in order are kept.
+//! Finds the next objects. It lists one page at a time, and keeps the objects that come first in read order.
 
 use super::{
     bucket::Bucket,
-    lane::{self, Lane, Place},
+    lane::{self, Lane, SortKey},
+};
+use crate::{
+    config::SourceSettings,
     selection::{Selected, hash},
 };
-use crate::config::SourceSettings;
 use levada_connector_api::{ConnectorError, Result, SourcePartition, SourceTaskContext};
 use levada_s3::{Listed, NextPage};
 use std::{
@@ -16,33 +18,33 @@ use std::{
 
 /// Objects that are kept of one listing (invariant 9); the others are found by the next.
 const KEPT: usize = 20_000;
-/// Objects that were written at about the same time appear in any order, so the youngest wait so long.
+/// Objects that are written at about the same time appear in any order, so the newest ones wait this long.
 const SETTLE_MS: i64 = 1000;
 
 /// An object to read.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
-    /// As it was listed.
+    /// Its entry in the listing.
     pub object: Listed,
-    /// Where it belongs.
+    /// Its topic and lane.
     pub selected: Selected,
 }
 
 /// What a task knows of the bucket.
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
-    /// What asks for the next page of the listing under way.
+    /// The token for the next page of the current listing.
     next: Option<NextPage>,
-    /// The first object of the listing under way that is not selected.
+    /// The first object of the current listing that is not selected.
     unmatched: Option<String>,
-    /// Whether the listing under way has an object that is selected.
+    /// Whether the current listing has a selected object.
     matched: bool,
-    /// When the listing under way began, in milliseconds since the epoch.
+    /// When the current listing started, in milliseconds since the epoch.
     began: i64,
-    found: BTreeMap<Place, Candidate>,
-    /// The first of those that are too young, by lane: what comes behind it waits for it.
-    young: HashMap<String, Place>,
-    /// Whether there is more than was kept, or something too young.
+    found: BTreeMap<SortKey, Candidate>,
+    /// The first object of each lane that is too recent. Later objects of the lane wait for it.
+    young: HashMap<String, SortKey>,
+    /// Whether objects were dropped from the listing, or were too recent.
     more: bool,
     lanes: HashMap<String, (Arc<SourcePartition>, Lane)>,
 }
@@ -74,18 +76,19 @@ impl Discovery {
             if !mine || object.modified < settings.since {
                 continue;
             }
-            let place = (selected.order, object.key.clone());
+            let sort_key = (selected.order, object.key.clone());
             if self.is_young(object.modified, now) {
-                // A long listing of a busy bucket always meets young objects, and is not repeated at once for that.
+                // A long listing of a busy bucket always finds recent objects, so they alone do not trigger an
+                // immediate new listing.
                 self.more |= now - object.modified < SETTLE_MS;
-                let first = self.young.entry(selected.lane).or_insert_with(|| place.clone());
-                *first = place.min(first.clone());
+                let first = self.young.entry(selected.lane).or_insert_with(|| sort_key.clone());
+                *first = sort_key.min(first.clone());
                 continue;
             }
-            if self.lane(settings, &selected.lane, context)?.1.is_done(&place) {
+            if self.lane(settings, &selected.lane, context)?.1.is_done(&sort_key) {
                 continue;
             }
-            self.found.insert(place, Candidate { object, selected });
+            self.found.insert(sort_key, Candidate { object, selected });
             if self.found.len() > KEPT {
                 self.found.pop_last();
                 self.more = true;
@@ -97,7 +100,7 @@ impl Discovery {
             let unmatched = self.unmatched.as_ref().filter(|_| !self.matched && settings.task == 0);
             bucket.health.set_mismatch(unmatched.map(|key| settings.selection.mismatch(key)));
             let young = &self.young;
-            self.found.retain(|place, found| young.get(&found.selected.lane).is_none_or(|first| place < first));
+            self.found.retain(|sort_key, found| young.get(&found.selected.lane).is_none_or(|first| sort_key < first));
         }
         Ok(self.next.is_none())
     }
@@ -109,21 +112,21 @@ impl Discovery {
         self.began - SETTLE_MS < modified && modified <= now
     }
 
-    /// The next object; none before the listing is whole. Pages come in the order of keys, and a lane takes objects that are
-    /// far before those it has read as done.
-    pub(super) fn take(&mut self) -> Option<(Place, Candidate)> {
+    /// The next object; `None` until the listing is complete. Pages come in key order, and a lane treats objects that
+    /// sort far before those it has read as finished.
+    pub(super) fn take(&mut self) -> Option<(SortKey, Candidate)> {
         if self.next.is_some() { None } else { self.found.pop_first() }
     }
 
-    /// Forgets what was found: it may have changed.
+    /// Discards the listing, which may be outdated.
     pub(super) fn forget(&mut self) {
         self.found.clear();
         self.next = None;
     }
 
     /// Puts an object back, to be opened again.
-    pub(crate) fn put_back(&mut self, place: Place, candidate: Candidate) {
-        self.found.insert(place, candidate);
+    pub(crate) fn put_back(&mut self, sort_key: SortKey, candidate: Candidate) {
+        self.found.insert(sort_key, candidate);
     }
 
     /// Whether another listing would find more at once.

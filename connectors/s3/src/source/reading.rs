@@ -1,12 +1,11 @@
-//! One object being read: its values, and the keys, headers and timestamps beside it.
+//! Reads one object: its values, and the keys, headers and timestamps in its sidecar objects.
 
 use super::{
     bucket::{Bucket, unreadable},
     discovery::Candidate,
     lane::Current,
-    selection::BESIDE_VALUES,
 };
-use crate::config::SourceSettings;
+use crate::{config::SourceSettings, selection::SIDECAR_INFIXES};
 use levada_connector_api::{Bytes, ConnectorError, Result, Schema, SchemaType, SourceRecord, Value};
 use levada_connector_kit::sink::{restored_headers, restored_key};
 use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, Unsigned64, detected};
@@ -16,12 +15,12 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Why an object's bytes ended early. Readers of formats only say that they did.
-type Trouble = Arc<Mutex<Option<ConnectorError>>>;
+/// Why a download ended early. The format readers report only that it did.
+type DownloadError = Arc<Mutex<Option<ConnectorError>>>;
 
 /// An object's content, for the readers of formats.
 struct ObjectBytes {
-    trouble: Trouble,
+    download_error: DownloadError,
     bucket: Bucket,
     key: String,
     download: Download,
@@ -37,7 +36,7 @@ impl Read for ObjectBytes {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.next(out).map_err(|error| {
             let cause = io::Error::other(error.to_string());
-            *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+            *self.download_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
             cause
         })
     }
@@ -45,28 +44,28 @@ impl Read for ObjectBytes {
 
 /// An object being read.
 pub(super) struct Reading {
-    /// How far.
+    /// The read position.
     pub current: Current,
-    /// What it is.
+    /// The object.
     pub candidate: Candidate,
     values: Option<Box<dyn RecordReader>>,
     keys: Option<Box<dyn RecordReader>>,
     headers: Option<Box<dyn RecordReader>>,
     timestamps: Option<Box<dyn RecordReader>>,
-    /// Whether reading can begin in the middle.
+    /// Whether reading can resume in the middle.
     divisible: bool,
-    trouble: Trouble,
+    download_error: DownloadError,
 }
 
-fn failed(settings: &SourceSettings, key: &str, trouble: &Trouble, error: FormatError) -> ConnectorError {
-    if let Some(trouble) = trouble.lock().unwrap_or_else(PoisonError::into_inner).take() {
-        return trouble;
+fn failed(settings: &SourceSettings, key: &str, download_error: &DownloadError, error: FormatError) -> ConnectorError {
+    if let Some(download_error) = download_error.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        return download_error;
     }
     unreadable(settings, key, error, "remove")
 }
 
 impl Reading {
-    /// Opens an object, in the middle where `known` says so.
+    /// Opens an object, at the position in `known` if there is one.
     pub(super) fn open(
         settings: &SourceSettings,
         bucket: &Bucket,
@@ -75,20 +74,20 @@ impl Reading {
     ) -> Result<Self> {
         let Candidate { object, selected } = &candidate;
         let new = Current {
-            place: (selected.order, object.key.clone()),
+            sort_key: (selected.order, object.key.clone()),
             etag: object.etag.clone(),
             records: 0,
             position: None,
         };
-        let known = known.filter(|known| known.place == new.place && known.etag == new.etag);
+        let known = known.filter(|known| known.sort_key == new.sort_key && known.etag == new.etag);
         let current = known.clone().unwrap_or(new);
-        let trouble = Trouble::default();
-        let wrong = |error| failed(settings, &object.key, &trouble, error);
+        let download_error = DownloadError::default();
+        let wrong = |error| failed(settings, &object.key, &download_error, error);
         let begin = |format: &ReadFormat, object: &Listed, at: u64| -> Result<(Box<dyn RecordReader>, bool)> {
             let download = bucket.open(object, at)?;
             let configured = settings.compression.filter(|_| !download.is_decompressed());
             let bytes = ObjectBytes {
-                trouble: Arc::clone(&trouble),
+                download_error: Arc::clone(&download_error),
                 bucket: bucket.clone(),
                 key: object.key.clone(),
                 download,
@@ -98,7 +97,7 @@ impl Reading {
                 return Ok((Box::new(reader.map_err(wrong)?), false));
             }
             let (compression, input) = match (configured, at) {
-                // The first bytes are not those of the file.
+                // The download starts in the middle, so there are no magic bytes to detect.
                 (_, 1..) => (Compression::None, Box::new(bytes) as Box<dyn Read + Send>),
                 (Some(known), 0) => (known, Box::new(bytes) as _),
                 (None, 0) => detected(Box::new(bytes)).map_err(|cause| wrong(FormatError::file(cause.to_string())))?,
@@ -109,12 +108,12 @@ impl Reading {
         let mut beside = [None, None, None];
         if let Some(stem) = &selected.stem {
             for other in bucket.list_few(&format!("{stem}."))? {
-                let behind = other.key.strip_prefix(stem.as_str()).unwrap_or_default().to_owned();
-                let place = BESIDE_VALUES.iter().position(|name| behind.starts_with(name));
-                if let Some(place) = place.and_then(|place| beside.get_mut(place)) {
-                    let (mut reader, _) = begin(&format_of(&behind, settings), &other, 0)?;
+                let suffix = other.key.strip_prefix(stem.as_str()).unwrap_or_default().to_owned();
+                let sort_key = SIDECAR_INFIXES.iter().position(|name| suffix.starts_with(name));
+                if let Some(sort_key) = sort_key.and_then(|sort_key| beside.get_mut(sort_key)) {
+                    let (mut reader, _) = begin(&format_of(&suffix, settings), &other, 0)?;
                     skip(&mut *reader, current.records).map_err(wrong)?;
-                    *place = Some(reader);
+                    *sort_key = Some(reader);
                 }
             }
         }
@@ -135,14 +134,14 @@ impl Reading {
         };
         let offset = current.position.unwrap_or(0);
         let values = values.map(|values| Box::new(Moved { inner: values, by: offset }) as Box<dyn RecordReader>);
-        Ok(Self { current, candidate, values, keys, headers, timestamps, divisible, trouble })
+        Ok(Self { current, candidate, values, keys, headers, timestamps, divisible, download_error })
     }
 
     /// The next record; `None` at the end of the object.
     pub(super) fn next(&mut self, settings: &SourceSettings) -> Result<Option<SourceRecord>> {
-        let (key, trouble) = (&self.candidate.object.key, &self.trouble);
+        let (key, download_error) = (&self.candidate.object.key, &self.download_error);
         let number = self.current.records + 1;
-        let wrong = |error| failed(settings, &format!("value {number} of {key}"), trouble, error);
+        let wrong = |error| failed(settings, &format!("value {number} of {key}"), download_error, error);
         let next = |reader: &mut Option<Box<dyn RecordReader>>| match reader {
             Some(reader) => reader.next().map_err(wrong),
             None => Ok(None),
@@ -174,7 +173,7 @@ impl Reading {
     }
 }
 
-/// A reader that began in the middle.
+/// A reader that started in the middle of an object.
 struct Moved {
     inner: Box<dyn RecordReader>,
     by: u64,
@@ -199,7 +198,7 @@ fn skip(reader: &mut dyn RecordReader, records: u64) -> levada_formats::Result<(
     Ok(())
 }
 
-/// Parquet files are read from their end.
+/// Downloads the object to a file, because Parquet is read from the end.
 fn on_disk(mut bytes: ObjectBytes) -> Result<std::fs::File> {
     let key = bytes.key.clone();
     let mut file = tempfile::tempfile_in(levada_connector_kit::spill_directory())
@@ -216,16 +215,16 @@ fn on_disk(mut bytes: ObjectBytes) -> Result<std::fs::File> {
 }
 
 /// The format of keys, headers and timestamps, by the object's name.
-fn format_of(behind: &str, settings: &SourceSettings) -> ReadFormat {
+fn format_of(suffix: &str, settings: &SourceSettings) -> ReadFormat {
     match () {
-        () if behind.contains(".avro") => ReadFormat::Avro,
-        () if behind.ends_with(".parquet") => ReadFormat::Parquet,
-        () if behind.contains(".json") => ReadFormat::JsonLines,
+        () if suffix.contains(".avro") => ReadFormat::Avro,
+        () if suffix.ends_with(".parquet") => ReadFormat::Parquet,
+        () if suffix.contains(".json") => ReadFormat::JsonLines,
         () => ReadFormat::Bytes(settings.separator.clone()),
     }
 }
 
-/// Texts and bytes get their schemas, so that converters know them.
+/// Adds schemas to strings and bytes, so that converters know their types.
 fn typed((schema, value): Datum, format: &ReadFormat) -> Datum {
     match (schema, format) {
         (None, ReadFormat::Text(_)) => (Some(Arc::new(Schema::new(SchemaType::String))), value),

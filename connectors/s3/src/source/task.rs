@@ -1,6 +1,6 @@
 //! The source's task.
 
-use super::{bucket::Bucket, discovery::Discovery, health::Health, lane::Place, reading::Reading};
+use super::{bucket::Bucket, discovery::Discovery, health::Health, lane::SortKey, reading::Reading};
 use crate::config::{Dialect, SourceSettings};
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, ErrorKind, Result, SourceBatch, SourceTask, SourceTaskContext,
@@ -31,7 +31,7 @@ struct Running {
 }
 
 impl S3SourceTask {
-    /// Not started yet.
+    /// Creates a task that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
         Self { dialect, running: None }
     }
@@ -52,7 +52,7 @@ impl SourceTask for S3SourceTask {
             Err(error) if error.kind == ErrorKind::Retriable => {
                 running.bucket.health.set_stall(Some(error.to_string()));
                 running.reading = None;
-                // What was found may have changed, and is found again.
+                // The listing may be outdated, so it is repeated.
                 running.discovery.forget();
                 running.next_listing = Instant::now();
                 running.context.wait(max_wait.min(Duration::from_secs(1)));
@@ -89,14 +89,14 @@ impl Running {
                 if let Some(batch) = self.read(reading)? {
                     return Ok(batch);
                 }
-            } else if let Some((place, candidate)) = self.discovery.take() {
+            } else if let Some((sort_key, candidate)) = self.discovery.take() {
                 let (_, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
-                let known = lane.current.clone().filter(|current| current.place == place);
+                let known = lane.current.clone().filter(|current| current.sort_key == sort_key);
                 match Reading::open(&self.settings, &self.bucket, candidate.clone(), known) {
                     Ok(reading) => self.reading = Some(reading),
                     Err(error) if error.kind == ErrorKind::Data && self.settings.ignore_errors => {
                         self.context.warn(&error.to_string());
-                        return self.finished(&candidate.selected.lane, place);
+                        return self.finished(&candidate.selected.lane, sort_key);
                     }
                     Err(error) => return Err(error),
                 }
@@ -112,14 +112,14 @@ impl Running {
                     let wait = if self.discovery.has_more() { soon } else { self.settings.interval };
                     self.next_listing = Instant::now() + wait;
                 } else if Instant::now() >= end {
-                    // The next poll asks for the next page.
+                    // The next poll requests the next page.
                     return Ok(SourceBatch::default());
                 }
             }
         }
     }
 
-    /// The next records of an object; `None` when nothing is to be said of it.
+    /// The next records of an object; `None` if there is nothing to emit.
     fn read(&mut self, mut reading: Reading) -> Result<Option<SourceBatch>> {
         let mut batch = SourceBatch::default();
         let lane = reading.candidate.selected.lane.clone();
@@ -133,19 +133,19 @@ impl Running {
                     batch.records.push(record);
                 }
                 Ok(None) => {
-                    let end = self.finished(&lane, reading.current.place)?;
+                    let end = self.finished(&lane, reading.current.sort_key)?;
                     let after = batch.records.len();
                     batch.checkpoints.extend(end.checkpoints.into_iter().map(|end| Checkpoint { after, ..end }));
                     return Ok(Some(batch));
                 }
                 Err(error) if error.kind == ErrorKind::Data && self.settings.ignore_errors => {
                     self.context.warn(&error.to_string());
-                    let end = self.finished(&lane, reading.current.place)?;
+                    let end = self.finished(&lane, reading.current.sort_key)?;
                     let after = batch.records.len();
                     batch.checkpoints.extend(end.checkpoints.into_iter().map(|end| Checkpoint { after, ..end }));
                     return Ok(Some(batch));
                 }
-                // What was read before is handed on first; then the object is opened again at that place.
+                // Emit the records that were read first. The object is then reopened at that position.
                 Err(_) if !batch.records.is_empty() => {
                     broken = true;
                     break;
@@ -158,17 +158,17 @@ impl Running {
         let checkpoint = Checkpoint::new(batch.records.len(), Arc::clone(partition), known.offset());
         batch.checkpoints.push(checkpoint.of_its_partition());
         if broken {
-            self.discovery.put_back(reading.current.place, reading.candidate);
+            self.discovery.put_back(reading.current.sort_key, reading.candidate);
         } else {
             self.reading = Some(reading);
         }
         Ok(Some(batch))
     }
 
-    /// An object is done.
-    fn finished(&mut self, lane: &str, place: Place) -> Result<SourceBatch> {
+    /// Marks an object as finished, and returns the checkpoint.
+    fn finished(&mut self, lane: &str, sort_key: SortKey) -> Result<SourceBatch> {
         let (partition, lane) = self.discovery.lane(&self.settings, lane, &*self.context)?;
-        lane.finish(place);
+        lane.finish(sort_key);
         let checkpoint = Checkpoint::new(0, Arc::clone(partition), lane.offset());
         Ok(SourceBatch { records: Vec::new(), checkpoints: vec![checkpoint.of_its_partition()] })
     }

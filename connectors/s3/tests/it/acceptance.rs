@@ -1,4 +1,4 @@
-//! What the connectors say of themselves, and of configurations that can't work.
+//! The connectors' metadata, and the validation of unusable configurations.
 
 use crate::store::{Bucket, aiven, confluent};
 use levada_connector_api::{
@@ -7,7 +7,7 @@ use levada_connector_api::{
 };
 
 #[test]
-fn the_sinks_say_what_is_wrong_with_a_configuration() {
+fn the_sinks_report_invalid_configurations() {
     let bucket = Bucket::new();
     let broken = config([("s3.bucket.name", "b"), ("format.class", "x.OrcFormat"), ("flush.size", "0")]);
     check_info(&confluent().info(), &bucket.confluent(&[]), &broken, &["format.class", "flush.size"]);
@@ -16,18 +16,18 @@ fn the_sinks_say_what_is_wrong_with_a_configuration() {
     check_info(&aiven().info(), &bucket.aiven(&[]), &broken, &["file.compression.type", "format.output.type"]);
 }
 
-/// Key and text of all errors.
+/// The key and message of each error.
 fn errors(connector: &dyn SinkConnector, config: &Config) -> Vec<(String, String)> {
     let info = connector.info();
     info.config_def.validate(config).errors().into_iter().map(|error| (error.key, error.message)).collect()
 }
 
 #[test]
-fn rules_between_keys_name_the_key_and_the_mend() {
+fn rules_between_keys_name_the_key_and_the_fix() {
     let bucket = Bucket::new();
-    let only = |keys: &[(&str, &str)], key: &str, mend: &str| {
+    let only = |keys: &[(&str, &str)], key: &str, remedy: &str| {
         let found = errors(&*confluent(), &bucket.confluent(keys));
-        assert!(found.len() == 1 && found[0].0 == key && found[0].1.contains(mend), "{found:?}");
+        assert!(found.len() == 1 && found[0].0 == key && found[0].1.contains(remedy), "{found:?}");
     };
     only(&[("partitioner.class", "FieldPartitioner")], "partition.field.name", "names of one or more fields");
     let times = [("partitioner.class", "TimeBasedPartitioner"), ("partition.duration.ms", "1000")];
@@ -52,9 +52,9 @@ fn a_bucket_that_is_missing_is_found_at_validation() {
     let found = errors(&*confluent(), &bucket.confluent(&[("s3.bucket.name", "no-such-bucket")]));
     assert!(found.len() == 1 && found[0].0 == "s3.bucket.name", "{found:?}");
     assert!(found[0].1.contains("NoSuchBucket") && found[0].1.contains("create bucket no-such-bucket"), "{found:?}");
-    let away = bucket.confluent(&[("store.url", "http://127.0.0.1:1")]);
-    assert!(errors(&*confluent(), &away).is_empty(), "the store may come back");
-    let advice = confluent().info().config_def.advice(&away);
+    let offline = bucket.confluent(&[("store.url", "http://127.0.0.1:1")]);
+    assert!(errors(&*confluent(), &offline).is_empty(), "the store may come back");
+    let advice = confluent().info().config_def.advice(&offline);
     assert!(advice.len() == 1 && advice[0].key == "store.url", "{advice:?}");
     assert!(advice[0].message.contains("http://127.0.0.1:1 can't be reached"), "{advice:?}");
 }

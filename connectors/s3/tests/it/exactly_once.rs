@@ -11,20 +11,20 @@ use std::{thread, time::Duration};
 struct Random(u64);
 
 impl Random {
-    fn below(&mut self, most: u64) -> u64 {
+    fn below(&mut self, max: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % most
+        (self.0 >> 33) % max
     }
 }
 
-/// Puts records while the task is ended at any point and begun anew from what its group has committed.
+/// Puts records while the task crashes at random points and restarts from the group's committed offsets.
 fn crash_often(seed: u64, keys: &[(&str, &str)]) {
     let bucket = Bucket::new();
     let mut random = Random(seed);
     let mut group = GroupOffsets::new();
     const ALL: i64 = 400;
     for round in 0.. {
-        // Every other configuration closes files elsewhere, which must not matter to those that are begun.
+        // Alternate rounds use another file size, which must not affect the files that were already started.
         let size = if round % 2 == 0 { "7" } else { "11" };
         let keys: Vec<_> = [("flush.size", size)].iter().chain(keys).copied().collect();
         let mut run = start(&mut *confluent(), bucket.confluent(&keys), &group);
@@ -46,7 +46,7 @@ fn crash_often(seed: u64, keys: &[(&str, &str)]) {
         }
         if round >= 25 {
             let whole = group.get(&partition(0)).unwrap().0;
-            // What fills no file stays open.
+            // Records that do not fill a file stay in an open one.
             run.put(&numbered(next..next + 11)).unwrap();
             commit_until_past(&mut run, &mut group, whole.max(ALL));
             run.stop();
@@ -97,7 +97,7 @@ fn a_boundary_is_kept_when_the_configuration_changes() {
     let mut group = GroupOffsets::new();
     let mut run = start(&mut *confluent(), bucket.confluent(&[]), &group);
     run.put(&numbered(0..4)).unwrap();
-    // The first answer stores the boundary beside the old offset.
+    // The first `pre_commit` stores the boundary with the old offset.
     run.commit(&mut group).unwrap();
     assert_eq!(group[&partition(0)], (0, "levada-files/1 3".to_owned()));
     run.stop();

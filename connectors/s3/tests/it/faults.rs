@@ -1,4 +1,4 @@
-//! A network and a store that fail in every way they can: each record is written and read once all the same.
+//! Every kind of network and store failure. Each record is still written and read once.
 
 use crate::{
     proxy::{Fault, Proxy},
@@ -34,15 +34,15 @@ fn each_record_is_in_one_object_whatever_fails() {
     lines.sort_unstable();
     assert_eq!(lines, (0..90).collect::<Vec<_>>());
     assert_eq!(bucket.keys().len(), 30);
-    // A request whose answer was lost finds its object there: 412, and the same records.
+    // A request whose response was lost finds its object on the retry: 412, with the same records.
     assert!(proxy.seen(Fault::Lost) && proxy.seen(Fault::Cut) && proxy.seen(Fault::Rejected(400, "ExpiredToken")));
 }
 
 #[test]
-fn an_upload_in_parts_goes_on_where_it_failed() {
+fn a_multipart_upload_resumes_where_it_failed() {
     let bucket = Bucket::new();
     let proxy = Proxy::new(&bucket, |line, number, _| match (line, number % 3) {
-        // An upload whose beginning was lost is nobody's, and stays until it is old.
+        // If the response that starts an upload is lost, the upload is orphaned and stays until it is stale.
         (line, _) if line.contains("?uploads") => Fault::None,
         (line, 0) if line.starts_with("PUT") => Fault::Cut,
         (line, 1) if line.starts_with("PUT") => Fault::Rejected(500, "InternalError"),
@@ -80,7 +80,7 @@ fn uploads_after_a_crash(left: &[&'static str], script: fn(&str, usize, usize) -
     let keys = [
         ("aws.s3.endpoint", url.as_str()),
         ("file.name.template", "{{topic}}-{{partition}}-{{start_offset}}.csv"),
-        // One thread looks for uploads first, and writes then.
+        // A single thread first lists the uploads, and then writes.
         ("upload.threads", "1"),
     ];
     let mut group = GroupOffsets::new();
@@ -94,18 +94,18 @@ fn uploads_after_a_crash(left: &[&'static str], script: fn(&str, usize, usize) -
 }
 
 #[test]
-fn old_uploads_of_the_tasks_partitions_are_given_up() {
+fn aborts_stale_uploads_of_the_tasks_partitions() {
     let left = ["t-0-0.csv", "t-1-70.csv", "t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"];
     assert_eq!(uploads_after_a_crash(&left, |_, _, _| Fault::None), ["t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"]);
 }
 
 #[test]
-fn a_young_upload_is_given_up_once_its_object_is_complete() {
+fn aborts_a_recent_upload_once_its_object_is_complete() {
     assert_eq!(uploads_after_a_crash(&["t-0-0.csv", "t-1-70.csv"], |_, _, _| Fault::Young), ["t-1-70.csv"]);
 }
 
 #[test]
-fn an_object_that_is_whole_counts_though_its_parts_cant_be_given_up() {
+fn a_complete_object_is_committed_although_the_abort_fails() {
     let bucket = Bucket::new();
     let proxy = Proxy::new(&bucket, |line, _, again| match (line, again) {
         (line, _) if line.starts_with("DELETE") => Fault::Rejected(503, "SlowDown"),
@@ -132,7 +132,7 @@ fn an_object_that_is_whole_counts_though_its_parts_cant_be_given_up() {
 }
 
 #[test]
-fn an_object_that_breaks_off_is_read_on() {
+fn an_interrupted_download_resumes() {
     let bucket = Bucket::new();
     let rows = (0..20_000).map(|row| row.to_string()).collect::<Vec<_>>().join("\n") + "\n";
     assert_eq!(bucket.request("PUT", "/in/rows.json", rows.as_bytes()).0, 200);

@@ -1,4 +1,4 @@
-//! Stores that differ from S3, and servers that are no store at all.
+//! Stores that differ from S3, and servers that are not object stores.
 
 use crate::{
     proxy::{Fault, Proxy},

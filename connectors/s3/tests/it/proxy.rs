@@ -17,13 +17,13 @@ pub(crate) enum Fault {
     Rejected(u16, &'static str),
     /// The connection ends in the middle of the request.
     Cut,
-    /// The store does what it is asked, and its answer is lost.
+    /// The store executes the request, and its response is lost.
     Lost,
-    /// Half of the answer comes.
+    /// Only half of the response arrives.
     Half,
-    /// The answer comes late.
+    /// The response is delayed.
     Late,
-    /// Uploads in the answer are young. The server itself says that each was begun in 2010.
+    /// The uploads in the response are recent. The server itself dates each of them to 2010.
     Young,
     /// The proxy itself responds, with status 200, these header lines and this body.
     Respond(&'static str, &'static str),
@@ -31,8 +31,8 @@ pub(crate) enum Fault {
     Frozen,
 }
 
-/// Stands before the server of a bucket, on loopback, and asks `script` what becomes of each request: it gets the request's
-/// first line, how many requests came before, and how many of them had the same first line.
+/// A loopback proxy in front of a bucket's server. `script` chooses the fault for each request from its first line, the
+/// number of earlier requests, and the number of those with the same first line.
 pub(crate) struct Proxy {
     port: u16,
     done: Arc<Mutex<Vec<Fault>>>,
@@ -57,7 +57,7 @@ impl Proxy {
             for client in listener.incoming().flatten() {
                 let (lines, faults) = (Arc::clone(&lines), Arc::clone(&faults));
                 thread::spawn(move || {
-                    // A client that goes away ends its thread.
+                    // The thread ends when the client disconnects.
                     let _ = serve(&client, server, |head| {
                         let line = first_line(head);
                         let mut lines = lines.lock().unwrap();
@@ -86,7 +86,7 @@ fn first_line(head: &str) -> &str {
     head.lines().next().unwrap_or_default()
 }
 
-/// Answers one request.
+/// Serves one request.
 fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) -> std::io::Result<()> {
     let mut reader = BufReader::new(client);
     let (mut head, mut length) = (String::new(), 0);
@@ -121,25 +121,26 @@ fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) ->
         Fault::Rejected(status, code) => {
             let text = format!("<Error><Code>{code}</Code><Message>refused</Message></Error>");
             let length = text.len();
-            let answer = format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}");
-            return (&*client).write_all(answer.as_bytes());
+            let response =
+                format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}");
+            return (&*client).write_all(response.as_bytes());
         }
         _ => {}
     }
     let mut store = TcpStream::connect(("127.0.0.1", server))?;
     store.write_all(format!("{}Connection: close\r\n\r\n", &head[..head.len() - 2]).as_bytes())?;
     store.write_all(&body)?;
-    let answer = read_response(&mut store)?;
+    let response = read_response(&mut store)?;
     match fault {
         Fault::Lost => Ok(()),
-        Fault::Half => (&*client).write_all(&answer[..answer.len() * 3 / 4]),
+        Fault::Half => (&*client).write_all(&response[..response.len() * 3 / 4]),
         Fault::Young => {
-            (&*client).write_all(String::from_utf8_lossy(&answer).replace(">2010-11-10T", ">2999-11-10T").as_bytes())
+            (&*client).write_all(String::from_utf8_lossy(&response).replace(">2010-11-10T", ">2999-11-10T").as_bytes())
         }
         Fault::Late => {
             thread::sleep(Duration::from_millis(300));
-            (&*client).write_all(&answer)
+            (&*client).write_all(&response)
         }
-        _ => (&*client).write_all(&answer),
+        _ => (&*client).write_all(&response),
     }
 }

@@ -33,8 +33,8 @@ pub(crate) fn commit_until(run: &mut SinkRun, group: &mut GroupOffsets, offsets:
     }
 }
 
-/// Puts records, again where the sink asks for patience.
-fn put_patiently(run: &mut SinkRun, records: &[SinkRecord]) {
+/// Puts records, and retries after a retriable error.
+fn put_with_retries(run: &mut SinkRun, records: &[SinkRecord]) {
     let end = Instant::now() + Duration::from_secs(120);
     while let Err(error) = run.put(records) {
         assert!(error.kind == ErrorKind::Retriable && Instant::now() < end, "{error}");
@@ -60,7 +60,7 @@ fn files_are_closed_by_their_count_and_named_as_confluents() {
 }
 
 #[test]
-fn files_are_of_their_partition_and_compressed_as_asked() {
+fn files_are_partitioned_and_compressed_as_configured() {
     let bucket = Bucket::new();
     let value = |offset: i64, country: &'static str| {
         record("t", 0, offset, Value::Map(vec![(Value::string("country"), Value::string(country))]))
@@ -76,8 +76,8 @@ fn files_are_of_their_partition_and_compressed_as_asked() {
     let records = [value(0, "FR"), value(1, "DE"), value(2, "FR")];
     written(&mut *confluent(), bucket.confluent(&keys), &records, 3);
     assert_eq!(bucket.keys(), ["t/country=DE/t+0+001.json.gz", "t/country=FR/t+0+000.json.gz"]);
-    let packed = bucket.read("t/country=FR/t+0+000.json.gz");
-    assert_eq!(packed[..2], [0x1f, 0x8b]);
+    let compressed = bucket.read("t/country=FR/t+0+000.json.gz");
+    assert_eq!(compressed[..2], [0x1f, 0x8b]);
     let tags = bucket.request("GET", "/t/country=FR/t%2B0%2B000.json.gz?tagging", b"").2;
     let tags = String::from_utf8(tags).unwrap();
     assert!(tags.contains("<Key>endOffset</Key><Value>2</Value>") || tags.contains("endOffset"), "{tags}");
@@ -87,7 +87,7 @@ fn files_are_of_their_partition_and_compressed_as_asked() {
 fn large_objects_are_written_in_parts() {
     let bucket = Bucket::new();
     let text = |offset: i64| {
-        // Text that nobody would call random, and that is still told apart.
+        // Text that is deterministic, but differs between records.
         let line: String = (0..1000).map(|place| char::from(b'a' + ((place * 7 + offset * 13) % 26) as u8)).collect();
         record("t", 0, offset, Value::string(format!("{offset} {line}")))
     };
@@ -96,7 +96,7 @@ fn large_objects_are_written_in_parts() {
     let mut group = GroupOffsets::new();
     let mut run = start(&mut *confluent(), bucket.confluent(&keys), &group);
     for batch in records.chunks(500) {
-        put_patiently(&mut run, batch);
+        put_with_retries(&mut run, batch);
     }
     commit_until(&mut run, &mut group, &[(0, 12_000)]);
     run.stop();
@@ -128,7 +128,7 @@ fn many_open_files_wait_on_disk() {
     let mut group = GroupOffsets::new();
     let mut run = start(&mut *confluent(), bucket.confluent(&fields), &group);
     for begin in (0..40_000).step_by(1000) {
-        put_patiently(&mut run, &(begin..begin + 1000).map(value).collect::<Vec<_>>());
+        put_with_retries(&mut run, &(begin..begin + 1000).map(value).collect::<Vec<_>>());
     }
     commit_until(&mut run, &mut group, &[(0, 40_000)]);
     run.stop();
@@ -197,7 +197,7 @@ fn aivens_prefix_is_filled_in() {
 }
 
 #[test]
-fn a_record_that_cant_be_written_costs_only_itself() {
+fn an_unwritable_record_affects_no_other() {
     let bucket = Bucket::new();
     let keys = [("format.class", "io.confluent.connect.s3.format.bytearray.ByteArrayFormat"), ("flush.size", "4")];
     let mut group = GroupOffsets::new();

@@ -1,4 +1,4 @@
-//! What is read, and where reading goes on.
+//! What is read, and where reading resumes.
 
 use crate::{
     sink::{commit_until, start},
@@ -23,7 +23,7 @@ fn config(bucket: &Bucket, keys: &[(&str, &str)]) -> Config {
     config
 }
 
-/// Reads until there are so many records, and commits their offsets.
+/// Reads `count` records, and commits their offsets.
 fn read(run: &mut SourceRun, count: usize) -> Vec<SourceRecord> {
     let (mut records, end) = (Vec::new(), Instant::now() + Duration::from_secs(20));
     while records.len() < count {
@@ -35,7 +35,7 @@ fn read(run: &mut SourceRun, count: usize) -> Vec<SourceRecord> {
 }
 
 #[test]
-fn a_topic_comes_back_as_it_was() {
+fn restores_a_topic_unchanged() {
     let bucket = Bucket::new();
     let keys = [
         ("store.kafka.keys", "true"),
@@ -68,7 +68,7 @@ fn a_topic_comes_back_as_it_was() {
     let mut run = SourceRun::start(&mut *source(), config(&bucket, &[]), &offsets).unwrap();
     let mut records = read(&mut run, 33);
     run.stop();
-    // Another task goes on in the middle of an object.
+    // Another task resumes in the middle of an object.
     let mut run = SourceRun::start(&mut *source(), config(&bucket, &[]), &offsets).unwrap();
     records.extend(read(&mut run, 60 - records.len()));
     run.expect_nothing();
@@ -76,7 +76,7 @@ fn a_topic_comes_back_as_it_was() {
         let found: Vec<_> = records.iter().filter(|record| record.partition == Some(partition)).collect();
         assert_eq!(found.len(), 30);
         let times: Vec<_> = found.iter().map(|record| record.timestamp.unwrap() - 1_700_000_000_000).collect();
-        // A null value is in an object of its own, behind the others that were closed with it.
+        // A null value is in a separate object, after the others that were closed with it.
         assert_eq!(times.iter().filter(|offset| **offset != 5).copied().collect::<Vec<_>>(), {
             (0..30).filter(|offset| *offset != 5).collect::<Vec<_>>()
         });
@@ -130,7 +130,7 @@ fn any_objects_are_read_from_the_given_directory_only() {
 }
 
 #[test]
-fn a_damaged_object_is_refused_or_left_out() {
+fn a_damaged_object_is_rejected_or_skipped() {
     let bucket = Bucket::new();
     let put = |key: &str, body: &[u8]| assert_eq!(bucket.request("PUT", &format!("/{key}"), body).0, 200);
     put("a.json", b"{\"n\":1}\n{oops}\n");

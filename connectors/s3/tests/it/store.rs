@@ -105,7 +105,7 @@ impl Bucket {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Sends a request past the client under test.
+    /// Sends a request directly, bypassing the client under test.
     pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         let signature = if env::var_os(EXTERNAL_PORT).is_some() { "" } else { UNCHECKED };
@@ -117,10 +117,10 @@ impl Bucket {
         );
         stream.write_all(head.as_bytes()).unwrap();
         stream.write_all(body).unwrap();
-        let answer = read_response(&mut stream).unwrap();
-        let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
-        let head = String::from_utf8(answer[..end].to_vec()).unwrap();
-        (head.split(' ').nth(1).unwrap().parse().unwrap(), head.to_lowercase(), answer[end + 4..].to_vec())
+        let response = read_response(&mut stream).unwrap();
+        let end = response.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
+        let head = String::from_utf8(response[..end].to_vec()).unwrap();
+        (head.split(' ').nth(1).unwrap().parse().unwrap(), head.to_lowercase(), response[end + 4..].to_vec())
     }
 
     /// Keys of all objects, in order.
@@ -149,7 +149,7 @@ impl Bucket {
         self.keys().iter().map(text).flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
     }
 
-    /// Uploads that were begun and not ended.
+    /// The number of uploads that are neither completed nor aborted.
     pub(crate) fn open_uploads(&self) -> usize {
         String::from_utf8(self.request("GET", "?uploads", b"").2).unwrap().matches("<Upload>").count()
     }

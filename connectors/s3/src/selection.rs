@@ -5,10 +5,10 @@ use levada_s3::Listed;
 use ring::digest::{SHA256, digest};
 use std::{iter, sync::Arc};
 
-/// Lanes of objects that are of no topic partition.
+/// The number of lanes for objects that belong to no topic partition.
 const LANES: u64 = 8;
 /// What follows the offset in the names of objects with keys, headers and timestamps.
-pub(crate) const BESIDE_VALUES: [&str; 3] = [".keys.", ".headers.", ".timestamps."];
+pub(crate) const SIDECAR_INFIXES: [&str; 3] = [".keys.", ".headers.", ".timestamps."];
 
 /// Which objects are read.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub(crate) enum Selection {
         directory_delimiter: String,
         /// Between the parts of a file's name.
         file_delimiter: String,
-        /// What the files' names have behind the offset.
+        /// The part of a file name after the offset.
         extension: String,
         /// Encoded partition of null values.
         tombstones: String,
@@ -46,16 +46,16 @@ pub(crate) struct Selected {
     pub partition: Option<i32>,
     /// Name of its lane.
     pub lane: String,
-    /// Its place in the lane, before its key.
+    /// Its order in the lane. Ties are broken by key.
     pub order: i64,
-    /// Its key up to where the names of keys, headers and timestamps begin to differ.
+    /// The prefix that its key shares with its sidecar objects for keys, headers and timestamps.
     pub stem: Option<String>,
     /// Whether it has the keys of null values.
     pub tombstones: bool,
 }
 
 impl Selection {
-    /// What an object is; `None` when it is not to be read. `prefix` is what all keys begin with.
+    /// Classifies an object; `None` if it is not to be read. `prefix` is the prefix of all keys.
     pub(crate) fn select(&self, prefix: &str, object: &Listed) -> Option<Selected> {
         match self {
             Self::Restore { folders, directory_delimiter, file_delimiter, extension, tombstones } => {
@@ -66,12 +66,12 @@ impl Selection {
                 let (topic, rest) = path.split_once(directory_delimiter)?;
                 let (directory, file) = rest.rsplit_once(directory_delimiter).unwrap_or(("", rest));
                 let numbers = file.strip_prefix(topic)?.strip_prefix(file_delimiter)?;
-                let (partition, behind) = numbers.split_once(file_delimiter)?;
-                let digits = behind.find(|c: char| !c.is_ascii_digit()).unwrap_or(behind.len());
-                let (offset, behind) = behind.split_at(digits);
-                let tombstones = directory == tombstones && behind.starts_with(".keys.");
+                let (partition, suffix) = numbers.split_once(file_delimiter)?;
+                let digits = suffix.find(|c: char| !c.is_ascii_digit()).unwrap_or(suffix.len());
+                let (offset, suffix) = suffix.split_at(digits);
+                let tombstones = directory == tombstones && suffix.starts_with(".keys.");
                 let values =
-                    behind.starts_with(extension) && !BESIDE_VALUES.iter().any(|name| behind.starts_with(name));
+                    suffix.starts_with(extension) && !SIDECAR_INFIXES.iter().any(|name| suffix.starts_with(name));
                 if !tombstones && !values {
                     return None;
                 }
@@ -81,7 +81,7 @@ impl Selection {
                     partition: Some(partition),
                     lane: format!("{topic}-{partition}"),
                     order: offset.parse().ok()?,
-                    stem: object.key.strip_suffix(behind).map(str::to_owned),
+                    stem: object.key.strip_suffix(suffix).map(str::to_owned),
                     tombstones,
                 })
             }
