@@ -1,4 +1,4 @@
-//! Asks the catalog what is wrong with a configuration, for validation and `levada doctor`. Nothing is written.
+//! Checks a configuration against the catalog, for validation and `levada doctor`. Nothing is written.
 
 use crate::{config::Settings, row::schema::id_column};
 use levada_connector_api::{Config, config::KeyError};
@@ -13,17 +13,17 @@ const TABLES: &str = "iceberg.tables";
 /// Tables that are examined, so that a validation stays quick.
 const MAX_TABLES: usize = 20;
 
-/// Errors that waiting does not fix.
+/// Errors that a retry does not fix.
 pub(crate) fn errors(config: &Config) -> Vec<KeyError> {
     examine(config).errors
 }
 
-/// What may be transient, or affects only some records.
+/// Findings that may be transient, or that affect only some records.
 pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
     examine(config).advice
 }
 
-/// Requests are not retried, and are given up after a few seconds.
+/// Requests are not retried, and time out after a few seconds.
 struct Impatient;
 
 impl Observer for Impatient {

@@ -1,4 +1,4 @@
-//! What a record asks for: a plain row, a Debezium event with or without a schema, or a row with an operation field.
+//! Interprets a record: a plain row, a Debezium event with or without a schema, or a row with an operation field.
 
 use crate::{config::Keys, datum::Datum, error::Rejection};
 use levada_connector_api::{SinkRecord, Value};

@@ -1,7 +1,7 @@
 //! An Apache Iceberg sink with the keys of Apache's and Tabular's sinks.
 //!
 //! The path of a record:
-//! 1. `event` decides what it asks for, and `route` which tables it goes to.
+//! 1. `event` determines the record's operation, and `route` which tables it goes to.
 //! 2. `row` converts it to a table's types, and derives new and evolved schemas.
 //! 3. `table` buffers the rows of one table and commits them. `index` finds the rows that they replace.
 //! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.

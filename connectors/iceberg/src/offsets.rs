@@ -8,7 +8,7 @@ use levada_iceberg::{Change, Snapshot, TableMetadata};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a table has of one topic partition.
+/// The range of one topic partition that a table contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
     /// The first record that the table ever got.
@@ -70,7 +70,7 @@ impl From<OffsetsError> for ConnectorError {
 
 /// The name of the summary entry and of the table property.
 pub(crate) fn key(connector: &str, branch: &str) -> String {
-    // A connector's name cannot be confused with the suffix, since a slash in it is doubled.
+    // A connector's name cannot be confused with the suffix, since a slash in it is escaped as two.
     let key = format!("levada.offsets.{}", connector.replace('/', "//"));
     if branch == "main" { key } else { format!("{key}/{branch}") }
 }

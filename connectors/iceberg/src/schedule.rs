@@ -32,7 +32,7 @@ impl Schedule {
         self.failures > 0
     }
 
-    /// The next chance to commit may be the last.
+    /// Makes the next commit due at once, because it may be the last chance.
     pub(crate) fn hurry(&mut self) {
         self.sooner = Some(Duration::ZERO);
     }

@@ -181,7 +181,7 @@ impl Running {
         }
     }
 
-    /// Reads on from the group's offsets, since every table has the records before them, and each skips what else it has.
+    /// Resumes from the group's offsets. Every table has the records before them, and skips any later ones that it has.
     fn open(&mut self, added: &[Committed]) -> Result<()> {
         let slots: Vec<Slot> = added.iter().map(|added| self.add(added)).collect();
         if self.services.settings.keys.dynamic || slots.is_empty() {
@@ -207,7 +207,7 @@ impl Running {
         let is_routed = !matches!(self.services.settings.routing, Routing::All(_));
         for slot in slots {
             let Some(owned) = self.assignment.get_mut(slot) else { continue };
-            // If the group has lost its offset, the tables know better than `auto.offset.reset`.
+            // If the group has lost its offset, the tables' offsets take precedence over `auto.offset.reset`.
             let stored = || self.tables.values().map(|table| table.committed_offset(slot)).min().flatten();
             let offset = seeks.get(&slot).copied().or_else(|| stored().filter(|_| owned.group.is_none() && !is_routed));
             if let Some(offset) = offset {

@@ -39,7 +39,7 @@ pub(crate) struct Properties<'a>(pub &'a BTreeMap<String, String>);
 pub(crate) enum MetricsMode {
     None,
     Counts,
-    /// Bounds of strings and binaries have at most so many code points or bytes.
+    /// Bounds of strings and binaries have at most this many code points or bytes.
     Truncate(usize),
 }
 

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-/// Manifests are merged freely up to so many entries.
+/// Manifests are merged freely up to this many entries.
 const SMALL_MANIFEST_ENTRIES: u64 = 64;
 
 /// A snapshot whose files are written, and that is not committed yet.

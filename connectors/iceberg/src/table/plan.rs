@@ -52,7 +52,7 @@ pub(super) struct Plan {
     pub deletes: BTreeMap<u32, RoaringTreemap>,
     /// The last versions of the rows whose key has changed and whose insert is not in this commit.
     pub departures: Vec<(MoveId, Source)>,
-    /// The first ready delete whose key change would not be noted anywhere, because a summary has too little room.
+    /// The first ready delete whose key change would not be noted anywhere, because the summary is full.
     pub first_unnoted: Option<u32>,
     /// Incomplete operations whose row has no previous version. They have no effect.
     pub unresolved: Vec<u32>,

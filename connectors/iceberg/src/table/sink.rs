@@ -1,4 +1,4 @@
-//! Takes the events of one table: loads, creates or evolves the table as needed, and buffers what they ask for.
+//! Takes the events of one table: loads, creates or evolves the table as needed, and buffers their operations.
 
 use super::{
     Services,
@@ -60,7 +60,7 @@ pub(crate) struct TableSink {
     has_changes: bool,
     checked_schemas: Vec<Arc<connect::Schema>>,
     mismatches: Mismatches,
-    /// What people should know about this table, by subject.
+    /// The problems to report for this table, by subject.
     findings: BTreeMap<&'static str, Problem>,
     /// Records that this task has committed, or found committed by another.
     pub committed_records: u64,
@@ -116,7 +116,7 @@ impl TableSink {
         Some((self.target.as_ref()?.fingerprint, self.committed_offset(slot)?))
     }
 
-    /// Partitions were added, whose offsets only a load can tell.
+    /// Marks the table for a reload, because partitions were added and their offsets are not known yet.
     pub(crate) fn mark_stale(&mut self) {
         (self.is_stale, self.missing_since) = (true, None);
     }
@@ -162,7 +162,7 @@ impl TableSink {
         Ok(())
     }
 
-    /// Buffers what an event asks for, unless the table has that record already.
+    /// Buffers an event's operation, unless the table has that record already.
     pub(crate) fn accept(
         &mut self,
         event: &Event<'_>,
@@ -251,7 +251,7 @@ impl TableSink {
         let mut properties = settings.create_properties.clone();
         default_properties(&mut properties);
         let new = NewTable { schema, spec, properties };
-        // Who may create tables need not be allowed to create namespaces.
+        // A principal that may create tables need not be allowed to create namespaces.
         let namespace = services.catalog.create_namespace(&self.ident.namespace);
         let loaded = match (services.catalog.create_table(&self.ident, &new), namespace) {
             (Ok(loaded), _) => loaded,

@@ -3,7 +3,7 @@
 use crate::catalog_error::CatalogError;
 use std::fmt;
 
-/// Most levels of a namespace.
+/// The maximum number of levels of a namespace.
 pub(super) const MAX_LEVELS: usize = 16;
 /// The limit of a directory's name.
 const MAX_NAME_BYTES: usize = 255;

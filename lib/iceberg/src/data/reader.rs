@@ -10,12 +10,13 @@ use levada_formats::{FormatError, ReadLimits, check_parquet_pages, parquet_foote
 use parquet::file::metadata::ParquetMetaData;
 use std::{ops::Range, sync::Arc};
 
-/// The first request reads so much of a file's end: all of a small file, and usually the footer of a large one.
+/// The first request reads this many bytes from a file's end: all of a small file, and usually the footer of a large
+/// one.
 const TAIL_BYTES: u64 = 512 << 10;
 /// Column chunks with less than this between them are fetched together, up to `REQUEST_BYTES`.
 const GAP_BYTES: u64 = 256 << 10;
 const REQUEST_BYTES: u64 = 32 << 20;
-/// Most rows that are decoded at a time, and the memory that they should stay within.
+/// The maximum number of rows that are decoded at a time, and the memory that they should stay within.
 const BATCH_ROWS: u64 = 1024;
 const BATCH_BYTES: u64 = 4 << 20;
 

@@ -67,8 +67,8 @@ impl Step<'_> {
             );
         }
 
-        // Most snapshots need not be read. One of ours has only its parent's files and new ones, and new ones cannot be in
-        // a snapshot with a lower sequence number. So its retained parent answers for it.
+        // Most snapshots need not be read. One of ours has only its parent's files and new ones, and new ones cannot be
+        // in a snapshot with a lower sequence number. So reading its retained parent is enough.
         let newest = expired.iter().map(|snapshot| snapshot.sequence_number).max().unwrap_or(i64::MAX);
         let sequence_numbers: HashMap<i64, i64> =
             table.metadata.snapshots.iter().map(|it| (it.snapshot_id, it.sequence_number)).collect();

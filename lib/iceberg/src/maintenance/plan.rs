@@ -7,19 +7,20 @@ use std::{
     sync::Arc,
 };
 
-/// A row costs at least as much to move, and for the writer to index again, as so many bytes.
+/// The minimum cost of a row, in bytes: it has to be moved, and the writer has to index it again.
 const ROW_BYTES: u64 = 16;
-/// So much is cheap to rewrite however unequal its files are. The partitions with several files share it.
+/// This much data is cheap to rewrite however unequal its files are. The partitions with several files share this
+/// budget.
 const CHEAP_BYTES: u64 = 2 << 20;
 const MIN_CHEAP_BYTES: u64 = 64 << 10;
-/// Small data files are merged when they and their delete files are so many.
+/// Small data files are merged once they and their delete files reach this number.
 const FILES_TO_MERGE: usize = 4;
 /// A data file is rewritten when this share of its rows is deleted.
 const DELETED_PERCENT: u64 = 30;
-/// Delete files are merged when a data file has so many of a similar size, or within `CHEAP_POSITIONS` together.
+/// Delete files are merged when a data file has this many of a similar size, or within `CHEAP_POSITIONS` together.
 const DELETE_FILES_TO_MERGE: usize = 3;
 const CHEAP_POSITIONS: u64 = 32_768;
-/// The most files that one step opens, apart from the delete files of its first data file.
+/// The maximum number of files that one step opens, apart from the delete files of its first data file.
 const MAX_INPUT_FILES: usize = 1000;
 
 /// The work of one step.
@@ -228,15 +229,15 @@ mod tests {
     #[test]
     fn a_large_table_keeps_few_files_through_1000_upserts() {
         for one_in in [10_000, 200, 20] {
-            let (mut table, mut most) = (Simulation::default(), (0, 0));
+            let (mut table, mut max) = (Simulation::default(), (0, 0));
             (0..10).for_each(|_| table.append(1_000_000));
             for _ in 0..1000 {
                 table.upsert(one_in);
                 table.maintain();
                 let deletes = table.live.data.iter().map(|file| file.deletes.len()).sum::<usize>();
-                most = (most.0.max(table.live.data.len()), most.1.max(deletes));
+                max = (max.0.max(table.live.data.len()), max.1.max(deletes));
             }
-            assert!(most.0 <= 16 && most.1 <= 45, "one in {one_in}: {most:?}");
+            assert!(max.0 <= 16 && max.1 <= 45, "one in {one_in}: {max:?}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 /// A query in progress still needs its snapshot's files, so the limit on the count spares the last minute.
 const GRACE_MS: i64 = 60_000;
-/// The most snapshots that one step expires.
+/// The maximum number of snapshots that one step expires.
 const MAX_EXPIRED: usize = 200;
 
 /// The snapshots to expire now, oldest first. The limit on the count applies to `branch` only.

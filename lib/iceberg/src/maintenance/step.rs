@@ -18,7 +18,7 @@ pub struct Maintenance<'a> {
     pub rewrite: bool,
     /// Whether snapshots expire.
     pub expire: bool,
-    /// The most live data that the step rewrites. Files stop growing at half of this.
+    /// The maximum live data that the step rewrites. Files stop growing at half of this.
     pub max_rewrite_bytes: u64,
     /// Polled during the work, which ends with [`Error::Cancelled`] when it returns true.
     pub cancelled: &'a dyn Fn() -> bool,
@@ -51,7 +51,7 @@ impl Step<'_> {
         if (self.options.cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
-    /// The outer error is the catalog's verdict. The inner one arises after the commit was applied.
+    /// The outer error comes from the catalog. The inner one arises after the commit was applied.
     pub(super) fn commit(&mut self, commit: &Commit) -> Result<Result<()>, CatalogError> {
         let loaded = self.catalog.commit(self.ident, &commit.requirements, &commit.updates)?;
         Ok(self.table.refresh(loaded.metadata, loaded.storage))

@@ -2,7 +2,7 @@
 
 use super::{
     client::Request,
-    outcome::Effect,
+    outcome::{Effect, requires_location},
     routes::{Routes, with_query},
     session::{Access, Session, storage_error},
     settings::RestSettings,
@@ -94,7 +94,7 @@ impl RestCatalog {
         self.storages.lock().entry(table.clone()).or_insert_with(create).clone()
     }
 
-    /// For responses that say how to access the table's files, which that to a commit does not.
+    /// Only for responses that say how to access the table's files. The response to a commit does not.
     fn loaded(&self, table: &TableIdent, url: &Url, response: TableResponse) -> Result<LoadedTable, CatalogError> {
         let TableResponse { metadata, metadata_location, config, storage_credentials } = response;
         let storage = self.storage(table, url);
@@ -196,7 +196,7 @@ impl Catalog for RestCatalog {
         let (tables, operation) = (self.routes()?.tables(&table.namespace), format!("creating {table}"));
         let response = match self.session.fetch(&post(&operation, tables.clone(), &body)) {
             // Glue does not choose a location.
-            Err(CatalogError::Rejected(reason)) if reason.to_ascii_lowercase().contains("location") => {
+            Err(CatalogError::Rejected(reason)) if requires_location(&reason) => {
                 body["location"] = self.location_in_namespace(table, &reason)?.into();
                 self.session.fetch(&post(&operation, tables, &body))
             }

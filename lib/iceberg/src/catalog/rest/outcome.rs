@@ -50,6 +50,11 @@ pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) 
     }
 }
 
+/// Whether a catalog rejected a new table because it has no location. The protocol has no error type for that.
+pub(super) fn requires_location(rejection: &str) -> bool {
+    rejection.to_ascii_lowercase().contains("location")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

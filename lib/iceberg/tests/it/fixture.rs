@@ -50,7 +50,7 @@ impl Fixture {
         Self { directory, catalog, ident, table, now_ms }
     }
 
-    /// A table of ids and values, in so many buckets of the value.
+    /// A table of ids and values, partitioned into `buckets` buckets of the value.
     pub(crate) fn key_value(buckets: u32, properties: &[(&str, &str)]) -> Self {
         Self::new(key_value_schema(), &[(2, Transform::Bucket(buckets))][..usize::from(buckets > 0)], properties)
     }
