@@ -1,4 +1,4 @@
-//! What goes wrong with a server, and how the runtime treats it.
+//! The errors of this crate, and how the runtime treats them.
 
 use levada_connector_api::{ConnectorError, ErrorKind};
 use std::io;
@@ -6,15 +6,15 @@ use std::io;
 /// A failure of the source.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No connection.
+    /// The connection could not be established.
     #[error("{address} does not respond: {cause}")]
     Connect {
         /// Host and port.
         address: String,
-        /// Why.
+        /// The cause.
         cause: io::Error,
     },
-    /// A connection that was there broke.
+    /// An established connection broke.
     #[error("the connection to the server broke: {0}")]
     Broken(#[from] io::Error),
     /// TLS could not be set up.
@@ -22,37 +22,45 @@ pub enum Error {
     Tls {
         /// Host and port, or the key.
         address: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The server refused something.
+    /// The server returned an error.
     #[error("{action}: {message} (SQLSTATE {code})")]
     Server {
-        /// What was tried.
+        /// The action that failed.
         action: String,
-        /// The five characters.
+        /// The SQLSTATE.
         code: String,
-        /// The server's text.
+        /// The server's message.
         message: String,
+        /// The configuration key that supplied the statement, if any.
+        key: Option<&'static str>,
     },
-    /// The server did what its protocol does not allow.
+    /// The server violated the protocol.
     #[error("the server sent {0}")]
     Protocol(String),
-    /// A value that is not of its type, or a row that does not fit its table.
+    /// A value is invalid for its type, or a row does not fit its table.
     #[error("{0}")]
     Data(String),
-    /// The user must decide: configuration, privileges, slots.
+    /// The user has to fix the configuration, privileges or slots.
     #[error("{0}")]
     Setup(String),
+    /// The value of this key still is a config provider's placeholder.
+    #[error(
+        "{0} is a placeholder that no config provider has resolved; check that its file exists, \
+         and that config.providers of the worker names its provider"
+    )]
+    UnresolvedPlaceholder(&'static str),
     /// Changes are missing between what is stored and what the server still has.
     #[error("{0}")]
     Gap(String),
     /// A table has changed, and the configuration says that this stops the task until somebody accepts it.
     #[error("{text}")]
     SchemaChange {
-        /// Table, changes and mend.
+        /// The table, the changes and the fix.
         text: String,
-        /// Whether the task waits for that, and does not fail.
+        /// Whether the task waits for that instead of failing.
         pauses: bool,
     },
     /// A sink's table was altered after its description was read.
@@ -67,13 +75,21 @@ pub enum Error {
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// A refusal by the server.
+    /// An error response of the server.
     pub fn server(action: impl Into<String>, code: &str, message: &str) -> Self {
-        let mend = if code == "28P01" { "; check database.user and database.password" } else { "" };
-        Self::Server { action: action.into(), code: code.to_owned(), message: format!("{message}{mend}") }
+        let fix = if code == "28P01" { "; check database.user and database.password" } else { "" };
+        Self::Server { action: action.into(), code: code.to_owned(), message: format!("{message}{fix}"), key: None }
     }
 
-    /// The publication was dropped, or is another one.
+    /// Attributes a server error to the configuration key that supplied the statement.
+    pub(crate) fn with_key(mut self, config_key: &'static str) -> Self {
+        if let Self::Server { key, .. } = &mut self {
+            *key = Some(config_key);
+        }
+        self
+    }
+
+    /// The publication was dropped or recreated.
     pub(crate) fn publication_gone(name: &str) -> Self {
         Self::Gap(format!(
             "publication {name} was dropped: changes that were made without it can't be read any more. Drop the replication \
@@ -83,11 +99,11 @@ impl Error {
         ))
     }
 
-    /// A failure of the SQL client, with what was tried.
+    /// Converts an error of the SQL client. `action` is what failed.
     pub fn sql(action: impl Into<String>, error: &tokio_postgres::Error) -> Self {
         let action = action.into();
-        if let Some(refused) = error.as_db_error() {
-            return Self::server(action, refused.code().code(), refused.message());
+        if let Some(rejected) = error.as_db_error() {
+            return Self::server(action, rejected.code().code(), rejected.message());
         }
         let mut text = error.to_string();
         let mut cause = std::error::Error::source(error);
@@ -98,7 +114,7 @@ impl Error {
         Self::Broken(io::Error::other(format!("{action}: {text}")))
     }
 
-    /// The code that the server refused with.
+    /// The SQLSTATE, if the server returned the error.
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Server { code, .. } => Some(code),
@@ -110,8 +126,8 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) | Self::Altered(_) => ErrorKind::Retriable,
-            Self::Tls { .. } | Self::Setup(_) => ErrorKind::Config,
-            // Tried again and again, which shows as a stall with its cause.
+            Self::Tls { .. } | Self::Setup(_) | Self::UnresolvedPlaceholder(_) => ErrorKind::Config,
+            // It is retried indefinitely, and appears as a stall with its cause.
             Self::SchemaChange { pauses: true, .. } => ErrorKind::Retriable,
             Self::SchemaChange { pauses: false, .. } => ErrorKind::Config,
             Self::Server { code, .. } => kind_of(code),
@@ -122,14 +138,15 @@ impl Error {
     }
 }
 
-/// Classes of SQLSTATE: what another try may mend, and what only the user can.
+/// Classifies an SQLSTATE as retriable, as a configuration error, or as fatal.
 fn kind_of(code: &str) -> ErrorKind {
     match code {
-        // The connection, resources, an operator's doing, a slot or lock in use, a serialization failure.
+        // Connection errors, insufficient resources, operator intervention, system errors, serialization failures, and
+        // slots or locks in use.
         code if ["08", "53", "57", "58", "40", "55"].contains(&code.get(..2).unwrap_or_default()) => {
             ErrorKind::Retriable
         }
-        // Who may what, which database, what exists.
+        // Authorization, unknown databases, access rules and undefined objects, unsupported features, and invalid data.
         code if ["28", "3D", "42", "0A", "22"].contains(&code.get(..2).unwrap_or_default()) => ErrorKind::Config,
         _ => ErrorKind::Fatal,
     }

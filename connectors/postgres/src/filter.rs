@@ -11,26 +11,25 @@ pub(crate) struct Filters {
     schemas: Choice,
     tables: Choice,
     columns: Choice,
-    columns_told: Patterns,
-    types_told: Patterns,
+    propagated_columns: Patterns,
+    propagated_types: Patterns,
     keys: KeyColumns,
 }
 
 impl Filters {
-    /// Of the configuration.
     pub(crate) fn new(config: &CaptureConfig) -> Self {
         Self {
             schemas: Choice::new(config.schema_include.as_deref(), config.schema_exclude.as_deref()),
             tables: Choice::new(config.table_include.as_deref(), config.table_exclude.as_deref()),
             columns: Choice::new(config.column_include.as_deref(), config.column_exclude.as_deref()),
-            columns_told: Patterns::new(config.column_propagate.as_deref().unwrap_or_default()),
-            types_told: Patterns::new(config.datatype_propagate.as_deref().unwrap_or_default()),
+            propagated_columns: Patterns::new(config.column_propagate.as_deref().unwrap_or_default()),
+            propagated_types: Patterns::new(config.datatype_propagate.as_deref().unwrap_or_default()),
             keys: KeyColumns::parse(config.message_key_columns.as_deref().unwrap_or_default()).unwrap_or_default(),
         }
     }
 
-    /// Whether a table is captured. System tables never are, nor PostGIS' list of reference systems, whatever schema it
-    /// is in: as with Debezium.
+    /// Whether a table is captured. As with Debezium, system tables never are, nor is PostGIS' table of reference
+    /// systems in any schema.
     pub(crate) fn table(&self, schema: &str, table: &str) -> bool {
         let system = schema == "information_schema" || schema.starts_with("pg_") || table == "spatial_ref_sys";
         !system && self.schemas.chooses(schema) && self.tables.chooses(&format!("{schema}.{table}"))
@@ -41,10 +40,10 @@ impl Filters {
         self.columns.is_all() || self.columns.chooses(&format!("{schema}.{table}.{column}"))
     }
 
-    /// Whether a column's database type, `type_name` by its own name, goes into its schema.
+    /// Whether a column's database type, named `type_name`, is added to its schema.
     pub(crate) fn propagates(&self, schema: &str, table: &str, column: &str, type_name: &str) -> bool {
-        self.columns_told.matches(&format!("{schema}.{table}.{column}"))
-            || self.types_told.matches(&format!("{schema}.{table}.{type_name}"))
+        self.propagated_columns.matches(&format!("{schema}.{table}.{column}"))
+            || self.propagated_types.matches(&format!("{schema}.{table}.{type_name}"))
     }
 
     /// The columns that `message.key.columns` gives a table as its key.
@@ -60,8 +59,9 @@ mod tests {
     #[test]
     fn tables_of_the_server_and_of_postgis_are_never_captured() {
         let (schemas, tables, columns) = (Choice::default(), Choice::default(), Choice::default());
-        let (columns_told, types_told, keys) = (Patterns::default(), Patterns::default(), KeyColumns::default());
-        let filters = Filters { schemas, tables, columns, columns_told, types_told, keys };
+        let (propagated_columns, propagated_types, keys) =
+            (Patterns::default(), Patterns::default(), KeyColumns::default());
+        let filters = Filters { schemas, tables, columns, propagated_columns, propagated_types, keys };
         assert!(filters.table("public", "t"));
         for (schema, table) in [("pg_catalog", "pg_class"), ("information_schema", "t"), ("gis", "spatial_ref_sys")] {
             assert!(!filters.table(schema, table), "{schema}.{table}");

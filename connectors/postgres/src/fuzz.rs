@@ -110,7 +110,7 @@ mod tests {
         "[0:1]={\"a,b\",NULL}",
     ];
 
-    /// Edits of a byte string: a place, how many bytes go, and what replaces them.
+    /// Edits of a byte string: a position, the number of bytes to remove, and their replacement.
     fn edits() -> impl Strategy<Value = Vec<(Index, usize, Vec<u8>)>> {
         let inserted = prop_oneof![
             prop::collection::vec(any::<u8>(), 0..4),

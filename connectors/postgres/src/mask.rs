@@ -1,4 +1,4 @@
-//! `column.mask.*` and `column.truncate.*`: what is hidden before it leaves the process.
+//! `column.mask.*` and `column.truncate.*`: hides values before they leave the process.
 
 use crate::pattern::{Patterns, check_patterns};
 use levada_connector_api::{Config, Str, Value, config::KeyError};
@@ -10,9 +10,9 @@ use ring::digest;
 pub(crate) enum Mask {
     /// Asterisks, also for null.
     Fixed(String),
-    /// At most so many UTF-16 units.
+    /// At most this many UTF-16 code units.
     Truncate(usize),
-    /// A digest in hexadecimal digits, at most so many.
+    /// A digest in hexadecimal digits, truncated to the column's length.
     Hash {
         /// Digest.
         algorithm: Algorithm,
@@ -60,7 +60,7 @@ impl Algorithm {
 pub(crate) struct Masks(Vec<(Patterns, Mask)>);
 
 impl Masks {
-    /// Of the configuration's keys.
+    /// Parses the mask keys of a configuration.
     pub(crate) fn new(config: &Config) -> Self {
         let found = config.iter().filter_map(|(key, value)| {
             let mask = mask(key)?.ok()?;
@@ -69,7 +69,7 @@ impl Masks {
         Self(found.collect())
     }
 
-    /// The mask of a column, its declared length in it.
+    /// The mask of a column, adjusted to its declared length.
     pub(crate) fn of(&self, schema: &str, table: &str, column: &str, length: Option<usize>) -> Option<Mask> {
         if self.0.is_empty() {
             return None;
@@ -78,7 +78,7 @@ impl Masks {
         let (_, mask) = self.0.iter().find(|(patterns, _)| patterns.matches(&name))?;
         Some(match mask.clone() {
             Mask::Hash { algorithm, salt, serialized, .. } => Mask::Hash { algorithm, salt, serialized, length },
-            Mask::Truncate(most) if length.is_some_and(|length| length <= most) => return None,
+            Mask::Truncate(max) if length.is_some_and(|length| length <= max) => return None,
             mask => mask,
         })
     }
@@ -97,7 +97,7 @@ pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &
     })
 }
 
-/// What is wrong with the keys.
+/// Validates the mask keys.
 pub(crate) fn check(config: &Config) -> Vec<KeyError> {
     let wrong = |(key, value): (&String, &String)| {
         let reason = match mask(key)? {
@@ -138,16 +138,16 @@ impl Mask {
     /// The parameter that the column's schema gets.
     pub(crate) fn parameter(&self) -> (&'static str, String) {
         match self {
-            Self::Truncate(most) => ("truncateLength", most.to_string()),
+            Self::Truncate(max) => ("truncateLength", max.to_string()),
             _ => ("masked", "true".to_owned()),
         }
     }
 
-    /// The value as it may be seen.
+    /// The masked value.
     pub(crate) fn apply(&self, value: Value) -> Value {
         match (self, value) {
             (Self::Fixed(text), _) => Value::string(text.clone()),
-            (Self::Truncate(most), Value::String(text)) => Value::String(truncated(text, *most)),
+            (Self::Truncate(max), Value::String(text)) => Value::String(truncated(text, *max)),
             (Self::Hash { algorithm, salt, serialized, length }, Value::String(text)) => {
                 let mut context = digest::Context::new(algorithm.ring());
                 context.update(salt.as_bytes());
@@ -181,11 +181,11 @@ fn java_header(text: &str) -> Vec<u8> {
     header
 }
 
-fn truncated(text: Str, most: usize) -> Str {
+fn truncated(text: Str, max: usize) -> Str {
     let mut units = 0;
     for (at, c) in text.char_indices() {
         units += c.len_utf16();
-        if units > most {
+        if units > max {
             return text.slice(0, at).unwrap_or_default();
         }
     }
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mask_does_its_own() {
+    fn applies_each_kind_of_mask() {
         let fixed = masks("column.mask.with.5.chars", "s.t.c").of("s", "t", "c", None).unwrap();
         assert_eq!(fixed.apply(Value::Null), Value::string("*****"));
         let cut = masks("column.truncate.to.3.chars", "s.t.c");
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_digests_are_told() {
+    fn reports_unknown_digests() {
         let config = Config::from_iter([("column.mask.hash.MD4.with.salt.x".to_owned(), "a".to_owned())]);
         assert_eq!(check(&config).len(), 1);
     }

@@ -3,7 +3,7 @@
 use crate::config::{CaptureConfig, EventsConfig, NameAdjustment};
 use std::{fmt::Write, sync::Arc};
 
-/// Makes names.
+/// Builds the names of topics and schemas.
 #[derive(Clone, Debug)]
 pub(crate) struct Naming {
     prefix: String,
@@ -16,7 +16,6 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
-    /// Of the configuration.
     pub(crate) fn new(capture: &CaptureConfig, events: &EventsConfig) -> Self {
         let older = events.heartbeat_topics_prefix.clone().filter(|prefix| !prefix.is_empty());
         Self {
@@ -57,7 +56,7 @@ impl Naming {
         Arc::from(format!("{}.message", self.prefix))
     }
 
-    /// Name of a schema; `name` has its parts apart by points.
+    /// The adjusted name of a schema. The parts of `name` are separated by dots.
     pub(crate) fn schema(&self, name: &str) -> String {
         adjusted(name, self.schemas, true)
     }
@@ -68,7 +67,7 @@ impl Naming {
     }
 }
 
-/// `name` with what no topic may have replaced by `_`.
+/// Replaces the characters that are invalid in a topic name with `_`.
 fn valid_topic(name: &str) -> String {
     let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let mut name: String = name.chars().map(|c| if fine(c) { c } else { '_' }).collect();
@@ -97,7 +96,7 @@ fn adjusted(name: &str, mode: NameAdjustment, namespaced: bool) -> String {
                     let _ = write!(out, "_u{unit:04x}");
                 }
             }
-            // A digit that may not come first is kept behind an underscore.
+            // A leading digit is invalid, so it gets an underscore as a prefix.
             (false, _) if c.is_ascii_digit() => {
                 out.push('_');
                 out.push(c);
@@ -114,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_made_fit() {
+    fn adjusts_invalid_names() {
         assert_eq!(valid_topic("p.schéma.ta ble"), "p.sch_ma.ta_ble");
         assert_eq!(adjusted("p.my-schema.1t.Value", NameAdjustment::Avro, true), "p.my_schema._1t.Value");
         assert_eq!(adjusted("a-b", NameAdjustment::AvroUnicode, false), "a_u002db");

@@ -1,4 +1,4 @@
-//! Lists of regular expressions that choose names, as the keys of a configuration have them.
+//! The lists of regular expressions with which configuration keys select names.
 
 use levada_java::regex::{JavaRegex, Options, RegexError, split_list};
 
@@ -26,7 +26,7 @@ fn pattern(text: &str) -> Result<JavaRegex, RegexError> {
 pub(crate) struct Patterns(Vec<JavaRegex>);
 
 impl Patterns {
-    /// Of texts that [`check_patterns`] has accepted; others are left out.
+    /// Compiles patterns that [`check_patterns`] has accepted. Invalid ones are skipped.
     pub(crate) fn new<T: AsRef<str>>(texts: &[T]) -> Self {
         Self(texts.iter().filter_map(|text| pattern(text.as_ref().trim()).ok()).collect())
     }
@@ -37,7 +37,7 @@ impl Patterns {
     }
 }
 
-/// Include or exclude.
+/// An include list or an exclude list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Choice {
     include: Option<Patterns>,
@@ -45,7 +45,7 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
-    /// Of an include list and an exclude list; an empty list is none.
+    /// An empty list counts as unset.
     pub(crate) fn new(include: Option<&[String]>, exclude: Option<&[String]>) -> Self {
         let patterns = |list: Option<&[String]>| list.filter(|list| !list.is_empty()).map(Patterns::new);
         Self { include: patterns(include), exclude: patterns(exclude) }

@@ -1,4 +1,4 @@
-//! Names and texts as they are written in SQL.
+//! Quotes identifiers and literals for SQL.
 
 pub(crate) use levada_connector_kit::jdbc::TableId;
 
@@ -7,7 +7,7 @@ pub(crate) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A text as an SQL literal.
+/// A string as an SQL literal.
 pub(crate) fn literal(text: &str) -> String {
     if text.contains('\\') {
         return format!(" E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));

@@ -1,32 +1,32 @@
-//! Signals: what a row of the signal table asks for.
+//! Parses signals, such as the rows of the signal table.
 
 use serde_json::{Value, json};
 
-/// Tables that may wait to be read.
-const MOST_WAITING: usize = 10_000;
-/// Bytes of their names and conditions: they are in every offset, which is a record of a topic.
-const MOST_WAITING_BYTES: usize = 512 << 10;
+/// The maximum number of tables that may wait to be read.
+const MAX_WAITING_TABLES: usize = 10_000;
+/// The maximum bytes of their names and conditions. They are in every offset, which must fit one record.
+const MAX_WAITING_BYTES: usize = 512 << 10;
 
-/// A table of a snapshot that was asked for.
+/// A table that a snapshot was requested for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Asked {
+pub(crate) struct TableRequest {
     /// Table, `schema.table`.
     pub table: String,
     /// Condition that its rows must meet; for a blocking snapshot it may be a whole query too.
     pub filter: Option<String>,
 }
 
-impl Asked {
+impl TableRequest {
     fn bytes(&self) -> usize {
         self.table.len() + self.filter.as_ref().map_or(0, String::len)
     }
 
-    /// As a part of an offset.
+    /// The form that is stored in an offset.
     pub(crate) fn to_json(&self) -> Value {
         json!({ "table": self.table, "filter": self.filter })
     }
 
-    /// Of an offset.
+    /// Parses the stored form.
     pub(crate) fn from_json(value: &Value) -> Option<Self> {
         let filter = value.get("filter").and_then(Value::as_str).map(str::to_owned);
         Some(Self { table: value.get("table")?.as_str()?.to_owned(), filter })
@@ -38,7 +38,7 @@ impl Asked {
 pub(crate) struct Request {
     /// Patterns of `schema.table`.
     pub tables: Vec<String>,
-    /// Conditions on rows; the first that fits a table is the table's.
+    /// Conditions on rows. The first that matches a table applies to it.
     pub conditions: Vec<Condition>,
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct Condition {
 }
 
 impl Request {
-    /// Of a signal's data.
+    /// Parses a signal's data.
     fn parse(data: &Value) -> Result<Self, String> {
         let tables = names(data);
         if tables.is_empty() {
             return Err("it names no data-collections".to_owned());
         }
-        if tables.len() > MOST_WAITING {
-            return Err(format!("it names more than {MOST_WAITING} data-collections"));
+        if tables.len() > MAX_WAITING_TABLES {
+            return Err(format!("it names more than {MAX_WAITING_TABLES} data-collections"));
         }
         let mut conditions = Vec::new();
         let many = data.get("additional-conditions").filter(|many| !many.is_null());
@@ -68,7 +68,7 @@ impl Request {
             let (table, filter) = text("data-collection").zip(text("filter")).ok_or(CONDITIONS)?;
             conditions.push(Condition { table: table.to_owned(), filter: filter.to_owned() });
         }
-        // The older form is for all tables.
+        // The older form applies to all tables.
         if let Some(filter) = data.get("additional-condition").filter(|filter| !filter.is_null()) {
             let filter = filter.as_str().ok_or("its additional-condition is not a string")?.trim();
             let of = |table: &String| Condition { table: table.clone(), filter: filter.to_owned() };
@@ -81,7 +81,7 @@ impl Request {
     }
 }
 
-/// What conditions look like.
+/// The error message for malformed conditions.
 const CONDITIONS: &str = "its additional-conditions are not a list of {\"data-collection\": ..., \"filter\": ...}";
 
 /// `data-collections` of a signal.
@@ -90,62 +90,62 @@ fn names(data: &Value) -> Vec<String> {
     names.filter_map(|name| name.as_str().map(|name| name.trim().to_owned())).collect()
 }
 
-/// The tables that a signal asks for, bounded while they are gathered.
+/// Collects the tables that a signal requests, within the limits.
 #[derive(Debug)]
 pub(crate) struct Gathering {
-    tables: Vec<Asked>,
+    tables: Vec<TableRequest>,
     count: usize,
     bytes: usize,
 }
 
 impl Gathering {
-    /// With the room that is left after the tables that wait already.
-    pub(crate) fn after<'a>(waiting: impl IntoIterator<Item = &'a Asked>) -> Self {
+    /// Starts with the capacity that the already waiting tables leave.
+    pub(crate) fn after<'a>(waiting: impl IntoIterator<Item = &'a TableRequest>) -> Self {
         let (count, bytes) =
-            waiting.into_iter().fold((0, 0), |(count, bytes), asked| (count + 1, bytes + asked.bytes()));
+            waiting.into_iter().fold((0, 0), |(count, bytes), requested| (count + 1, bytes + requested.bytes()));
         Self { tables: Vec::new(), count, bytes }
     }
 
-    /// Adds one; the error says why it has no room.
+    /// Adds a table. Fails if it exceeds a limit.
     pub(crate) fn push(&mut self, table: &str, filter: Option<&str>) -> Result<(), String> {
-        let asked = Asked { table: table.to_owned(), filter: filter.map(str::to_owned) };
+        let requested = TableRequest { table: table.to_owned(), filter: filter.map(str::to_owned) };
         self.count += 1;
-        self.bytes += asked.bytes();
-        if self.count > MOST_WAITING || self.bytes > MOST_WAITING_BYTES {
+        self.bytes += requested.bytes();
+        if self.count > MAX_WAITING_TABLES || self.bytes > MAX_WAITING_BYTES {
             return Err(format!(
-                "more than {MOST_WAITING} tables, or {MOST_WAITING_BYTES} bytes of their names and conditions, would wait to \
+                "more than {MAX_WAITING_TABLES} tables, or {MAX_WAITING_BYTES} bytes of their names and conditions, would wait to \
                  be read; name fewer data-collections, or ask again when those before are read"
             ));
         }
-        self.tables.push(asked);
+        self.tables.push(requested);
         Ok(())
     }
 
-    /// Those that were added.
-    pub(crate) fn tables(self) -> Vec<Asked> {
+    /// The added tables.
+    pub(crate) fn tables(self) -> Vec<TableRequest> {
         self.tables
     }
 }
 
-/// What a signal asks for.
+/// The action of a signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
-    /// Read tables while the stream goes on.
+    /// Read tables while the stream continues.
     Execute(Request),
-    /// Read tables while the stream stands still.
+    /// Read tables while the stream is paused.
     Block(Request),
-    /// Read no more of these; of none, when the list is empty.
+    /// Stop reading these tables, or all tables if the list is empty.
     Stop(Vec<String>),
-    /// Wait.
+    /// Pause the incremental snapshot.
     Pause,
-    /// Go on.
+    /// Resume the incremental snapshot.
     Resume,
-    /// Tell a text.
+    /// Log a message.
     Log(String),
 }
 
 impl Signal {
-    /// Of a row; `None` for a type that is not known, and an error for one that can't be followed.
+    /// Parses a signal. Returns `None` for an unknown type, and an error for invalid data.
     pub(crate) fn parse(kind: &str, data: Option<&str>) -> Result<Option<Self>, String> {
         let data: Value = match data.map(str::trim).filter(|data| !data.is_empty()) {
             None => Value::Null,
@@ -161,8 +161,8 @@ impl Signal {
                 if data.get("surrogate-key").is_some_and(|key| !key.is_null()) {
                     return Err("surrogate keys do not exist yet; use message.key.columns".to_owned());
                 }
-                let asked = Request::parse(&data)?;
-                if blocks { Self::Block(asked) } else { Self::Execute(asked) }
+                let requested = Request::parse(&data)?;
+                if blocks { Self::Block(requested) } else { Self::Execute(requested) }
             }
             "stop-snapshot" | "pause-snapshot" | "resume-snapshot" if blocks => {
                 return Err(
@@ -212,19 +212,19 @@ mod tests {
     }
 
     #[test]
-    fn no_more_tables_wait_than_an_offset_has_room_for() {
+    fn waiting_tables_are_bounded_by_the_offset_size() {
         let mut waiting = Gathering::after(&[]);
-        for number in 0..MOST_WAITING {
+        for number in 0..MAX_WAITING_TABLES {
             waiting.push(&format!("s.t{number}"), None).unwrap();
         }
         assert!(waiting.push("s.more", None).unwrap_err().contains("10000 tables"));
         let mut more = Gathering::after(&waiting.tables());
         assert!(more.push("s.more", None).is_err(), "those before count");
-        let filter = "x".repeat(MOST_WAITING_BYTES / 2);
+        let filter = "x".repeat(MAX_WAITING_BYTES / 2);
         let mut long = Gathering::after(&[]);
         long.push("a.b", Some(&filter)).unwrap();
         assert!(long.push("a.c", Some(&filter)).is_err());
-        let names = vec!["a.b"; MOST_WAITING + 1];
+        let names = vec!["a.b"; MAX_WAITING_TABLES + 1];
         let data = json!({ "data-collections": names }).to_string();
         assert!(Signal::parse("execute-snapshot", Some(&data)).unwrap_err().contains("10000"));
     }

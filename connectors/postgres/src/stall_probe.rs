@@ -16,27 +16,27 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Wait after which it is looked into, and then again and again.
+/// The wait before the first probe, and the interval between probes.
 const AFTER: Duration = Duration::from_secs(4);
-/// Longest time for a look: what takes longer is no answer either.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The timeout of a probe. A slower probe counts as no response.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The part of the task's problems that is reported here.
 const PART: &str = "answer";
 
-/// Whom to ask about whom.
+/// The server to probe, and the session that is waiting.
 #[derive(Clone)]
 pub(crate) struct Asked {
     /// Where the server is.
     pub dialer: Dialer,
-    /// Who connects.
+    /// The probe's credentials.
     pub login: Credentials,
     /// What the server is called in reports.
     pub server: String,
-    /// Process of the session that waits; 0 while there is none.
+    /// The backend process id of the waiting session; 0 while there is none.
     pub pid: Arc<AtomicI32>,
 }
 
-/// Reports nothing more once it is dropped: the wait is over.
+/// Clears the report when it is dropped.
 struct Clear<'a>(&'a Problems);
 
 impl Drop for Clear<'_> {
@@ -45,50 +45,50 @@ impl Drop for Clear<'_> {
     }
 }
 
-/// Waits for `answer`, and reports why it does not come while it does not.
-pub(crate) async fn watched<T>(asked: &Asked, problems: &Problems, answer: impl Future<Output = T>) -> T {
+/// Waits for `response`, and meanwhile reports why it is delayed.
+pub(crate) async fn watched<T>(target: &Asked, problems: &Problems, response: impl Future<Output = T>) -> T {
     let _clear = Clear(problems);
-    Box::pin(raised_while(asked, problems, answer)).await
+    Box::pin(raised_while(target, problems, response)).await
 }
 
-/// Withdraws the report: the server has answered.
+/// Clears the report, because the server has responded.
 pub(crate) fn clear(problems: &Problems) {
     problems.set(PART, Vec::new());
 }
 
 /// Like [`watched`], but the report stays until [`clear`] is called: a wait may also end by a time-out.
-pub(crate) async fn raised_while<T>(asked: &Asked, problems: &Problems, answer: impl Future<Output = T>) -> T {
+pub(crate) async fn raised_while<T>(target: &Asked, problems: &Problems, response: impl Future<Output = T>) -> T {
     tokio::select! {
-        answer = answer => answer,
-        never = watch(asked, problems) => match never {},
+        response = response => response,
+        never = watch(target, problems) => match never {},
     }
 }
 
-async fn watch(asked: &Asked, problems: &Problems) -> Infallible {
+async fn watch(target: &Asked, problems: &Problems) -> Infallible {
     loop {
         sleep(AFTER).await;
-        let found = look(asked).await;
+        let found = probe(target).await;
         problems.set(PART, found.into_iter().map(Problem::stalled).collect());
     }
 }
 
-/// Why there is no answer; none where the server works on it.
-async fn look(asked: &Asked) -> Option<String> {
-    let pid = asked.pid.load(Ordering::Relaxed);
-    let server = &asked.server;
+/// Why there is no response; `None` if the server is working on the request.
+async fn probe(target: &Asked) -> Option<String> {
+    let pid = target.pid.load(Ordering::Relaxed);
+    let server = &target.server;
     let question = async {
-        let sql = Sql::connect_with(&asked.dialer, &asked.login, None, LEVADA, "").await?;
+        let sql = Sql::connect_with(&target.dialer, &target.login, None, LEVADA, "").await?;
         let query = format!(
             "SELECT array_to_string(pg_blocking_pids({pid}), ', '), \
              (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted)"
         );
         sql.row("the session's waits can't be inspected", &query).await
     };
-    match timeout(PATIENCE, question).await {
+    match timeout(PROBE_TIMEOUT, question).await {
         Err(_) => Some(format!(
             "the server {server} accepts no new session within {} seconds: it is frozen or overloaded, or unreachable. \
              The task resumes once the server responds",
-            PATIENCE.as_secs()
+            PROBE_TIMEOUT.as_secs()
         )),
         Ok(Ok(Some(row))) => {
             let holders = row.get(0).filter(|holders| !holders.is_empty())?;
@@ -98,7 +98,7 @@ async fn look(asked: &Asked) -> Option<String> {
                  once that transaction ends; pg_stat_activity shows it, and pg_terminate_backend ends it"
             ))
         }
-        // What is refused for want of connections says nothing of the session that waits.
+        // A rejection for lack of connections says nothing about the waiting session.
         Ok(Err(error @ (Error::Connect { .. } | Error::Broken(_)))) => Some(format!("{error}. The task retries")),
         Ok(_) => None,
     }

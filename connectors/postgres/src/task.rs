@@ -13,8 +13,8 @@ use levada_connector_api::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// Longest sleep without looking whether the task shall stop.
-const NAP: Duration = Duration::from_millis(100);
+/// The longest sleep between two checks for a stop.
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 
 /// The task.
 #[derive(Default)]
@@ -56,7 +56,7 @@ impl SourceTask for PostgresSourceTask {
         let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
         let mut left = max_wait;
         loop {
-            let nap = left.min(NAP);
+            let nap = left.min(MAX_SLEEP);
             match running.reader()?.pop(nap) {
                 Popped::Delivery(delivery) => return running.handover.accept(delivery),
                 Popped::End(end) => return running.ended(end),
@@ -87,7 +87,7 @@ impl SourceTask for PostgresSourceTask {
     }
 }
 
-/// Says which signals the task takes. A runtime that has none is fine where none are asked for.
+/// Registers the signals that the task accepts. A runtime without signals is fine unless a channel needs them.
 fn accept_signals(context: &dyn SourceTaskContext, config: &SourceConfig, position: Option<&Position>) -> Result<()> {
     let topic = config.snapshot.channel("kafka").then(|| {
         let prefix = &config.capture.topic_prefix;

@@ -1,8 +1,8 @@
-//! How the measuring programs print what they have measured.
+//! Prints the results of the benchmark examples.
 
 use std::time::Duration;
 
-/// `count` things took `time`, and `cpu` seconds of this process.
+/// Reports that `count` items took `time`, and `cpu` CPU seconds of this process.
 #[expect(clippy::print_stdout, reason = "its output")]
 pub(crate) fn report(what: &str, count: usize, time: Duration, cpu: f64) {
     let rate = count as f64 / time.as_secs_f64();

@@ -1,4 +1,4 @@
-//! Types from the catalog.
+//! Loads types from the catalog.
 
 use super::{number, text, texts};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     net::Sql,
 };
 
-/// Reads the labels of enumerations that are known as they are now.
+/// Reloads the labels of the known enum types.
 pub(crate) async fn load_labels(sql: &Sql, types: &mut TypeRegistry) -> Result<()> {
     let query = "SELECT enumtypid, json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum GROUP BY enumtypid";
     for row in sql.rows("the labels of types can't be read", query).await? {
@@ -19,7 +19,7 @@ pub(crate) async fn load_labels(sql: &Sql, types: &mut TypeRegistry) -> Result<(
     Ok(())
 }
 
-/// Reads all types that columns may be of; but for rows of tables, which are types too.
+/// Loads all types that a column may have, except the row types of tables.
 pub(crate) async fn load_types(sql: &Sql, types: &mut TypeRegistry) -> Result<()> {
     let query = "SELECT t.oid, t.typname, t.typtype, t.typelem, t.typbasetype, t.typtypmod, t.typcategory, \
                  (SELECT json_agg(e.enumlabel ORDER BY e.enumsortorder) FROM pg_enum e WHERE e.enumtypid = t.oid), t.typdelim \

@@ -1,4 +1,4 @@
-//! Who reads a replication slot: a slot has one reader.
+//! Finds the session that streams from a replication slot. A slot has at most one.
 
 use super::optional;
 use crate::{
@@ -10,18 +10,18 @@ use std::fmt;
 /// The session that reads a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holder {
-    /// Its process on the server.
+    /// Its backend's process id.
     pub pid: String,
-    /// What it calls itself; empty where it does not.
+    /// Its `application_name`, which may be empty.
     pub application: String,
-    /// Its role, where that may be seen.
+    /// Its role, if this user may see it.
     pub role: String,
-    /// Where it comes from, where that may be seen.
+    /// Its client address, if this user may see it.
     pub address: String,
 }
 
 impl Holder {
-    /// Who reads `slot` now.
+    /// The session that currently reads `slot`.
     pub(crate) async fn of(sql: &Sql, slot: &str) -> Result<Option<Self>> {
         let query = format!(
             "SELECT s.active_pid, a.application_name, a.usename, host(a.client_addr) FROM pg_replication_slots s \
@@ -35,8 +35,8 @@ impl Holder {
         }))
     }
 
-    /// Whether it may be a session of this connector: the server notices late that one has ended. Older versions of Levada
-    /// did not say which connector a session is of.
+    /// Whether it may be an earlier session of this connector, whose end the server has not noticed yet. Older versions
+    /// of Levada did not put the connector's name into their sessions.
     pub(crate) fn may_be(&self, connector: &str) -> bool {
         self.application == application(connector) || self.application == LEVADA
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_is_told_by_its_name() {
+    fn reports_the_holder_by_its_name() {
         let of = |application: &str| Holder {
             pid: "5".to_owned(),
             application: application.to_owned(),

@@ -1,4 +1,4 @@
-//! What the database says of itself: tables, types, keys, slots, publications.
+//! Catalog queries for tables, types, keys, slots and publications.
 
 mod datatypes;
 mod holder;
@@ -18,7 +18,7 @@ pub(crate) use tables::{CatalogColumn, TableInfo, above, keyless, owners, table_
 use crate::error::{Error, Result};
 use tokio_postgres::SimpleQueryRow;
 
-/// A column of a row that must be there.
+/// A column of a row that must not be null.
 pub(crate) fn text(row: &SimpleQueryRow, index: usize) -> Result<&str> {
     row.try_get(index)
         .ok()
@@ -34,7 +34,7 @@ fn optional(row: &SimpleQueryRow, index: usize) -> Option<&str> {
     row.try_get(index).ok().flatten()
 }
 
-/// A JSON array of texts.
+/// Parses a JSON array of strings.
 fn texts(json: Option<&str>) -> Vec<String> {
     json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }

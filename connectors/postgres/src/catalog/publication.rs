@@ -1,4 +1,4 @@
-//! The publication: what of the database the stream shows.
+//! The publication, which selects the tables that the stream contains.
 
 use super::{
     TableId, TableInfo, number, optional,
@@ -13,12 +13,12 @@ use crate::{
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::SimpleQueryRow;
 
-/// What a publication that is there shows.
+/// The settings of an existing publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PublicationState {
-    /// Whether it is of all tables, also of those that are still to be made.
+    /// Whether it is `FOR ALL TABLES`, which includes future tables.
     pub all_tables: bool,
-    /// Whether changes of partitions come as those of the partitioned table (`publish_via_partition_root`).
+    /// Whether changes of partitions are published as those of their root table (`publish_via_partition_root`).
     pub via_root: bool,
 }
 
@@ -34,7 +34,6 @@ pub(crate) struct Publication {
 }
 
 impl Publication {
-    /// Of the configuration.
     pub(crate) fn new(config: &StreamingConfig) -> Self {
         Self {
             name: config.publication_name.clone(),
@@ -51,14 +50,14 @@ impl Publication {
         &self.name
     }
 
-    /// Its number, once it was ensured; another one when it is made anew.
+    /// Its OID, once [`Self::ensure`] has run. A recreated publication has a new OID.
     pub(crate) fn number(&self) -> Option<u32> {
         self.number
     }
 
-    /// Whether it is still to be made, or is another one than that of the number `before`, which is gone.
+    /// Whether it still has to be created, or replaces a dropped publication with the OID `before`.
     pub(crate) async fn is_new(&self, sql: &Sql, before: Option<u32>) -> Result<bool> {
-        // One that is there still was not dropped: the configuration names another.
+        // If the old one still exists, it was not dropped: the configuration just names another one.
         let query = format!(
             "SELECT oid = {0}, EXISTS (SELECT FROM pg_publication WHERE oid = {0}) FROM pg_publication WHERE pubname = {1}",
             before.unwrap_or(0),
@@ -73,12 +72,12 @@ impl Publication {
         self.stored
     }
 
-    /// Whether changes of partitions come as those of the partitioned table, once it was ensured.
+    /// Whether changes of partitions are published as those of their root table. Valid after [`Self::ensure`].
     pub(crate) fn is_by_root(&self) -> bool {
         self.by_root
     }
 
-    /// Looks at it; `None` when there is none.
+    /// Queries its settings; `None` if it does not exist.
     pub(crate) async fn state(&self, sql: &Sql, version: u32) -> Result<Option<PublicationState>> {
         let via_root = if version >= 130_000 { "pubviaroot" } else { "false" };
         let query =
@@ -88,8 +87,8 @@ impl Publication {
         row.as_ref().map(state).transpose()
     }
 
-    /// Whether changes of partitions come as those of the partitioned table: as the publication says that is there, whatever
-    /// `publish.via.partition.root` says, unless the start sets it.
+    /// Whether changes of partitions are published as those of their root table. An existing publication overrides
+    /// `publish.via.partition.root`, unless the start alters it.
     pub(crate) fn shows_roots(&self, version: u32, state: Option<PublicationState>) -> bool {
         state.map_or(self.via_root && version >= 130_000, |state| state.via_root || self.turns_to_roots(version, state))
     }
@@ -99,25 +98,26 @@ impl Publication {
         self.via_root && may && !state.via_root && version >= 130_000
     }
 
-    /// Number and name of every table that could be captured, named as the stream names it.
+    /// The OID and name of every table that could be captured, named as in the stream.
     pub(crate) async fn candidates(&self, sql: &Sql, version: u32) -> Result<Vec<(u32, TableId)>> {
         let state = self.state(sql, version).await?;
-        // A partition may be published without the table that it is a part of.
+        // A partition may be published without its parent table.
         let alone = state.filter(|state| state.via_root).map(|_| shown(&self.name, version));
         list_tables(sql, self.shows_roots(version, state), alone.as_deref()).await
     }
 
-    /// Makes it or adds to it as the mode says; `captured` are the tables that the filters choose. Notes what it shows.
+    /// Creates or extends the publication according to the mode, and records its settings. `captured` has the tables
+    /// that the filters select.
     pub(crate) async fn ensure(&mut self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<()> {
         match self.make(sql, version, captured).await {
-            // duplicate_object: another connector has made it, or added a table, meanwhile.
+            // duplicate_object: another connector has concurrently created it, or added a table.
             Err(error) if error.code() == Some("42710") => self.make(sql, version, captured).await?,
             other => other?,
         }
         self.inspect(sql, version).await
     }
 
-    /// Notes what it shows, if it exists.
+    /// Records its settings, if it exists.
     pub(crate) async fn inspect(&mut self, sql: &Sql, version: u32) -> Result<()> {
         let stored = if version >= 180_000 { "pubgencols = 's'" } else { "false" };
         let query = format!("SELECT oid, {stored} FROM pg_publication WHERE pubname = {}", literal(&self.name));
@@ -162,7 +162,7 @@ impl Publication {
                 let tables: Vec<_> = captured.iter().chain(&roots).map(TableId::quoted).collect();
                 sql.execute(&action, &format!("CREATE PUBLICATION {name} FOR TABLE {}{with}", tables.join(", "))).await
             }
-            // FOR ALL TABLES shows what is asked for.
+            // FOR ALL TABLES already includes the captured tables.
             (PublicationMode::Filtered, Some(state)) if !state.all_tables => {
                 if self.turns_to_roots(version, state) {
                     self.turn_to_roots(sql, captured).await?;
@@ -173,14 +173,14 @@ impl Publication {
         }
     }
 
-    /// Adds the captured tables that it lacks. It loses none: another connector may read them. Nor does it get a table whose
-    /// users could not change its rows any more (see [`unidentified`]).
+    /// Adds the captured tables that it lacks. No table is removed, because another connector may read it. A table is
+    /// not added if that would make its UPDATEs and DELETEs fail (see [`unidentified`]).
     async fn add_missing(&self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<()> {
         let published: BTreeSet<_> = self.tables(sql, version).await?.into_iter().collect();
         let mut missing: Vec<_> = captured.iter().filter(|id| !published.contains(id)).collect();
         if !missing.is_empty() {
-            let refusing = unidentified(sql, &self.name).await?;
-            missing.retain(|id| !refusing.values().any(|other| other == *id));
+            let without_identity = unidentified(sql, &self.name).await?;
+            missing.retain(|id| !without_identity.values().any(|other| other == *id));
         }
         if !missing.is_empty() {
             let tables: Vec<_> = missing.iter().map(|id| id.quoted()).collect();
@@ -190,8 +190,8 @@ impl Publication {
         self.add_roots(sql, &self.roots(sql, version, captured).await?).await
     }
 
-    /// Has it show changes of partitions as those of the partitioned table, as `publish.via.partition.root` says; not where
-    /// other tables are in it, whose readers would get them under other names.
+    /// Enables `publish_via_partition_root` as `publish.via.partition.root` requests. This is skipped if the
+    /// publication has other tables, whose consumers would see their names change.
     async fn turn_to_roots(&self, sql: &Sql, captured: &[TableId]) -> Result<()> {
         let query = "SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
              WHERE c.relkind = 'p' AND NOT c.relispartition";
@@ -221,12 +221,12 @@ impl Publication {
         sql.execute(&format!("publication {} can't be altered", self.name), &set).await
     }
 
-    /// The partitioned tables above captured ones: with them partitions that are attached later are published from their
-    /// first row on, while those that are detached stay published by themselves. Not those with partitions that are not
-    /// captured nor those without a primary key, since who writes to one that is published needs a key; and not somebody
-    /// else's.
+    /// The partitioned ancestors of captured tables. With these in the publication, partitions that are attached later
+    /// are published from their first row, and detached ones stay published individually. Excluded are ancestors with
+    /// uncaptured partitions, those without a primary key (writes to a published table need a key), and those of other
+    /// owners.
     async fn roots(&self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<Vec<TableId>> {
-        // Older servers publish no partitioned tables.
+        // Older servers cannot publish partitioned tables.
         if self.via_root || version < 130_000 {
             return Ok(Vec::new());
         }
@@ -244,7 +244,7 @@ impl Publication {
         Ok(roots.into_keys().collect())
     }
 
-    /// Adds what its tables are partitions of, where the role may.
+    /// Adds the partitioned ancestors of its tables, if the role is allowed to.
     async fn add_roots(&self, sql: &Sql, roots: &[TableId]) -> Result<()> {
         let query = format!(
             "SELECT n.nspname, c.relname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid \
@@ -263,8 +263,8 @@ impl Publication {
         Ok(())
     }
 
-    /// Notes the row filter and column list of each table, so that a snapshot reads no more than the stream sends. As in the
-    /// stream, they do not count for a table whose whole schema is published too.
+    /// Records the row filter and column list of each table, so that a snapshot reads no more than the stream sends. As
+    /// in the stream, they do not apply to a table whose whole schema is also published.
     pub(crate) async fn restrict(&self, sql: &Sql, version: u32, mut tables: Vec<TableInfo>) -> Result<Vec<TableInfo>> {
         if version < 150_000 || tables.is_empty() {
             return Ok(tables);
@@ -301,7 +301,7 @@ impl Publication {
         sql.execute(&format!("publication {} can't be altered", self.name), &statements).await
     }
 
-    /// The tables whose changes it shows.
+    /// The tables that it publishes.
     pub(crate) async fn tables(&self, sql: &Sql, version: u32) -> Result<Vec<TableId>> {
         let shown = shown(&self.name, version);
         let query = format!("SELECT schemaname, tablename FROM ({shown}) shown ORDER BY 1, 2");
@@ -309,9 +309,9 @@ impl Publication {
     }
 }
 
-/// A query for the tables that publication `name` shows: `oid`, `schemaname`, `tablename`. The view that has them,
-/// `pg_publication_tables`, waits from PostgreSQL 16 on for each table that somebody has locked; so they are found here as its
-/// function finds them (`src/backend/catalog/pg_publication.c`).
+/// A query for the tables of publication `name`: `oid`, `schemaname`, `tablename`. Since PostgreSQL 16, the view
+/// `pg_publication_tables` blocks on locked tables, so this reimplements its function
+/// (`src/backend/catalog/pg_publication.c`).
 pub(crate) fn shown(name: &str, version: u32) -> String {
     let name = literal(name);
     if version < 150_000 {
@@ -337,12 +337,12 @@ pub(crate) fn shown(name: &str, version: u32) -> String {
     )
 }
 
-/// Tables of rows of schema and name.
+/// Parses rows of schema and table name.
 fn names(rows: &[SimpleQueryRow]) -> Result<Vec<TableId>> {
     rows.iter().map(|row| id(row, 0)).collect()
 }
 
-/// A table whose schema and name stand in a row from `at` on.
+/// Parses the schema and table name in the columns from `at` on.
 fn id(row: &SimpleQueryRow, at: usize) -> Result<TableId> {
     Ok(TableId { schema: text(row, at)?.to_owned(), name: text(row, at + 1)?.to_owned() })
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use std::time::Duration;
 
-/// What the server says of a slot.
+/// The state of a slot on the server.
 #[derive(Clone, Debug)]
 pub(crate) struct SlotState {
     /// Plug-in.
@@ -18,15 +18,15 @@ pub(crate) struct SlotState {
     pub database: String,
     /// Process that streams it.
     pub active_pid: Option<i64>,
-    /// Up to where changes were acknowledged; `None` for a slot that lost its log.
+    /// The confirmed flush position; `None` if the slot has lost its WAL.
     pub confirmed: Option<Lsn>,
     /// `reserved`, `extended`, `unreserved`, `lost`.
     pub wal_status: String,
     /// Why it can't be used any more (PostgreSQL 16).
     pub invalid: Option<String>,
-    /// Bytes of log that it keeps.
+    /// Bytes of WAL that it retains.
     pub retained: i64,
-    /// Bytes of log that were not acknowledged.
+    /// Bytes of WAL that are not confirmed yet.
     pub behind: i64,
     /// Bytes that can be written before it is lost (`max_slot_wal_keep_size`, PostgreSQL 13).
     pub safe: Option<i64>,
@@ -34,7 +34,7 @@ pub(crate) struct SlotState {
 
 #[cfg(test)]
 impl SlotState {
-    /// A sound slot that nobody reads, acknowledged up to `confirmed`.
+    /// A healthy, inactive slot that is confirmed up to `confirmed`.
     pub(crate) fn at(confirmed: u64) -> Self {
         Self {
             plugin: "pgoutput".to_owned(),
@@ -58,23 +58,22 @@ pub(crate) struct Slot {
     timeout: Duration,
 }
 
-/// A slot that was just made, and the snapshot of its moment.
+/// A newly created slot and its snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct NewSlot {
     /// Where its stream begins.
     pub start: Lsn,
-    /// Name of the exported snapshot; good while the session that made it does nothing else.
+    /// The name of the exported snapshot. It is valid until the creating session runs another command.
     pub snapshot: Option<String>,
 }
 
 impl Slot {
-    /// Of the configuration.
     pub(crate) fn new(config: &StreamingConfig) -> Self {
         let seconds = u64::try_from(config.create_slot_timeout_seconds).unwrap_or(90);
         Self { name: config.slot_name.clone(), failover: config.slot_failover, timeout: Duration::from_secs(seconds) }
     }
 
-    /// Looks at it; `None` when there is none.
+    /// Queries its state; `None` if it does not exist.
     pub(crate) async fn state(&self, sql: &Sql, version: u32) -> Result<Option<SlotState>> {
         let status = if version >= 130_000 { "wal_status" } else { "NULL" };
         let invalid = match version {
@@ -104,7 +103,7 @@ impl Slot {
         }))
     }
 
-    /// Makes it, with a snapshot of its moment when that is asked for.
+    /// Creates the slot. With `export`, its snapshot is exported.
     pub(crate) async fn create(&self, session: &mut Replication, version: u32, export: bool) -> Result<NewSlot> {
         let action = format!("the replication slot {} can't be created", self.name);
         let snapshot = if export { "export" } else { "nothing" };
@@ -131,8 +130,8 @@ impl Slot {
         Ok(NewSlot { start, snapshot: field(2).filter(|name| export && !name.is_empty()).map(str::to_owned) })
     }
 
-    /// Makes it in the place of the one that is there, if there is one.
-    pub(crate) async fn make_anew(
+    /// Creates the slot, after dropping an existing one.
+    pub(crate) async fn recreate(
         &self,
         sql: &Sql,
         session: &mut Replication,
@@ -143,7 +142,7 @@ impl Slot {
         self.create(session, version, export).await
     }
 
-    /// Drops it; one that is not there is fine.
+    /// Drops the slot, if it exists.
     pub(crate) async fn drop(&self, sql: &Sql) -> Result<()> {
         let query = format!(
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = {}",
@@ -158,17 +157,17 @@ impl Slot {
     }
 }
 
-/// The least version whose changes are read: older catalogs lack what is asked for here.
-const LEAST_VERSION: u32 = 120_000;
+/// The oldest supported server version. Older catalogs lack columns that these queries need.
+const MIN_VERSION: u32 = 120_000;
 
-/// The version of the server, as a number: 150004. One that is too old is refused.
+/// The server version as a number, such as 150004. Fails if it is too old.
 pub(crate) async fn server_version(sql: &Sql) -> Result<u32> {
     let row = sql.row("the server's version can't be read", "SHOW server_version_num").await?;
     new_enough(row.as_ref().map_or(Ok(0), |row| number(row, 0))?)
 }
 
 fn new_enough(version: u32) -> Result<u32> {
-    if version >= LEAST_VERSION {
+    if version >= MIN_VERSION {
         return Ok(version);
     }
     let major = version / 10_000;
@@ -183,7 +182,7 @@ mod tests {
     use super::new_enough;
 
     #[test]
-    fn versions_before_12_are_refused() {
+    fn versions_before_12_are_rejected() {
         assert_eq!(new_enough(120_000).unwrap(), 120_000);
         for old in [90_624, 100_023, 110_022] {
             assert!(new_enough(old).unwrap_err().to_string().contains("PostgreSQL 12"), "{old}");

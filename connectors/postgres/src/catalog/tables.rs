@@ -13,13 +13,13 @@ use std::collections::HashMap;
 pub(crate) struct CatalogColumn {
     /// Name.
     pub name: String,
-    /// Its number, which stays when it is renamed.
+    /// Its `attnum`, which a rename does not change.
     pub number: i16,
-    /// Number of its type.
+    /// The OID of its type.
     pub type_oid: u32,
     /// Modifier of its type.
     pub modifier: i32,
-    /// Its type for SQL.
+    /// Its type in SQL syntax.
     pub type_text: String,
     /// Whether it is NOT NULL.
     pub not_null: bool,
@@ -27,16 +27,16 @@ pub(crate) struct CatalogColumn {
     pub default: Option<String>,
     /// Whether it is an identity column.
     pub counts: bool,
-    /// Whether it is computed from others.
+    /// Whether it is a generated column.
     pub generated: bool,
-    /// Whether it is computed and stored, which a publication can have from PostgreSQL 18 on.
+    /// Whether it is a stored generated column, which can be published since PostgreSQL 18.
     pub stored: bool,
 }
 
 /// A table as the catalog has it now.
 #[derive(Clone, Debug)]
 pub(crate) struct TableInfo {
-    /// Number.
+    /// Its OID.
     pub oid: u32,
     /// Name.
     pub id: TableId,
@@ -44,11 +44,11 @@ pub(crate) struct TableInfo {
     pub kind: u8,
     /// Replica identity: `d`, `n`, `f` or `i`.
     pub replica: u8,
-    /// Pages that the statistics know of.
+    /// The estimated number of pages.
     pub pages: u64,
-    /// Rows that the statistics know of.
+    /// The estimated number of rows.
     pub rows: f64,
-    /// File of its rows; another one after a rewrite.
+    /// Its `relfilenode`, which a rewrite changes.
     pub file: u32,
     /// Whether other tables inherit from it, or did.
     pub has_children: bool,
@@ -84,8 +84,8 @@ impl PublishedPart {
 }
 
 impl TableInfo {
-    /// The columns that make the key of events, without `message.key.columns`: those of the primary key, unless the replica
-    /// identity is another index. Deletions then bring that index's columns alone.
+    /// The key columns of events, unless `message.key.columns` overrides them: the primary key, or the replica
+    /// identity's index if that is another one, because deletes then carry only that index's columns.
     pub(crate) fn key(&self) -> &[String] {
         let keys = match self.replica {
             b'i' => [&self.identity, &self.primary, &self.unique],
@@ -94,8 +94,7 @@ impl TableInfo {
         keys.into_iter().find(|key| !key.is_empty()).map_or(&[], |key| key)
     }
 
-    /// Whether the rows have an order by these columns that tells each from the others, and every change of a row brings
-    /// them.
+    /// Whether these columns order the rows uniquely, and every change of a row includes them.
     pub(crate) fn is_ordered_by(&self, key: &[String]) -> bool {
         let has = |columns: &[String], name: &String| columns.contains(name);
         let nullable = |name: &String| self.columns.iter().any(|column| column.name == *name && !column.not_null);
@@ -103,7 +102,7 @@ impl TableInfo {
         let brought = match self.replica {
             b'd' => self.primary.is_empty() || key.iter().all(|name| has(&self.primary, name)),
             b'i' => key.iter().all(|name| has(&self.identity, name)),
-            // Old rows are whole, or none come.
+            // Old rows are either complete or not sent at all.
             _ => true,
         };
         let unique = [&self.primary, &self.identity, &self.unique];
@@ -111,8 +110,9 @@ impl TableInfo {
     }
 }
 
-/// Number and name of every table that could be captured: partitions of a partitioned table, or that table itself where its
-/// changes come `by_root`. `alone` is then a query for the `oid`s of partitions that come by themselves all the same.
+/// The OID and name of every table that could be captured. A partitioned table is listed as its partitions, or as
+/// itself with `by_root`. In that case `alone` is a query for the `oid`s of partitions that are published individually
+/// anyway.
 pub(super) async fn list_tables(sql: &Sql, by_root: bool, alone: Option<&str>) -> Result<Vec<(u32, TableId)>> {
     let alone = alone.map(|query| format!(" OR c.oid IN (SELECT oid FROM ({query}) alone)")).unwrap_or_default();
     let kinds = if by_root {
@@ -128,7 +128,7 @@ pub(super) async fn list_tables(sql: &Sql, by_root: bool, alone: Option<&str>) -
     numbered(&sql.rows("the tables can't be listed", &query).await?)
 }
 
-/// Tables by number of rows of number, schema and name.
+/// Parses rows of OID, schema and table name.
 fn numbered<T: FromIterator<(u32, TableId)>>(rows: &[tokio_postgres::SimpleQueryRow]) -> Result<T> {
     let table = |row: &tokio_postgres::SimpleQueryRow| {
         let id = TableId { schema: text(row, 1)?.to_owned(), name: text(row, 2)?.to_owned() };
@@ -137,7 +137,7 @@ fn numbered<T: FromIterator<(u32, TableId)>>(rows: &[tokio_postgres::SimpleQuery
     rows.iter().map(table).collect()
 }
 
-/// The tables that a table is a partition of, the nearest first.
+/// The partitioned ancestors of a table, nearest first.
 pub(crate) async fn above(sql: &Sql, oid: u32) -> Result<Vec<TableId>> {
     let query = format!(
         "SELECT n.nspname, c.relname FROM pg_partition_ancestors({oid}::oid) WITH ORDINALITY a(relid, n) \
@@ -148,9 +148,9 @@ pub(crate) async fn above(sql: &Sql, oid: u32) -> Result<Vec<TableId>> {
     rows.iter().map(|row| Ok(TableId { schema: text(row, 0)?.to_owned(), name: text(row, 1)?.to_owned() })).collect()
 }
 
-/// Tables with nothing that tells their rows apart: neither a primary key nor another replica identity, in themselves or in
-/// one of their partitions. The server refuses UPDATE and DELETE on such a table once it is in `publication`, unless that
-/// publishes neither.
+/// Tables that have neither a primary key nor another replica identity, in themselves or in one of their partitions.
+/// The server rejects UPDATE and DELETE on such a table once it is in `publication`, unless that publishes neither
+/// operation.
 pub(crate) async fn unidentified(sql: &Sql, publication: &str) -> Result<HashMap<u32, TableId>> {
     let query = format!(
         "SELECT DISTINCT o.oid, n.nspname, o.relname {} \
@@ -195,7 +195,7 @@ fn without_identity() -> String {
     )
 }
 
-/// Numbers of the roles that own tables.
+/// The OID of each table's owner.
 pub(crate) async fn owners(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, u32>> {
     if oids.is_empty() {
         return Ok(HashMap::new());
@@ -206,15 +206,15 @@ pub(crate) async fn owners(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, u32>>
     rows.iter().map(|row| Ok((number(row, 0)?, number(row, 1)?))).collect()
 }
 
-/// Tables that are asked for at once: three queries each time, and their rows are held in memory.
+/// The number of tables that are queried at once. Each round takes three queries, whose rows are held in memory.
 const TABLES_AT_ONCE: usize = 100;
 
-/// All of one table but its size, which takes a lock on it; `None` when there is no table of that number any more.
+/// Describes one table without its size, which would need a lock; `None` if the table no longer exists.
 pub(crate) async fn table_info(sql: &Sql, oid: u32) -> Result<Option<TableInfo>> {
     Ok(infos(sql, &[oid], "greatest(c.relpages, 0)").await?.pop())
 }
 
-/// All of these tables in their order, without those that are no more. Waits for tables that somebody has locked.
+/// Describes these tables in order, omitting dropped ones. Waits for locked tables.
 pub(crate) async fn table_infos(sql: &Sql, oids: &[u32]) -> Result<Vec<TableInfo>> {
     let size = "pg_relation_size(c.oid) / current_setting('block_size')::int";
     infos(sql, oids, size).await
@@ -243,7 +243,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
     );
     let mut infos = HashMap::new();
     for row in sql.rows("tables can't be inspected", &query).await? {
-        // A table that was dropped since the snapshot began is in the catalog still, and has no size.
+        // A table that was dropped after the snapshot began is still in the catalog, but has no size.
         if optional(&row, 6).is_none() {
             continue;
         }

@@ -1,8 +1,8 @@
 //! The reader of the CDC source: a thread of its own between the server and a bounded queue.
 //!
 //! - [`machine`] decides. It has no socket, file, clock or `async`.
-//! - [`shell`] reads the stream and the clocks, gives them to the machine, and carries out the machine's commands.
-//! - [`server`] has the SQL that the shell needs for that, and [`files`] the two kinds of file.
+//! - [`shell`] reads the stream and the clocks, feeds them to the machine, and executes the machine's commands.
+//! - [`server`] has the SQL that the shell needs for that, and [`files`] the signal and spill files.
 //! - [`monitor`] watches the slot and the publication in a session of its own.
 //! - [`reader`] is the thread that runs the shell and the monitor.
 

@@ -1,4 +1,4 @@
-//! The progress that a task reports: how far its snapshot is, how far the stream lags, and how much log the slot keeps.
+//! The progress that a task reports: the state of its snapshot, the stream's lag, and the WAL that the slot retains.
 
 use super::machine::IncrementalProgress;
 use crate::catalog::SlotState;
@@ -22,7 +22,7 @@ pub(super) struct ProgressTracker {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Whether everything that was asked for is read, and nothing is streamed.
+    /// Whether all requested tables are read, and nothing is streamed.
     done: bool,
     snapshot: Option<Snapshot>,
     /// The last snapshot that has ended.
@@ -39,18 +39,18 @@ struct State {
 struct Snapshot {
     since: Instant,
     tables: Done,
-    /// Rows of all tables: read ones as counted, others by the statistics.
+    /// The rows of all tables: counted for finished tables, and estimated for the others.
     rows: u64,
-    /// Rows of the tables that are read.
+    /// The rows of the finished tables.
     read: u64,
     current: Vec<Current>,
 }
 
-/// A table that is read.
+/// A table that is being read.
 #[derive(Debug)]
 struct Current {
     name: String,
-    /// Rows by the statistics.
+    /// The estimated row count.
     estimate: u64,
     /// Rows that were read.
     rows: Arc<AtomicU64>,
@@ -61,7 +61,7 @@ impl ProgressTracker {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A snapshot begins, or goes on behind `done` tables, with the rows that the statistics know of the others.
+    /// Starts a snapshot, or resumes one after `done` tables. `estimates` has the row counts of the remaining tables.
     pub(crate) fn begin_snapshot(&self, done: usize, estimates: &[u64]) {
         let tables = Done { done: done as u64, total: Some((done + estimates.len()) as u64) };
         self.state().snapshot = Some(Snapshot {
@@ -73,7 +73,7 @@ impl ProgressTracker {
         });
     }
 
-    /// A table of it begins; its rows are counted by what is given back.
+    /// Starts a table, and returns the counter for its rows.
     pub(crate) fn begin_table(&self, name: &str, estimate: u64) -> Arc<AtomicU64> {
         let rows = Arc::<AtomicU64>::default();
         if let Some(snapshot) = &mut self.state().snapshot {
@@ -82,7 +82,7 @@ impl ProgressTracker {
         rows
     }
 
-    /// A table is read.
+    /// Finishes a table.
     pub(crate) fn end_table(&self, name: &str) {
         if let Some(snapshot) = &mut self.state().snapshot
             && let Some(place) = snapshot.current.iter().position(|current| current.name == name)
@@ -91,7 +91,7 @@ impl ProgressTracker {
             let rows = table.rows.load(Ordering::Relaxed);
             snapshot.tables.done += 1;
             snapshot.read += rows;
-            // What is counted takes the place of what was estimated.
+            // The actual count replaces the estimate.
             snapshot.rows = snapshot.rows.saturating_sub(table.estimate) + rows;
         }
     }
@@ -104,12 +104,12 @@ impl ProgressTracker {
         }
     }
 
-    /// All that was asked for is read, and nothing follows.
+    /// Records that all requested tables are read, and that no stream follows.
     pub(crate) fn set_done(&self) {
         self.state().done = true;
     }
 
-    /// An incremental snapshot is so far, or there is none.
+    /// Sets the progress of the incremental snapshot, or `None` if there is none.
     pub(crate) fn set_incremental(&self, incremental: Option<IncrementalProgress>) {
         let mut state = self.state();
         let before = state.incremental.take();
@@ -122,7 +122,7 @@ impl ProgressTracker {
         });
     }
 
-    /// The last delivered change was committed so long ago; zero says that no change is waiting.
+    /// Sets the age of the last delivered change. Zero means that no change is waiting.
     pub(crate) fn set_lag(&self, age: Duration) {
         self.lag_ms.store(u64::try_from(age.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -141,7 +141,7 @@ impl ProgressTracker {
         self.state().slot = slot;
     }
 
-    /// All of it; `slot` is the slot's name, `limit` how much it may keep, when that is limited.
+    /// The complete report. `slot` is the slot's name, and `limit` the WAL that it may retain.
     pub(super) fn progress(&self, slot: &str, limit: Option<u64>) -> Progress {
         let state = self.state();
         let phase = match &state.snapshot {
@@ -212,7 +212,7 @@ impl Snapshot {
         progress.tables = Some(self.tables);
         progress.rows = Some(Done { done: read, total: Some(total) });
         let elapsed = self.since.elapsed().as_millis();
-        // Without rows nobody knows how fast it is.
+        // There is no estimate before the first row.
         let eta = elapsed.saturating_mul(u128::from(total - read)).checked_div(u128::from(read));
         progress.eta_ms = eta.and_then(|eta| u64::try_from(eta).ok());
     }
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counted_rows_take_the_place_of_estimated_ones() {
+    fn counted_rows_replace_estimates() {
         let tracker = ProgressTracker::default();
         tracker.begin_snapshot(1, &[100, 50]);
         tracker.begin_table("s.a", 100).store(20, Ordering::Relaxed);

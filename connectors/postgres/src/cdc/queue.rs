@@ -1,4 +1,4 @@
-//! Between the reading thread and the task's: bounded by bytes and records.
+//! The queue from the reader's thread to the task's, bounded by bytes and records.
 
 use super::machine::Delivery;
 use crate::error::Error;
@@ -14,7 +14,7 @@ struct State {
     deliveries: VecDeque<Delivery>,
     records: usize,
     bytes: usize,
-    /// How the reading ended.
+    /// How the reader ended.
     end: Option<Result<(), Error>>,
 }
 
@@ -24,36 +24,36 @@ pub(super) struct Queue {
     state: Mutex<State>,
     filled: Condvar,
     emptied: Notify,
-    most_records: usize,
-    most_bytes: usize,
+    max_records: usize,
+    max_bytes: usize,
 }
 
-/// What a reader of the queue gets.
+/// The result of [`Queue::pop`].
 #[derive(Debug)]
 pub(crate) enum Popped {
     /// Records.
     Delivery(Delivery),
-    /// None in time.
+    /// The wait timed out.
     Nothing,
-    /// None any more.
+    /// The reader has ended.
     End(Result<(), Error>),
 }
 
 impl Queue {
-    /// With these bounds; one delivery always fits.
-    pub(super) fn new(most_records: usize, most_bytes: usize) -> Self {
-        Self { state: Mutex::default(), filled: Condvar::new(), emptied: Notify::new(), most_records, most_bytes }
+    /// Creates a queue with these bounds. One delivery always fits.
+    pub(super) fn new(max_records: usize, max_bytes: usize) -> Self {
+        Self { state: Mutex::default(), filled: Condvar::new(), emptied: Notify::new(), max_records, max_bytes }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a delivery in, or gives it back when there is no room.
+    /// Adds a delivery, or returns it if the queue is full.
     pub(super) fn push(&self, delivery: Delivery) -> Result<(), Delivery> {
         let mut state = self.state();
-        let full = state.bytes + delivery.bytes > self.most_bytes
-            || state.records + delivery.records.len() > self.most_records;
+        let full =
+            state.bytes + delivery.bytes > self.max_bytes || state.records + delivery.records.len() > self.max_records;
         if full && !state.deliveries.is_empty() {
             return Err(delivery);
         }
@@ -70,7 +70,7 @@ impl Queue {
         self.emptied.notified().await;
     }
 
-    /// Says that nothing comes any more.
+    /// Closes the queue with the reader's result.
     pub(super) fn end(&self, end: Result<(), Error>) {
         self.state().end = Some(end);
         self.filled.notify_one();
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     fn delivery(bytes: usize) -> Delivery {
-        Delivery { records: Vec::new(), shapes: Vec::new(), offset: None, bytes }
+        Delivery { records: Vec::new(), table_schemas: Vec::new(), offset: None, bytes }
     }
 
     #[test]

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-/// Time after a stop at which connecting and queries are cut. Long waits listen to the stop by themselves.
+/// The time after a stop at which connection attempts and queries are cancelled. Long waits watch for the stop
+/// themselves.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The thread. Dropping it ends the thread.
@@ -32,7 +33,7 @@ impl Reader {
         self.shared.queue.pop(wait)
     }
 
-    /// Everything up to `lsn` is stored, so the server may forget it.
+    /// Records that everything up to `lsn` is stored, so the server may discard it.
     pub(crate) fn stored(&self, lsn: u64) {
         self.shared.set_stored(lsn);
     }
@@ -71,7 +72,7 @@ fn run(settings: &Settings, restart: Restart, shared: &Shared) {
             failure = Box::pin(monitor::watch(settings, shared)) => failure,
             () = async { shared.stopped().await; tokio::time::sleep(STOP_TIMEOUT).await } => return Err(Error::Stopped),
         };
-        // The shell is dropped by now, so nobody holds the slot.
+        // The shell has been dropped, so the slot is free.
         monitor::conclude(settings).await?;
         Err(failure)
     });

@@ -4,24 +4,25 @@ use crate::{config::SourceConfig, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a task runs on.
+/// The configuration and services of a task.
 #[derive(Clone)]
 pub(crate) struct Settings {
     /// Typed configuration.
     pub config: SourceConfig,
-    /// The configuration as it is, for keys that are patterns.
+    /// The raw configuration, for keys that are patterns.
     pub raw: Config,
-    /// The runtime's offers.
+    /// The runtime's services.
     pub context: Arc<dyn SourceTaskContext>,
     /// Identity of this run.
     pub run_id: String,
-    /// Signals that are not followed yet.
+    /// The signals that are not executed yet.
     pub inbox: Arc<Inbox>,
-    /// What is reported of the task's health.
+    /// The problems in the task's health.
     pub problems: Arc<Problems>,
 }
 
-/// Signals that were taken from the runtime and that no offset has yet. If the reader that took them fails, the next one follows them.
+/// Signals that were taken from the runtime and that no offset records yet. If the reader that took them fails, the
+/// next one executes them.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox(Mutex<Vec<TaskSignal>>);
 
@@ -30,7 +31,7 @@ impl Inbox {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The signals that a failed reader has left or, if there are none, those that have come since.
+    /// The signals that a failed reader has left or, if there are none, the new ones.
     pub(crate) fn fetch(&self, context: &dyn SourceTaskContext) -> Vec<TaskSignal> {
         let mut signals = self.signals();
         if signals.is_empty() {

@@ -1,4 +1,4 @@
-//! What the task's thread, the shell and the monitor all know.
+//! The state that the task's thread, the shell and the monitor share.
 
 use super::{machine::Delivery, progress::ProgressTracker, queue::Queue, server::Published};
 use crate::{
@@ -15,15 +15,15 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// Bytes of the queue when the configuration does not say: a few batches. More would be no faster, and would have left the
-/// processor's caches when they are taken out.
+/// The default size of the queue: a few batches. More would be no faster, because the records would leave the CPU
+/// caches before they are taken.
 const DEFAULT_QUEUE_BYTES: usize = 2 << 20;
 
 /// The state that one reader shares.
 pub(super) struct Shared {
     /// Records on their way to the task.
     pub queue: Queue,
-    /// What is reported of the task.
+    /// The task's progress.
     pub progress: ProgressTracker,
     stop: watch::Sender<bool>,
     stored: AtomicU64,
@@ -32,7 +32,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// With a queue as large as the configuration says.
+    /// Creates the state, with a queue of the configured size.
     pub(super) fn new(config: &StreamingConfig) -> Self {
         let bytes = usize::try_from(config.max_queue_bytes).ok().filter(|bytes| *bytes > 0);
         Self {
@@ -57,11 +57,11 @@ impl Shared {
 
     /// Waits until the reader has to end.
     pub(super) async fn stopped(&self) {
-        // It fails when the sender is gone, and then everything is over too.
+        // This fails if the sender was dropped, which also means a stop.
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    /// Lets time pass, unless the reader has to end.
+    /// Sleeps, unless the reader has to stop.
     pub(super) async fn sleep(&self, time: Duration) -> Result<()> {
         tokio::select! {
             () = tokio::time::sleep(time) => Ok(()),
@@ -85,23 +85,23 @@ impl Shared {
         self.stored_changed.notified().await;
     }
 
-    /// What the publication shows, as it was seen last; `None` as long as the reading has not made it.
+    /// The publication's last known content; `None` until the reader has set it up.
     pub(super) fn published(&self) -> Option<Published> {
         self.published.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes what the publication shows.
+    /// Records the publication's content.
     pub(crate) fn set_published(&self, published: Published) {
         *self.published.lock().unwrap_or_else(PoisonError::into_inner) = Some(published);
     }
 
-    /// Numbers of the captured tables that it shows, where it can lose one.
+    /// The OIDs of the publication's captured tables, unless it cannot lose a table.
     pub(crate) fn published_numbers(&self) -> Option<Arc<BTreeSet<u32>>> {
         let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         published.as_ref().and_then(Published::numbers).cloned()
     }
 
-    /// Puts a delivery into the queue, and waits for room if it has to.
+    /// Adds a delivery to the queue, and waits while the queue is full.
     pub(super) async fn push(&self, mut delivery: Delivery) -> Result<()> {
         while let Err(back) = self.queue.push(delivery) {
             delivery = back;

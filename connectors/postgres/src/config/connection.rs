@@ -3,20 +3,20 @@
 use levada_connector_api::{ConfigEnum, ConnectorConfig, config::Secret};
 use std::time::Duration;
 
-/// How much TLS a connection asks for, as libpq has it.
+/// Whether and how a connection uses TLS, as in libpq.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum SslMode {
     /// Never TLS.
     Disable,
-    /// Without TLS first.
+    /// Tries without TLS first.
     Allow,
-    /// With TLS first.
+    /// Tries TLS first.
     Prefer,
-    /// TLS, whoever answers.
+    /// TLS, without verifying the server.
     Require,
-    /// TLS, the server's certificate checked.
+    /// TLS, verifying the server's certificate.
     VerifyCa,
-    /// TLS, certificate and name checked.
+    /// TLS, verifying the certificate and the host name.
     VerifyFull,
 }
 

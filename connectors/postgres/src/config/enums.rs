@@ -1,4 +1,4 @@
-//! Values of keys that have a few.
+//! The values of enumerated keys.
 
 use levada_connector_api::ConfigEnum;
 
@@ -39,7 +39,7 @@ pub(crate) enum PublicationMode {
 /// `guardrail.collections.limit.action`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum GuardrailAction {
-    /// Say so.
+    /// Log a warning.
     #[config(name = "warn")]
     Warn,
     /// Fail the task.
@@ -50,10 +50,10 @@ pub(crate) enum GuardrailAction {
 /// `slot.retained.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum RetainedPolicy {
-    /// Tell it.
+    /// Report it.
     #[config(name = "alert")]
     Alert,
-    /// Tell it and stop the task; the slot stays.
+    /// Report it and stop the task. The slot is kept.
     #[config(name = "pause")]
     Pause,
     /// Stop the task and drop the slot.
@@ -64,10 +64,10 @@ pub(crate) enum RetainedPolicy {
 /// `schema.change.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum SchemaPolicy {
-    /// Go on by the new shape.
+    /// Continue with the new schema.
     #[config(name = "evolve")]
     Evolve,
-    /// Hand out nothing more.
+    /// Stop emitting records.
     #[config(name = "pause")]
     Pause,
     /// Fail the task.
@@ -76,7 +76,7 @@ pub(crate) enum SchemaPolicy {
 }
 
 impl SchemaPolicy {
-    /// As the configuration has it.
+    /// Its name in the configuration.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Evolve => "evolve",

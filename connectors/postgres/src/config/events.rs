@@ -1,4 +1,4 @@
-//! Keys of what is sent beside and around changes.
+//! Keys for tombstones, transaction metadata, heartbeats and other records besides the changes.
 
 use super::enums::FailureMode;
 use crate::pattern::check_patterns;
@@ -6,7 +6,7 @@ use levada_connector_api::ConnectorConfig;
 use levada_java::regex::PatternList;
 use std::time::Duration;
 
-/// What is sent beside and around changes.
+/// Tombstones, transaction metadata, heartbeats and other records besides the changes.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct EventsConfig {

@@ -1,8 +1,8 @@
 //! Keys of the source: Debezium's names and defaults, declared once per group.
 //!
-//! A key of Debezium's that is not known here is kept and ignored, as Connect does; one that is known
-//! but has no effect yet is told when it is set ([`unsupported`]): as an error where ignoring it would
-//! change data, else as a warning at the start of the task.
+//! An unknown key of Debezium's is kept and ignored, as in Connect. A known key that has no effect yet is reported when
+//! it is set ([`unsupported`]): as an error if ignoring it would change data, or else as a warning when the task
+//! starts.
 
 mod capture;
 mod connection;
@@ -46,13 +46,13 @@ pub(crate) struct SourceConfig {
     /// Snapshots and signals.
     #[config(flatten)]
     pub snapshot: SnapshotConfig,
-    /// Changes of tables.
+    /// Schema changes of captured tables.
     #[config(flatten)]
     pub schema_changes: SchemaChangesConfig,
     /// How values are represented.
     #[config(flatten)]
     pub types: TypesConfig,
-    /// What is sent beside and around changes.
+    /// Tombstones, transaction metadata, heartbeats and other records besides the changes.
     #[config(flatten)]
     pub events: EventsConfig,
 }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn all_errors_are_told_at_once() {
+    fn reports_all_errors_at_once() {
         let errors = SourceConfig::parse(&Config::new()).unwrap_err();
         assert_eq!(errors.0.len(), 4, "{errors}");
         let errors = SourceConfig::parse(&config(&[
@@ -99,8 +99,8 @@ mod tests {
     }
 
     #[test]
-    fn values_that_could_only_fail_later_are_refused_at_their_keys() {
-        let refused = |pairs: &[(&str, &str)]| {
+    fn values_that_would_fail_later_are_rejected_at_their_keys() {
+        let rejected = |pairs: &[(&str, &str)]| {
             let errors = SourceConfig::parse(&config(pairs)).unwrap_err();
             errors.0.into_iter().map(|error| (error.key, error.message)).collect::<Vec<_>>()
         };
@@ -112,10 +112,10 @@ mod tests {
             ("unavailable.value.placeholder", "hex:abc"),
             ("snapshot.select.statement.overrides", "public.tt"),
         ] {
-            let errors = refused(&[(key, value)]);
+            let errors = rejected(&[(key, value)]);
             assert_eq!(errors.iter().map(|(key, _)| key.as_str()).collect::<Vec<_>>(), [key], "{errors:?}");
         }
-        let errors = refused(&[("snapshot.select.statement.overrides", "public.tt")]);
+        let errors = rejected(&[("snapshot.select.statement.overrides", "public.tt")]);
         assert!(errors[0].1.contains("snapshot.select.statement.overrides.public.tt"), "{errors:?}");
         for fine in [
             [("replica.identity.autoset.values", "public.a:full, public.b:INDEX My_key")].as_slice(),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_a_form_are_known_and_their_errors_are_told_at_it() {
+    fn key_families_are_known_and_their_errors_are_reported() {
         let given = config(&[
             ("column.mask.with.5.chars", "public.t.a"),
             ("column.truncate.to.3.chars", "public.t.b"),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_a_fixed_set_are_taken_in_any_case() {
+    fn enum_values_are_case_insensitive() {
         let typed = SourceConfig::parse(&config(&[
             ("snapshot.mode", "INITIAL_ONLY"),
             ("decimal.handling.mode", "String"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn java_classes_that_would_change_data_are_refused() {
+    fn java_classes_that_would_change_data_are_rejected() {
         for (key, default) in [
             ("snapshot.query.mode", "select_all"),
             ("sourceinfo.struct.maker", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"),
@@ -188,13 +188,13 @@ mod tests {
     }
 
     #[test]
-    fn what_would_change_data_is_refused_and_the_rest_is_told() {
-        let refused = SourceConfig::parse(&config(&[("converters", "isbn")])).unwrap_err();
-        assert!(refused.to_string().contains("converters"), "{refused}");
+    fn unsupported_keys_are_rejected_if_they_change_data_and_reported_otherwise() {
+        let rejected = SourceConfig::parse(&config(&[("converters", "isbn")])).unwrap_err();
+        assert!(rejected.to_string().contains("converters"), "{rejected}");
         assert!(SourceConfig::parse(&config(&[("custom.metric.tags", "a=b")])).is_ok());
-        let told = unsupported(&config(&[("custom.metric.tags", "a=b")]));
-        assert_eq!(told.len(), 1);
-        assert!(!told[0].refused);
+        let reported = unsupported(&config(&[("custom.metric.tags", "a=b")]));
+        assert_eq!(reported.len(), 1);
+        assert!(!reported[0].rejected);
         assert!(unsupported(&config(&[("plugin.name", "pgoutput")])).is_empty(), "a default says nothing");
     }
 }

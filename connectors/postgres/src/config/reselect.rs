@@ -15,14 +15,14 @@ pub(crate) struct Reselect {
     pub unavailable: bool,
     /// Nulls.
     pub nulls: bool,
-    /// Find the row by the event's key and not by the table's.
+    /// Whether rows are found by the event's key instead of the table's.
     pub event_key: bool,
     /// Fail when the values can't be read.
     pub fail: bool,
 }
 
 impl Reselect {
-    /// Of a configuration that [`check`] has accepted; `None` where there is no such processor.
+    /// Parses a configuration that [`check`] has accepted; `None` if it has no such processor.
     pub(crate) fn of(config: &Config) -> Option<Self> {
         let name = names(config).into_iter().next()?;
         read(config, &name, &mut Vec::new())
@@ -39,7 +39,8 @@ fn names(config: &Config) -> Vec<String> {
     text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// What is wrong with the processors; told at `post.processors`, since their own keys are none of the definition's.
+/// Validates the processors. Errors are reported at `post.processors`, because the processors' own keys are not in the
+/// definition.
 pub(super) fn check(config: &Config) -> Vec<KeyError> {
     let mut errors = Vec::new();
     let names = names(config);
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_all_at_once() {
+    fn reports_all_processor_errors_at_once() {
         let wrong = config(&[
             (KEY, "r, other"),
             ("r.type", CLASS),
@@ -132,10 +133,10 @@ mod tests {
             ("r.reselect.error.handling.mode", "skip"),
             ("other.type", "com.example.Other"),
         ]);
-        let told: Vec<_> = check(&wrong).into_iter().map(|error| error.message).collect();
+        let reported: Vec<_> = check(&wrong).into_iter().map(|error| error.message).collect();
         for words in ["a(b", "use one of the two", "maybe", "skip", "other.type", "at most one"] {
-            assert!(told.iter().any(|text| text.contains(words)), "{words}: {told:?}");
+            assert!(reported.iter().any(|text| text.contains(words)), "{words}: {reported:?}");
         }
-        assert_eq!(told.len(), 6, "{told:?}");
+        assert_eq!(reported.len(), 6, "{reported:?}");
     }
 }

@@ -7,13 +7,13 @@ use levada_connector_api::{Config, config::KeyError};
 pub(crate) struct Unsupported {
     /// Key.
     pub key: &'static str,
-    /// What follows from that.
+    /// The consequence, for the message.
     pub reason: &'static str,
-    /// Whether ignoring it would change data, so that the configuration is refused.
-    pub refused: bool,
+    /// Whether ignoring it would change data, so that the configuration is rejected.
+    pub rejected: bool,
 }
 
-/// Keys, the values that are fine (the default is among them), whether others are refused, and why.
+/// Each key with its supported values (including the default), whether other values are rejected, and why.
 const LIMITS: &[(&str, &[&str], bool, &str)] = &[
     ("converters", &[""], true, "custom converters are Java classes and are not loaded"),
     (
@@ -63,8 +63,8 @@ const LIMITS: &[(&str, &[&str], bool, &str)] = &[
     ("plugin.name", &["pgoutput"], false, "pgoutput is used, which every server has"),
 ];
 
-/// Keys that would change data, with the values that are fine and the fix. They are rejected when a connector is created or
-/// changed; a stored configuration keeps running with a warning.
+/// Keys that would change data, with their supported values and the fix. They are rejected when a connector is created
+/// or changed; a stored configuration keeps running with a warning.
 const REJECTED_WHEN_CHANGED: &[(&str, &[&str], &str)] = &[
     (
         "event.converting.failure.handling.mode",
@@ -108,21 +108,21 @@ pub(crate) fn rejected_when_changed(config: &Config) -> Vec<KeyError> {
     not_implemented(config).map(|(key, value, reason)| KeyError::invalid(key, value, reason)).collect()
 }
 
-/// What of `config` has no effect.
+/// The keys of `config` that have no effect.
 pub(crate) fn unsupported(config: &Config) -> Vec<Unsupported> {
-    let found = |(key, fine, refused, reason): &(&'static str, &[&str], bool, &'static str)| {
+    let found = |(key, fine, rejected, reason): &(&'static str, &[&str], bool, &'static str)| {
         let value = config.get(*key)?.trim();
         let wrong = !fine.iter().any(|fine| fine.eq_ignore_ascii_case(value));
-        wrong.then_some(Unsupported { key, reason, refused: *refused })
+        wrong.then_some(Unsupported { key, reason, rejected: *rejected })
     };
-    let warnings = not_implemented(config).map(|(key, _, reason)| Unsupported { key, reason, refused: false });
+    let warnings = not_implemented(config).map(|(key, _, reason)| Unsupported { key, reason, rejected: false });
     LIMITS.iter().filter_map(found).chain(warnings).collect()
 }
 
-/// Rules over several keys; told beside the errors of single keys.
+/// Rules over several keys. Their errors are reported together with those of single keys.
 pub(super) fn check(config: &Config) -> Vec<KeyError> {
     let mut errors = Vec::new();
-    for found in unsupported(config).into_iter().filter(|found| found.refused) {
+    for found in unsupported(config).into_iter().filter(|found| found.rejected) {
         let value = config.get(found.key).map_or("", String::as_str);
         let shown = if found.key.ends_with("password") { "[hidden]" } else { value };
         errors.push(KeyError::invalid(found.key, shown, found.reason));
@@ -145,7 +145,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
     errors
 }
 
-/// Without its statement a table of the list would be read whole.
+/// A listed table without its statement would be read in full.
 fn overrides_have_statements(config: &Config, errors: &mut Vec<KeyError>) {
     const LIST: &str = "snapshot.select.statement.overrides";
     let list = config.get(LIST).map_or("", String::as_str);

@@ -1,9 +1,9 @@
-//! Keys of what happens when a captured table changes its shape.
+//! Keys for schema changes of captured tables.
 
 use super::enums::SchemaPolicy;
 use levada_connector_api::ConnectorConfig;
 
-/// Changes of tables.
+/// Schema changes of captured tables.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct SchemaChangesConfig {
     /// Publish each table's schema to the schema change topic: when it is first seen, and when it has changed, before
@@ -27,8 +27,8 @@ pub(crate) struct SchemaChangesConfig {
 }
 
 impl SchemaChangesConfig {
-    /// Whether shapes of tables are kept at all.
-    pub(crate) fn keeps_shapes(&self) -> bool {
+    /// Whether table schemas are stored at all.
+    pub(crate) fn keeps_schemas(&self) -> bool {
         self.include || self.policy != SchemaPolicy::Evolve
     }
 }

@@ -35,18 +35,19 @@ impl SnapshotConfig {
         }
     }
 
-    /// Whether signals come by a channel.
+    /// Whether a signal channel is enabled.
     pub(crate) fn channel(&self, name: &str) -> bool {
         self.signal_channels.iter().any(|channel| channel.trim() == name)
     }
 
-    /// Whether a table, by its name, is one of a snapshot's: `snapshot.include.collection.list`, without which all are.
+    /// Returns a predicate for the table names in `snapshot.include.collection.list`. Without that key, all tables
+    /// match.
     pub(crate) fn includes(&self) -> impl Fn(&str) -> bool + use<> {
         let include = self.include.as_ref().filter(|list| !list.is_empty()).map(|list| Patterns::new(list));
         move |name| include.as_ref().is_none_or(|include| include.matches(name))
     }
 
-    /// Puts tables in the order of their rows, when that is asked for.
+    /// Sorts tables by their row count, if that is configured.
     pub(crate) fn put_in_order<T>(&self, tables: &mut [T], rows: impl Fn(&T) -> f64) {
         match self.order_by_rows.as_str() {
             "ascending" => tables.sort_by(|a, b| rows(a).total_cmp(&rows(b))),
@@ -55,12 +56,12 @@ impl SnapshotConfig {
         }
     }
 
-    /// The table of signals by its name, where it is a channel.
+    /// The name of the signal table, if its channel is enabled.
     pub(crate) fn source_channel(&self) -> Option<&str> {
         self.signal_table.as_deref().filter(|_| self.channel("source"))
     }
 
-    /// The table of signals, where it is a channel. It is published whether it is captured or not.
+    /// The signal table, if its channel is enabled. It is published whether or not it is captured.
     pub(crate) fn source_table(&self) -> Option<TableId> {
         let (schema, name) = self.source_channel()?.trim().split_once('.')?;
         Some(TableId { schema: schema.to_owned(), name: name.to_owned() })

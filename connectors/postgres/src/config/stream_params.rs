@@ -2,12 +2,12 @@
 
 const FORM: &str = "must be name=value, separated by semicolons";
 
-/// Whether large transactions are to come at their commit only.
+/// Whether the server should send large transactions only at their commit.
 pub(crate) fn whole_transactions(text: &str) -> bool {
     stream_params(text).any(|(name, value)| name == "streaming" && is_off(value))
 }
 
-/// What of it goes to a server of this version, with the default of `messages`.
+/// The options to send to a server of this version, including the default of `messages`.
 pub(crate) fn server_options(text: &str, version: u32) -> Vec<(String, String)> {
     let mut options = Vec::new();
     if version >= 140_000 {
@@ -37,7 +37,7 @@ fn is_on(value: &str) -> bool {
     matches!(value.to_ascii_lowercase().as_str(), "on" | "true" | "yes" | "1")
 }
 
-/// Checks them; the server would only say at each start that it does not know one.
+/// Validates the options. Otherwise the server would reject an unknown one at every start.
 pub(super) fn check_stream_params(text: &str) -> Result<(), String> {
     if let Some(wrong) = text.split(';').find(|option| !option.trim().is_empty() && !option.contains('=')) {
         return Err(format!("\"{}\" {FORM}", wrong.trim()));
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_server_or_the_reader_would_refuse_is_told() {
+    fn reports_options_that_the_server_or_the_reader_would_reject() {
         for right in ["", " streaming=off ; messages = False;", "proto_version=3;origin=none;binary=off"] {
             assert_eq!(check_stream_params(right), Ok(()), "{right}");
         }
@@ -75,17 +75,17 @@ mod tests {
             ("messages=perhaps", "true or false"),
             ("add-tables=public.t", "\"add-tables\" is not a pgoutput option"),
         ] {
-            let told = check_stream_params(wrong).unwrap_err();
-            assert!(told.contains(word), "{wrong}: {told}");
+            let reported = check_stream_params(wrong).unwrap_err();
+            assert!(reported.contains(word), "{wrong}: {reported}");
         }
-        let told =
+        let reported =
             |text, version| server_options(text, version).into_iter().map(|(name, value)| format!("{name}={value}"));
         assert_eq!(
-            told("messages=no;origin=NONE;binary=off", 160_000).collect::<Vec<_>>(),
+            reported("messages=no;origin=NONE;binary=off", 160_000).collect::<Vec<_>>(),
             ["messages=false", "origin=none"]
         );
-        assert_eq!(told("origin=none", 150_000).collect::<Vec<_>>(), ["messages=true"]);
-        assert_eq!(told("messages=1", 130_000).count(), 0);
+        assert_eq!(reported("origin=none", 150_000).collect::<Vec<_>>(), ["messages=true"]);
+        assert_eq!(reported("messages=1", 130_000).count(), 0);
         assert!(whole_transactions("streaming = OFF") && !whole_transactions("streaming=parallel"));
         assert_eq!(stream_params("a=b; c = d=e ;f").collect::<Vec<_>>(), [("a", "b"), ("c", "d=e")]);
     }

@@ -120,7 +120,7 @@ fn check_identities(list: &str) -> Result<(), String> {
     split_list(list).iter().filter(|entry| !entry.is_empty()).try_for_each(|entry| identity(entry).map(drop))
 }
 
-/// An entry of `replica.identity.autoset.values`: the table's pattern, and what stands behind REPLICA IDENTITY in SQL.
+/// Parses an entry of `replica.identity.autoset.values` into the table pattern and the SQL after REPLICA IDENTITY.
 pub(crate) fn identity(entry: &str) -> Result<(&str, String), String> {
     let wrong = || format!("\"{entry}\" must be schema.table:FULL, DEFAULT, NOTHING or INDEX name");
     let (table, identity) = entry.rsplit_once(':').ok_or_else(wrong)?;

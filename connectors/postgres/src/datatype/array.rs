@@ -3,7 +3,7 @@
 use super::DecodeError;
 use levada_connector_api::{Bytes, Value};
 
-/// Decodes each element; they are apart by `apart`. Arrays of more than one dimension have no place in a schema of one.
+/// Decodes each element. `apart` is the delimiter. Multidimensional arrays do not fit the one-dimensional schema.
 pub(super) fn decode(
     text: &[u8],
     owner: &Bytes,

@@ -1,4 +1,4 @@
-//! What is worked out once for a column.
+//! The schema and decoder of a column, which are computed once.
 
 use super::Decode;
 use levada_connector_api::{Schema, Value};
@@ -6,10 +6,10 @@ use levada_connector_api::{Schema, Value};
 /// How a column's values are represented.
 #[derive(Clone, Debug)]
 pub(crate) struct Codec {
-    /// Schema of a value that is there.
+    /// The schema of a non-null value.
     pub schema: Schema,
     /// How its text becomes a value.
     pub decode: Decode,
-    /// What stands for a value that the server did not send.
+    /// The placeholder for a value that the server did not send.
     pub placeholder: Value,
 }

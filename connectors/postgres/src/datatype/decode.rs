@@ -1,4 +1,4 @@
-//! From the server's text to a value.
+//! Decodes values from the server's text format.
 
 use super::{DecodeError, array, geometry, hstore, interval::Interval, numeric, time, time::Moment, time::Unit};
 use crate::config::BinaryMode;
@@ -60,7 +60,7 @@ fn parse<T: std::str::FromStr>(text: &[u8], expected: &'static str) -> Result<T,
     std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(DecodeError::new(expected))
 }
 
-/// A whole number without going through text.
+/// Parses an integer directly from bytes.
 fn integer(text: &[u8]) -> Result<i64, DecodeError> {
     let (negative, digits) = match text.split_first() {
         Some((b'-', digits)) => (true, digits),
@@ -88,7 +88,7 @@ fn text(text: &[u8], owner: &Bytes) -> Result<Value, DecodeError> {
     Ok(Value::String(text))
 }
 
-/// Bytes in the form that is asked for.
+/// Represents bytes according to `mode`.
 pub(crate) fn binary(bytes: Bytes, mode: BinaryMode) -> Value {
     match mode {
         BinaryMode::Bytes => Value::Bytes(bytes),
@@ -152,7 +152,7 @@ fn special(text: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// A number that exact bytes have no form for.
+/// Rejects the special values that a precise decimal cannot represent.
 fn exact<T>(text: &[u8], decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
     if special(text).is_some() {
         return Err(DecodeError::new(

@@ -3,8 +3,8 @@
 use super::Codec;
 use levada_connector_api::{Bytes, Schema, Value};
 
-/// The value that a default's expression gives a schema: that of a literal, the type's zero for what is made by a
-/// function, `None` where it can't be told. `scale` is that of a number's declaration.
+/// The schema default for a default expression: the value of a literal, the type's zero for a function call, or `None`
+/// if it cannot be determined. `scale` is the declared scale of a number.
 pub(crate) fn default_value(codec: &Codec, type_name: &str, scale: Option<i32>, expression: &str) -> Option<Value> {
     let zero = zero(type_name)?;
     let expression = expression.trim();
@@ -78,7 +78,7 @@ fn literal(expression: &str) -> Option<String> {
             out.push('\'');
         } else {
             let tail: String = rest.collect();
-            // More than a cast behind it is an expression.
+            // Anything after it except a cast makes it an expression.
             return (tail.is_empty() || tail.starts_with("::") || tail.starts_with(")::")).then_some(out);
         }
     }
@@ -99,7 +99,7 @@ fn is_generated(expression: &str) -> bool {
     NOW.contains(&lower.as_str()) || (expression.contains('(') && !expression.starts_with('('))
 }
 
-/// What stands for a generated value, as the server would write it; `None` for types that have no defaults upstream.
+/// The stand-in for a generated value, in the server's text format; `None` for types that have no default in Debezium.
 fn zero(type_name: &str) -> Option<&'static str> {
     Some(match type_name {
         "int2" | "int4" | "int8" | "numeric" | "float4" | "float8" | "varbit" => "0",
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_are_told_from_constants() {
+    fn distinguishes_expressions_from_constants() {
         for computed in ["('a'::text || 'b'::text)", "(gen_random_uuid())::text", "('2024-02-29'::date - 1)"] {
             assert!(is_computed(computed), "{computed}");
         }

@@ -1,6 +1,6 @@
-//! The failure to decode a value.
+//! The error for a value that cannot be decoded.
 
-/// A text that is not of its type. Never holds the text, which may be anybody's secret.
+/// A value is not valid for its type. The error never contains the value, which may be sensitive.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the value is not {expected}")]
 pub(crate) struct DecodeError {
@@ -8,7 +8,7 @@ pub(crate) struct DecodeError {
 }
 
 impl DecodeError {
-    /// It is not `expected`.
+    /// The value is not a valid `expected`.
     pub(crate) fn new(expected: &'static str) -> Self {
         Self { expected }
     }

@@ -26,7 +26,7 @@ pub(super) fn postgis(text: &[u8], schema: &Arc<Schema>) -> Result<Value, Decode
     Ok(Value::structure(Arc::clone(schema), values))
 }
 
-/// The reference system, where the type says that there is one.
+/// The SRID, if the type word has its flag.
 fn srid(wkb: &[u8]) -> Option<i32> {
     let little = *wkb.first()? == 1;
     let word = |at: usize| -> Option<u32> {
@@ -36,7 +36,7 @@ fn srid(wkb: &[u8]) -> Option<i32> {
     (word(1)? & 0x2000_0000 != 0).then(|| word(5))?.map(|srid| srid as i32)
 }
 
-/// Bytes of hexadecimal digits.
+/// Decodes hexadecimal digits.
 pub(super) fn hex(text: &[u8]) -> Option<Bytes> {
     let mut bytes = vec![0; text.len() / 2];
     hex::decode_to_slice(text, &mut bytes).ok()?;

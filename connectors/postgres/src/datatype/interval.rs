@@ -29,7 +29,7 @@ pub(super) struct Interval {
 }
 
 impl Interval {
-    /// Reads the text.
+    /// Parses the text.
     pub(super) fn parse(text: &[u8]) -> Result<Self, DecodeError> {
         let wrong = || DecodeError::new("an interval");
         let text = std::str::from_utf8(text).map_err(|_| wrong())?;
@@ -64,7 +64,7 @@ impl Interval {
         Some(())
     }
 
-    /// Microseconds of the text. The infinities (PostgreSQL 17) are the ends of what there is.
+    /// Converts the text to microseconds. The infinities (PostgreSQL 17) become the limits of the range.
     pub(crate) fn micros_of(text: &[u8]) -> Result<i64, DecodeError> {
         match text {
             b"infinity" => Ok(i64::MAX),
@@ -73,7 +73,7 @@ impl Interval {
         }
     }
 
-    /// ISO 8601 of the text. The infinities (PostgreSQL 17) have no such form and stay words.
+    /// Converts the text to ISO 8601. The infinities (PostgreSQL 17) have no such form, and are kept as words.
     pub(crate) fn iso_of(text: &[u8]) -> Result<Str, DecodeError> {
         match text {
             b"infinity" => Ok(Str::from_static("infinity")),
@@ -82,7 +82,7 @@ impl Interval {
         }
     }
 
-    /// All of it in microseconds.
+    /// The total length in microseconds.
     pub(crate) fn total_micros(self) -> i64 {
         let days = (self.years * 12 + self.months).saturating_mul(MONTH_MICROS);
         let days = days.saturating_add(self.days.saturating_mul(86_400_000_000));

@@ -6,7 +6,7 @@ use levada_connector_api::{Schema, SchemaType, Value};
 use std::sync::Arc;
 
 impl Codec {
-    /// Of a type and its modifier; `None` for types that have no representation.
+    /// The codec for a type and its modifier; `None` if the type has no representation.
     pub(crate) fn of(
         config: &TypesConfig,
         types: &TypeRegistry,
@@ -53,7 +53,7 @@ fn is_range(name: &str) -> bool {
     matches!(name, "int4range" | "int8range" | "numrange" | "tsrange" | "tstzrange" | "daterange")
 }
 
-/// The mapping of a base type by its name; those of extensions are told by theirs.
+/// Maps a base type by its name, which also identifies the types of extensions.
 fn base(config: &TypesConfig, name: &str, modifier: i32) -> Option<Mapped> {
     Some(match name {
         "bool" => plain(SchemaType::Boolean, Decode::Boolean),
@@ -200,7 +200,7 @@ fn interval(config: &TypesConfig, modifier: i32) -> Mapped {
     }
 }
 
-/// What is no array. Domains are looked beneath before; as elements they are unknown, as upstream.
+/// Maps a type that is not an array. Domains were resolved before; as array elements they are unknown, as in Debezium.
 fn single(config: &TypesConfig, info: &TypeInfo, modifier: i32) -> Option<Mapped> {
     match &info.kind {
         Kind::Base => base(config, &info.name, modifier),
@@ -210,24 +210,24 @@ fn single(config: &TypesConfig, info: &TypeInfo, modifier: i32) -> Option<Mapped
     }
 }
 
-/// What has no mapping: the server's text, where it is asked for.
+/// Maps an unknown type to the server's text, if that is enabled.
 fn unknown(config: &TypesConfig) -> Option<Mapped> {
     config.unknown.then(|| (binary_schema(config.binary), Decode::Opaque(config.binary)))
 }
 
 fn array(config: &TypesConfig, types: &TypeRegistry, (element, apart): (u32, u8), modifier: i32) -> Option<Mapped> {
     let (schema, decode) = single(config, types.get(element)?, modifier).or_else(|| unknown(config))?;
-    // Elements of enumerations and unknown types are required upstream; nulls in them could then not be sent.
+    // Debezium makes elements of enum and unknown types required, but then their nulls could not be sent.
     Some((Schema::array(Arc::new(schema.optional())), Decode::Array(Box::new(decode), apart)))
 }
 
-/// Arrays that have no form upstream: the field is left out, whatever `include.unknown.datatypes` says.
+/// Arrays that Debezium cannot represent. The field is omitted regardless of `include.unknown.datatypes`.
 fn is_unsupported_array(types: &TypeRegistry, element: u32) -> bool {
     let unsupported = ["money", "name", "interval", "varbit", "xml", "point", "refcursor"];
     types.get(element).is_some_and(|info| unsupported.contains(&info.name.as_str()))
 }
 
-/// What stands for a large value that was not sent; null where the schema has no place for it.
+/// The placeholder for a large value that was not sent; null if the schema cannot hold one.
 fn placeholder_of(placeholder: &Placeholder, schema: &Schema) -> Value {
     match schema.kind {
         SchemaType::String => Value::String(placeholder.text.clone()),

@@ -1,7 +1,7 @@
 //! PostgreSQL types: how a column's declaration becomes a schema, and the server's text a value.
 //!
-//! What a column needs is worked out once per relation ([`Codec`]); a value then costs one pass over its
-//! text and no more than the value's own allocation.
+//! A column's [`Codec`] is computed once for each relation. Decoding a value then takes one pass over its text, and
+//! allocates only the value itself.
 
 mod array;
 mod codec;

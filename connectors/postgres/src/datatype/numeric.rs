@@ -4,15 +4,15 @@ use super::DecodeError;
 use levada_connector_api::Bytes;
 use levada_java::decimal::unscaled_from_digits;
 
-/// Unscaled value, big-endian two's complement as short as it can be, and scale.
+/// The unscaled value as the shortest big-endian two's complement, and the scale.
 pub(super) struct Decimal {
     /// Bytes of Java's `BigInteger`.
     pub unscaled: Bytes,
-    /// Digits behind the point.
+    /// The number of digits after the decimal point.
     pub scale: i32,
 }
 
-/// The digits of a number's text: sign, digits without the point, digits behind it.
+/// The parts of a number's text: the sign, the digits without the point, and the count of fractional digits.
 struct Digits<'a> {
     negative: bool,
     whole: &'a [u8],
@@ -35,8 +35,8 @@ fn digits(text: &[u8]) -> Result<Digits<'_>, DecodeError> {
     Ok(Digits { negative, whole, fraction })
 }
 
-/// A number with exactly `scale` digits behind the point; further ones of the text are cut off, missing ones are 0. A scale
-/// below 0 counts the digits before the point that are left out.
+/// The unscaled number with exactly `scale` fractional digits. Extra digits are cut off, and missing ones are 0. A
+/// negative scale drops that many digits before the point.
 pub(crate) fn fixed(text: &[u8], scale: i32) -> Result<Bytes, DecodeError> {
     let mut digits = digits(text)?;
     if scale < 0 {
@@ -48,7 +48,7 @@ pub(crate) fn fixed(text: &[u8], scale: i32) -> Result<Bytes, DecodeError> {
     Ok(unscaled_from_digits(digits.negative, digits.whole, fraction, scale - fraction.len()).into())
 }
 
-/// A number without zeros at its end.
+/// A number without trailing zeros.
 pub(super) fn variable(text: &[u8]) -> Result<Decimal, DecodeError> {
     let digits = digits(text)?;
     let kept = digits.fraction.iter().rposition(|digit| *digit != b'0').map_or(0, |at| at + 1);
@@ -59,7 +59,7 @@ pub(super) fn variable(text: &[u8]) -> Result<Decimal, DecodeError> {
     })
 }
 
-/// A plain number with at most so many digits behind the point, half rounded away from zero as Debezium rounds money.
+/// Rounds a plain number to at most `digits` fractional digits, half away from zero, as Debezium rounds money.
 pub(crate) fn rounded(plain: &[u8], digits: i32) -> Vec<u8> {
     let digits = usize::try_from(digits).unwrap_or(0);
     let point = plain.iter().position(|byte| *byte == b'.').unwrap_or(plain.len());

@@ -1,4 +1,4 @@
-//! The types of a database, by their number.
+//! The types of a database by OID.
 
 use std::collections::HashMap;
 
@@ -7,9 +7,9 @@ use std::collections::HashMap;
 pub(crate) enum Kind {
     /// A base type, known by its name.
     Base,
-    /// An array of the type of this number, whose elements are apart by this character.
+    /// An array, with the OID of its element type and its delimiter.
     Array(u32, u8),
-    /// Another type with constraints: its number and modifier.
+    /// A domain, with the OID and modifier of its base type.
     Domain(u32, i32),
     /// Labels, in order.
     Enum(Vec<String>),
@@ -28,7 +28,7 @@ pub(crate) struct TypeInfo {
     pub kind: Kind,
 }
 
-/// Types by number.
+/// The types by OID.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TypeRegistry(HashMap<u32, TypeInfo>);
 
@@ -48,8 +48,7 @@ impl TypeRegistry {
         self.0.get(&oid)
     }
 
-    /// The type that values are of, beneath domains, with the modifier that counts. The depth is bounded, whatever the
-    /// catalog says.
+    /// Resolves domains to the base type and the effective modifier. The depth is bounded, whatever the catalog says.
     pub(crate) fn root(&self, oid: u32, modifier: i32) -> Option<(&TypeInfo, u32, i32)> {
         let (mut oid, mut modifier) = (oid, modifier);
         for _ in 0..64 {

@@ -36,7 +36,7 @@ pub(crate) struct Time {
     pub micros: i64,
 }
 
-/// A point in time or beyond all of them.
+/// A finite value, or one of the infinities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment<T> {
     /// A value.
@@ -127,7 +127,7 @@ pub(super) fn timestamp(text: &[u8]) -> Result<Moment<(Date, Time)>, DecodeError
     Ok(Moment::At((date_part(day, bc)?, time(clock)?)))
 }
 
-/// Microseconds since 1970, as pgjdbc stands for the infinities. The server's last years are beyond 64 bits.
+/// Microseconds since 1970, with pgjdbc's values for the infinities. The server's last years exceed 64 bits.
 fn micros(moment: Moment<(Date, Time)>) -> i128 {
     match moment {
         Moment::At((date, time)) => i128::from(date.days()) * 86_400_000_000 + i128::from(time.micros_of_day()),
@@ -136,8 +136,8 @@ fn micros(moment: Moment<(Date, Time)>) -> i128 {
     }
 }
 
-/// `timestamp` as a number. Nanoseconds beyond 64 bits are the type's ends, as in Debezium; microseconds beyond them are an
-/// error, as another time would be a lie.
+/// `timestamp` as a number. Nanoseconds beyond 64 bits saturate, as in Debezium. Microseconds beyond 64 bits are an
+/// error, because any result would be wrong.
 pub(crate) fn timestamp_number(text: &[u8], unit: Unit) -> Result<i64, DecodeError> {
     let micros = micros(timestamp(text)?);
     let number = match unit {
@@ -148,7 +148,7 @@ pub(crate) fn timestamp_number(text: &[u8], unit: Unit) -> Result<i64, DecodeErr
     i64::try_from(number).map_err(|_| DecodeError::new("a timestamp within 64 bits of microseconds"))
 }
 
-/// Days since 1970; the infinities are the type's ends.
+/// Days since 1970. The infinities become the limits of the type.
 pub(crate) fn date_days(text: &[u8]) -> Result<i32, DecodeError> {
     match date(text)? {
         Moment::At(date) => i32::try_from(date.days()).map_err(|_| DecodeError::new("a date within 32 bits of days")),
@@ -183,7 +183,7 @@ fn clock_text(time: Time, width: Option<usize>, out: &mut String) {
     }
 }
 
-/// `2024-02-29T10:34:56.123456Z`; `width` is the count of digits of the fraction, `None` as few as there are.
+/// Formats `2024-02-29T10:34:56.123456Z`. `width` is the number of fractional digits; `None` uses as few as needed.
 pub(crate) fn iso_timestamp(date: Date, time: Time, width: Option<usize>) -> Str {
     let mut out = String::with_capacity(28);
     iso_day(date, &mut out);
@@ -224,8 +224,8 @@ pub(crate) fn zoned_timestamp(text: &[u8], width: usize) -> Result<Str, DecodeEr
     any_timestamp(text, width)
 }
 
-/// `2024-02-29 10:34:56.123+00` as text: most are like that, and taking numbers out and printing them again costs more than
-/// all else of a row.
+/// The fast path for the common form `2024-02-29 10:34:56.123+00`. Parsing and reformatting it would cost more than the
+/// rest of a row.
 fn common_timestamp(text: &[u8], width: usize) -> Option<Str> {
     const SHAPE: &[u8; 19] = b"0000-00-00 00:00:00";
     let text = text.strip_suffix(b"+00")?;
@@ -241,7 +241,7 @@ fn common_timestamp(text: &[u8], width: usize) -> Option<Str> {
     };
     let own = digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1);
     let wanted = if width == 0 { own } else { width.min(6) };
-    // With no byte too many, which would have to be given back.
+    // Allocate the exact size, to avoid a reallocation.
     let mut out = Vec::with_capacity(SHAPE.len() + 1 + if wanted > 0 { wanted + 1 } else { 0 });
     out.extend_from_slice(clock);
     if let Some(space) = out.get_mut(10) {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_java_s() {
+    fn formatting_matches_java() {
         assert_eq!(zoned_timestamp(b"2024-02-29 10:34:56.1+00", 6).unwrap(), "2024-02-29T10:34:56.100000Z");
         assert_eq!(zoned_timestamp(b"2024-02-29 10:34:56+00", 3).unwrap(), "2024-02-29T10:34:56.000Z");
         assert_eq!(zoned_timestamp(b"0044-03-15 12:00:00+00 BC", 0).unwrap(), "-0043-03-15T12:00:00Z");

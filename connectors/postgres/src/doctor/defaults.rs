@@ -1,7 +1,7 @@
-//! Nulls that converters turn into defaults: a column that may be null and has a default loses its nulls on the way, unless
-//! both converters are told to leave them alone.
+//! Finds nulls that converters would turn into defaults. A nullable column with a default loses its nulls, unless both
+//! converters are configured to keep them.
 
-use super::{Finding, Weight};
+use super::{Finding, Severity};
 use crate::{error::Result, filter::Filters, net::Sql};
 use levada_connector_api::Config;
 
@@ -9,8 +9,8 @@ use levada_connector_api::Config;
 const JSON: (&str, &str) = ("value.converter.replace.null.with.default", "false");
 const REGISTRY: (&str, &str) = ("value.converter.ignore.default.for.nullables", "true");
 
-/// Looks for a captured column of that kind, where the converter has such a key.
-pub(super) async fn look(sql: &Sql, filters: &Filters, config: &Config) -> Result<Option<Finding>> {
+/// Finds a captured nullable column with a default, if the converter has such a key.
+pub(super) async fn find(sql: &Sql, filters: &Filters, config: &Config) -> Result<Option<Finding>> {
     let (key, wanted) = match config.get("value.converter") {
         Some(class) if ["Avro", "JsonSchema", "Protobuf"].iter().any(|format| class.contains(format)) => REGISTRY,
         Some(class) if !class.contains("JsonConverter") => return Ok(None),
@@ -43,5 +43,5 @@ pub(super) async fn look(sql: &Sql, filters: &Filters, config: &Config) -> Resul
         name(0),
         name(1)
     );
-    Ok(Some(Finding { key: "value.converter", weight: Weight::Advice, text }))
+    Ok(Some(Finding { key: "value.converter", severity: Severity::Advice, text }))
 }

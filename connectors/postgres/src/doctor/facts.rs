@@ -1,4 +1,4 @@
-//! What the server says of itself, its settings, the role's rights and the captured tables.
+//! Queries the server's version and settings, the role's privileges, and the captured tables.
 
 use super::partitions::Partitions;
 use crate::{
@@ -16,7 +16,7 @@ use tokio_postgres::SimpleQueryRow;
 pub(crate) struct TableFacts {
     /// Name.
     pub id: TableId,
-    /// Whether its rows may be read, its schema included.
+    /// Whether the role may read it, including its schema.
     pub readable: bool,
     /// Whether the role owns it.
     pub owned: bool,
@@ -26,20 +26,20 @@ pub(crate) struct TableFacts {
     pub keyed: bool,
 }
 
-/// Slots and senders: how many are in use, of how many.
+/// The usage and limits of replication slots and WAL senders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SlotFacts {
     /// Slots in use.
     pub slots: u64,
     /// `max_replication_slots`.
-    pub most_slots: u64,
+    pub max_slots: u64,
     /// Senders in use.
     pub senders: u64,
     /// `max_wal_senders`.
-    pub most_senders: u64,
+    pub max_senders: u64,
 }
 
-/// Everything that is looked at.
+/// Everything that the checks need.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
     /// Version: 150004.
@@ -48,31 +48,31 @@ pub(crate) struct Facts {
     pub wal_level: String,
     /// Whether it is a standby.
     pub standby: bool,
-    /// The role that is logged in.
+    /// The authenticated role.
     pub role: String,
     /// Whether it is a superuser.
     pub superuser: bool,
     /// Whether it may replicate.
     pub replication: bool,
-    /// Whether it may make publications in the database.
+    /// Whether it may create publications in the database.
     pub may_create: bool,
     /// Slots and senders.
-    pub room: SlotFacts,
+    pub usage: SlotFacts,
     /// The slot.
     pub slot: Option<SlotState>,
     /// The publication; `None` when there is none.
     pub publication: Option<PublicationState>,
-    /// Partitions whose changes come under another name than the filters choose.
+    /// Partitions whose changes are published under a name that the filters do not select.
     pub partitions: Partitions,
     /// Whether the role may alter the publication.
     pub owns_publication: bool,
     /// The publication's tables.
     pub published: Vec<TableId>,
-    /// The table of signals, where it is not there.
+    /// The signal table, if it does not exist.
     pub missing_signals: Option<TableId>,
     /// Inactive slots, which might be left over.
     pub idle_slots: Vec<String>,
-    /// `max_slot_wal_keep_size` where it is without end.
+    /// Whether `max_slot_wal_keep_size` is unlimited.
     pub endless_log: bool,
     /// Captured tables.
     pub tables: Vec<TableFacts>,
@@ -83,10 +83,10 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Asks for all of it.
-    pub(crate) async fn ask(sql: &Sql, config: &SourceConfig, filters: &Filters) -> Result<Self> {
+    /// Queries all facts.
+    pub(crate) async fn load(sql: &Sql, config: &SourceConfig, filters: &Filters) -> Result<Self> {
         let version = catalog::server_version(sql).await?;
-        // Hosted databases lend the right by a role of their own.
+        // Managed databases grant this privilege through a role of their own.
         let query = "SELECT current_user, rolsuper, rolreplication OR EXISTS (SELECT FROM pg_roles lent WHERE lent.rolname IN \
              ('rds_replication', 'cloudsqlsuperuser') AND pg_has_role(current_user, lent.oid, 'MEMBER')), \
              has_database_privilege(current_database(), 'CREATE'), pg_is_in_recovery(), current_setting('wal_level'), \
@@ -103,7 +103,7 @@ impl Facts {
         let missing_signals = config.snapshot.source_table().filter(|table| !listed.iter().any(|(_, id)| id == table));
         let state = publication.state(sql, version).await?;
         let by_root = publication.shows_roots(version, state);
-        let partitions = Partitions::ask(sql, config, filters, &listed, by_root).await?;
+        let partitions = Partitions::load(sql, config, filters, &listed, by_root).await?;
         let tables = tables(sql, listed, filters).await?;
         Ok(Self {
             version,
@@ -113,7 +113,7 @@ impl Facts {
             superuser: field(1) == "t",
             replication: field(2) == "t" || field(1) == "t",
             may_create: field(3) == "t",
-            room: SlotFacts { slots: number(6), most_slots: number(7), senders: number(8), most_senders: number(9) },
+            usage: SlotFacts { slots: number(6), max_slots: number(7), senders: number(8), max_senders: number(9) },
             slot: Slot::new(&config.streaming).state(sql, version).await?,
             publication: state,
             partitions,

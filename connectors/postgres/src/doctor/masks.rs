@@ -1,6 +1,6 @@
 //! Column masks and column lists that have no effect. A mistyped pattern would otherwise send a sensitive column in clear.
 
-use super::{Facts, Finding, Weight};
+use super::{Facts, Finding, Severity};
 use crate::{
     catalog::{self, TableId, number, text},
     config::SourceConfig,
@@ -14,8 +14,8 @@ use levada_connector_api::{Config, SchemaType};
 use levada_java::regex::split_list;
 use std::collections::BTreeSet;
 
-/// Most columns that one finding names.
-const MOST_NAMES: usize = 20;
+/// The maximum number of columns that one finding names.
+const MAX_NAMES: usize = 20;
 
 /// A column of a captured table.
 struct Column {
@@ -43,13 +43,13 @@ pub(crate) async fn ineffective_masks(
     for (key, patterns, is_mask) in keys {
         let patterns = split_list(patterns);
         let texts =
-            patterns.iter().map(|pattern| pattern.trim()).filter_map(|pattern| judge(pattern, is_mask, &columns));
-        findings.extend(texts.map(|text| Finding { key, weight: Weight::Warning, text }));
+            patterns.iter().map(|pattern| pattern.trim()).filter_map(|pattern| evaluate(pattern, is_mask, &columns));
+        findings.extend(texts.map(|text| Finding { key, severity: Severity::Warning, text }));
     }
     Ok(findings)
 }
 
-fn judge(pattern: &str, is_mask: bool, columns: &[Column]) -> Option<String> {
+fn evaluate(pattern: &str, is_mask: bool, columns: &[Column]) -> Option<String> {
     let compiled = Patterns::new(&[pattern]);
     let matched: Vec<_> = columns.iter().filter(|column| compiled.matches(&column.name)).collect();
     if matched.is_empty() && !pattern.is_empty() {
@@ -58,7 +58,7 @@ fn judge(pattern: &str, is_mask: bool, columns: &[Column]) -> Option<String> {
         ));
     }
     let clear = matched.iter().filter(|column| is_mask && column.is_unmaskable);
-    let clear: Vec<_> = clear.take(MOST_NAMES).map(|column| column.name.as_str()).collect();
+    let clear: Vec<_> = clear.take(MAX_NAMES).map(|column| column.name.as_str()).collect();
     (!clear.is_empty()).then(|| {
         format!(
             "{pattern} matches columns that are not strings and are sent unchanged ({}); to hide them, use column.exclude.list",

@@ -1,7 +1,8 @@
-//! What must be set up before anything can be captured: looked at all at once, each finding with its key and the SQL.
+//! Checks the server's setup for change capture. All problems are reported at once, each with its key and the SQL that
+//! fixes it.
 //!
-//! Asked by validation (through a rule of the connector's definition) and by the task at its start. `facts` asks the
-//! server, `judge` is pure.
+//! Validation calls it through a rule of the connector's definition, and the task calls it at its start. `facts`
+//! queries the server, and `rules` is pure.
 
 mod access;
 mod defaults;
@@ -12,7 +13,7 @@ mod rules;
 
 pub(crate) use facts::{Facts, TableFacts};
 pub(crate) use masks::ineffective_masks;
-pub(crate) use rules::{judge, shared_topic, too_many};
+pub(crate) use rules::{evaluate, shared_topic, too_many};
 
 use crate::{
     catalog::Holder,
@@ -24,125 +25,126 @@ use crate::{
 use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 use std::time::Duration;
 
-/// Longest time that validation waits for the server.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The maximum time that validation waits for the server.
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Looks at who reads the slot, and the time between: the server notices late that a session has ended.
-const LOOKS: u32 = 10;
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often the slot's holder is checked, and at what interval. The server notices late that a session has ended.
+const HOLDER_CHECKS: u32 = 10;
+const HOLDER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Weight {
-    /// Nothing can be captured until somebody mends it.
+pub(crate) enum Severity {
+    /// Nothing can be captured until it is fixed.
     Error,
-    /// The same, but it may pass by itself.
-    Passing,
-    /// The same, but it is the server's objects that do not fit: the connector is made, and its task fails until they do.
+    /// Nothing can be captured, but the cause may be transient.
+    Transient,
+    /// Nothing can be captured, because the server's objects do not match. The connector is created, and its task fails
+    /// until they do.
     Unfit,
-    /// It works, and changes of captured tables do not come: the connector's health says so.
+    /// Capture works, but changes of some captured tables are missing. The connector's health reports this.
     Missing,
-    /// It works, but perhaps not as it is meant.
+    /// Capture works, but possibly not as intended.
     Warning,
-    /// It works, and something could be better; nobody is told who does not ask.
+    /// Capture works, and something could be improved. It is reported only on request.
     Advice,
 }
 
-impl Weight {
+impl Severity {
     /// Whether nothing can be captured.
-    pub(crate) fn hinders(self) -> bool {
-        matches!(self, Self::Error | Self::Passing | Self::Unfit)
+    pub(crate) fn is_blocking(self) -> bool {
+        matches!(self, Self::Error | Self::Transient | Self::Unfit)
     }
 
-    /// Whether the configuration is refused.
-    fn refuses(self) -> bool {
-        self.hinders() && self != Self::Unfit
+    /// Whether the configuration is rejected.
+    fn rejects(self) -> bool {
+        self.is_blocking() && self != Self::Unfit
     }
 }
 
-/// Something that is not as it should be.
+/// A problem with the setup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// Key that it is about.
+    /// The key that it concerns.
     pub key: &'static str,
-    /// How bad it is.
-    pub weight: Weight,
-    /// What it is, and the mend.
+    pub severity: Severity,
+    /// The problem and its fix.
     pub text: String,
 }
 
-/// Errors of a configuration that is right for itself: what its server lacks.
+/// The errors of an otherwise valid configuration that are due to its server.
 pub(crate) fn check(config: &Config) -> Vec<KeyError> {
-    found(config, Weight::refuses)
+    found(config, Severity::rejects)
 }
 
-/// What is no error: it works, but perhaps not as it is meant.
+/// The findings that are not errors.
 pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
-    found(config, |weight| !weight.refuses())
+    found(config, |severity| !severity.rejects())
 }
 
-fn found(config: &Config, which: impl Fn(Weight) -> bool) -> Vec<KeyError> {
-    // What is wrong with the configuration alone is told by its own rules.
+fn found(config: &Config, which: impl Fn(Severity) -> bool) -> Vec<KeyError> {
+    // Errors of the configuration itself are reported by its own rules.
     let Ok(typed) = SourceConfig::parse(config) else { return Vec::new() };
     let findings = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
-            let findings = runtime.block_on(async { tokio::time::timeout(PATIENCE, examine(&typed, config)).await });
+            let findings =
+                runtime.block_on(async { tokio::time::timeout(VALIDATION_TIMEOUT, examine(&typed, config)).await });
             runtime.shutdown_timeout(Duration::from_millis(100));
             findings.unwrap_or_else(|_| {
-                let text = format!("the server did not respond within {} seconds", PATIENCE.as_secs());
-                vec![Finding { key: "database.hostname", weight: Weight::Passing, text }]
+                let text = format!("the server did not respond within {} seconds", VALIDATION_TIMEOUT.as_secs());
+                vec![Finding { key: "database.hostname", severity: Severity::Transient, text }]
             })
         }
         Err(error) => {
             let text = format!("the server can't be queried: {error}");
-            vec![Finding { key: "database.hostname", weight: Weight::Passing, text }]
+            vec![Finding { key: "database.hostname", severity: Severity::Transient, text }]
         }
     };
-    let findings = findings.into_iter().filter(|finding| which(finding.weight));
+    let findings = findings.into_iter().filter(|finding| which(finding.severity));
     findings.map(|finding| KeyError { key: finding.key.to_owned(), message: finding.text }).collect()
 }
 
-/// Connects and looks; `raw` has the keys that are the worker's too.
+/// Connects and runs all checks. `raw` also has the worker's keys.
 async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
-    let looked = async {
-        let login = Credentials::of(&config.connection);
+    let result = async {
+        let credentials = Credentials::of(&config.connection);
         let dialer = Dialer::new(&config.connection)?;
-        let sql = connect(config, &dialer, &login).await?;
+        let sql = connect(config, &dialer, &credentials).await?;
         let filters = Filters::new(&config.capture);
-        let facts = Facts::ask(&sql, config, &filters).await?;
-        let mut findings = judge(config, &facts);
+        let facts = Facts::load(&sql, config, &filters).await?;
+        let mut findings = evaluate(config, &facts);
         findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
-        findings.extend(defaults::look(&sql, &filters, raw).await?);
+        findings.extend(defaults::find(&sql, &filters, raw).await?);
         if let Some(own) = raw.get("name").filter(|_| config.snapshot.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?
         {
-            findings.push(Finding { key: "slot.name", weight: Weight::Passing, text: in_use(config, &holder) });
+            findings.push(Finding { key: "slot.name", severity: Severity::Transient, text: in_use(config, &holder) });
         }
-        // Whether a replication session is let in is only known by opening one.
-        if !findings.iter().any(|finding| finding.weight.hinders())
-            && let Err(error) = Replication::connect(&dialer, &login, LEVADA).await
+        // The only way to know whether replication sessions are allowed is to open one.
+        if !findings.iter().any(|finding| finding.severity.is_blocking())
+            && let Err(error) = Replication::connect(&dialer, &credentials, LEVADA).await
         {
             findings.push(access::finding(&error));
         }
         Ok::<_, Error>(findings)
     };
-    looked.await.unwrap_or_else(|error| vec![access::finding(&error)])
+    result.await.unwrap_or_else(|error| vec![access::finding(&error)])
 }
 
-/// Who else reads the slot; a session that ends just now is none.
+/// Another session that reads the slot. A session that is just ending does not count.
 async fn holder(sql: &Sql, slot: &str, own: &str) -> Result<Option<Holder>> {
     let mut holder = None;
-    for _ in 0..LOOKS {
+    for _ in 0..HOLDER_CHECKS {
         holder = Holder::of(sql, slot).await?.filter(|holder| !holder.may_be(own));
         if holder.is_none() {
             break;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(HOLDER_CHECK_INTERVAL).await;
     }
     Ok(holder)
 }
 
-/// What is told of a slot that somebody else reads.
+/// The message for a slot that another session reads.
 pub(crate) fn in_use(config: &SourceConfig, holder: &Holder) -> String {
     let name = &config.streaming.slot_name;
     format!(
@@ -151,9 +153,9 @@ pub(crate) fn in_use(config: &SourceConfig, holder: &Holder) -> String {
     )
 }
 
-/// The failure of a task that can't begin; none when nothing that hinders was found.
+/// Fails if any finding prevents the task from starting.
 pub(crate) fn failure(findings: &[Finding]) -> Result<()> {
-    let bad: Vec<_> = findings.iter().filter(|finding| finding.weight.hinders()).collect();
+    let bad: Vec<_> = findings.iter().filter(|finding| finding.severity.is_blocking()).collect();
     let text = match bad.as_slice() {
         [] => return Ok(()),
         [one] => format!("{}: {}", one.key, one.text),
@@ -162,8 +164,8 @@ pub(crate) fn failure(findings: &[Finding]) -> Result<()> {
             format!("{} things must be set up first:\n{}", several.len(), lines.join("\n"))
         }
     };
-    if bad.iter().all(|finding| finding.weight == Weight::Passing) {
-        // insufficient_resources: tried again.
+    if bad.iter().all(|finding| finding.severity == Severity::Transient) {
+        // insufficient_resources, which is retriable.
         return Err(Error::server("the server has insufficient resources", "53000", &text));
     }
     Err(Error::Setup(text))

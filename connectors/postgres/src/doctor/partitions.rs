@@ -1,9 +1,9 @@
-//! Partitioned tables whose changes come under names that the filters do not choose: as those of the partitions while the
-//! partitioned table is named, or the other way round. Their rows would be missing without a word.
+//! Finds partitioned tables whose changes are published under names that the filters do not select: as the partitions
+//! while the filters name the parent, or the reverse. Their rows would be missing silently.
 
 use super::{
     Finding,
-    Weight::{Missing, Unfit, Warning},
+    Severity::{Missing, Unfit, Warning},
 };
 use crate::{
     catalog::TableId,
@@ -14,21 +14,21 @@ use crate::{
 };
 use std::collections::{BTreeMap, HashSet};
 
-/// What was found of partitions.
+/// The facts about partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Partitions {
-    /// Whether their changes come as those of the partitioned table.
+    /// Whether their changes are published as those of the root table.
     pub by_root: bool,
-    /// Whether there are captured ones, or a captured partitioned table.
+    /// Whether any partition or partitioned table is captured.
     pub any: bool,
-    /// Tables that the include lists name and whose changes come under the second name, which they do not.
+    /// Tables that the include lists name, each with the unlisted name under which its changes are published.
     pub missed: Vec<(TableId, TableId)>,
 }
 
 impl Partitions {
-    /// Looks at all partitions of the database; `listed` are the tables that could be captured, `by_root` how their changes
-    /// come.
-    pub(crate) async fn ask(
+    /// Queries all partitions of the database. `listed` has the tables that could be captured, and `by_root` says how
+    /// their changes are published.
+    pub(crate) async fn load(
         sql: &Sql,
         config: &SourceConfig,
         filters: &Filters,
@@ -50,7 +50,7 @@ impl Partitions {
         let listed: HashSet<_> = listed.iter().map(|(_, id)| id).collect();
         let chosen = |id: &TableId| filters.table(&id.schema, &id.name);
         let mut found = Self { by_root, ..Self::default() };
-        // Who names nothing gets what comes, and who leaves one of both out means it.
+        // Without an include list every name is captured, and an explicit exclusion is intentional.
         let names = [&config.capture.table_include, &config.capture.schema_include];
         let named = names.into_iter().flatten().any(|list| !list.is_empty());
         for (root, partitions) in &roots {
@@ -67,8 +67,8 @@ impl Partitions {
     }
 }
 
-/// What is wrong with them.
-pub(crate) fn judge(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Vec<Finding> {
+/// The findings about partitions.
+pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Vec<Finding> {
     const KEY: &str = "publish.via.partition.root";
     let Partitions { by_root, any, missed } = partitions;
     let (name, wanted) = (&config.streaming.publication_name, config.streaming.via_partition_root);
@@ -95,16 +95,16 @@ pub(crate) fn judge(config: &SourceConfig, partitions: &Partitions, has_publicat
             "{what} {table} is captured, and what changes in it {how}, {comes_as}, which the include lists do not \
              select: none of its rows would be captured{others}. Name {comes_as} in table.include.list, or {turn}"
         );
-        // Where the configuration says one thing and the publication another, nobody can tell what is meant.
+        // If the configuration and the publication disagree, the intent is unclear.
         let differs = has_publication && *by_root != wanted;
-        return vec![Finding { key: KEY, weight: if differs { Unfit } else { Missing }, text }];
+        return vec![Finding { key: KEY, severity: if differs { Unfit } else { Missing }, text }];
     }
     if has_publication && *any && wanted && !by_root {
         let text = format!(
             "it is true, and publication {name}, which already exists, publishes changes under each partition's \
              name, and they are captured that way. To capture them as changes of the partitioned table, {turn}"
         );
-        return vec![Finding { key: KEY, weight: Warning, text }];
+        return vec![Finding { key: KEY, severity: Warning, text }];
     }
     Vec::new()
 }
@@ -125,17 +125,17 @@ mod tests {
             Facts { publication, partitions: Partitions { by_root, any: true, missed }, ..sound() }
         };
         let found = |config: &SourceConfig, facts: &Facts| {
-            judge(config, &facts.partitions, facts.publication.is_some())
+            evaluate(config, &facts.partitions, facts.publication.is_some())
                 .into_iter()
-                .map(|finding| (finding.weight, finding.text))
+                .map(|finding| (finding.severity, finding.text))
                 .next()
         };
-        let (weight, text) = found(&root, &facts(there(false), false, &[("par", "p1")])).unwrap();
-        assert!(weight == Unfit && text.contains("SET (publish_via_partition_root = true)"), "{text}");
-        let (weight, text) = found(&config(&[]), &facts(None, false, &[("par", "p1")])).unwrap();
-        assert!(weight == Missing && text.contains("set publish.via.partition.root=true"), "{text}");
-        let (weight, text) = found(&config(&[]), &facts(there(true), true, &[("p1", "par"), ("p2", "par")])).unwrap();
-        assert!(weight == Unfit && text.contains("1 more") && text.contains("= false"), "{text}");
+        let (severity, text) = found(&root, &facts(there(false), false, &[("par", "p1")])).unwrap();
+        assert!(severity == Unfit && text.contains("SET (publish_via_partition_root = true)"), "{text}");
+        let (severity, text) = found(&config(&[]), &facts(None, false, &[("par", "p1")])).unwrap();
+        assert!(severity == Missing && text.contains("set publish.via.partition.root=true"), "{text}");
+        let (severity, text) = found(&config(&[]), &facts(there(true), true, &[("p1", "par"), ("p2", "par")])).unwrap();
+        assert!(severity == Unfit && text.contains("1 more") && text.contains("= false"), "{text}");
         assert_eq!(found(&root, &facts(there(false), false, &[])).unwrap().0, Warning);
         assert_eq!(found(&config(&[]), &facts(there(true), true, &[])), None, "the publication decides");
         assert_eq!(found(&root, &facts(None, true, &[])), None);

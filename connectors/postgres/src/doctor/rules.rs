@@ -1,8 +1,9 @@
 //! Turns facts about a server into findings. Pure, so that every case can be tested.
 
 use super::{
-    Facts, Finding, TableFacts,
-    Weight::{Advice, Error, Missing, Passing, Warning},
+    Facts, Finding,
+    Severity::{Advice, Error, Missing, Transient, Warning},
+    TableFacts,
 };
 use crate::{
     catalog::{PublicationState, TableId},
@@ -13,17 +14,17 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names of tables that one text lists.
-const MOST_NAMES: usize = 20;
+/// The maximum number of tables that one message lists.
+const MAX_NAMES: usize = 20;
 
-/// Everything that is not as it should be.
-pub(crate) fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
+/// All findings for these facts.
+pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let mut findings = Findings(Vec::new());
     server(config, facts, &mut findings);
     slot(config, facts, &mut findings);
     reading(config, facts, &mut findings);
     publication(config, facts, &mut findings);
-    findings.0.extend(super::partitions::judge(config, &facts.partitions, facts.publication.is_some()));
+    findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication.is_some()));
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
     identities(config, facts, &mut findings);
@@ -36,8 +37,8 @@ pub(crate) fn judge(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
 struct Findings(Vec<Finding>);
 
 impl Findings {
-    fn add(&mut self, key: &'static str, weight: super::Weight, text: String) {
-        self.0.push(Finding { key, weight, text });
+    fn add(&mut self, key: &'static str, severity: super::Severity, text: String) {
+        self.0.push(Finding { key, severity, text });
     }
 }
 
@@ -68,7 +69,7 @@ fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 }
 
 fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
-    let (name, room) = (&config.streaming.slot_name, &facts.room);
+    let (name, usage) = (&config.streaming.slot_name, &facts.usage);
     if let Some(slot) = &facts.slot {
         if slot.plugin != "pgoutput" {
             let text = format!(
@@ -85,7 +86,7 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             );
             findings.add("slot.name", Error, text);
         }
-    } else if room.slots >= room.most_slots {
+    } else if usage.slots >= usage.max_slots {
         let idle = match facts.idle_slots.as_slice() {
             [] => String::new(),
             names => format!("drop one that is not used any more ({}), or ", names.join(", ")),
@@ -93,24 +94,24 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         let text = format!(
             "all of max_replication_slots={} are in use; {idle}run as superuser: ALTER SYSTEM SET \
              max_replication_slots = {}; then restart the server",
-            room.most_slots,
-            room.most_slots + 5
+            usage.max_slots,
+            usage.max_slots + 5
         );
-        findings.add("slot.name", Passing, text);
+        findings.add("slot.name", Transient, text);
     }
     let streams = facts.slot.as_ref().is_some_and(|slot| slot.active_pid.is_some());
-    if room.senders >= room.most_senders && !streams {
+    if usage.senders >= usage.max_senders && !streams {
         let text = format!(
             "all of max_wal_senders={} are in use, see pg_stat_replication; run as superuser: ALTER SYSTEM SET \
              max_wal_senders = {}; then restart the server",
-            room.most_senders,
-            room.most_senders + 5
+            usage.max_senders,
+            usage.max_senders + 5
         );
-        findings.add("database.user", Passing, text);
+        findings.add("database.user", Transient, text);
     }
 }
 
-/// Whether the role may read what a snapshot reads.
+/// Checks that the role may read the tables of a snapshot.
 fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     use SnapshotMode::{ConfigurationBased, Custom, Never, NoData};
     let reads = match config.snapshot.mode {
@@ -188,20 +189,20 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             }
         }
         (PublicationMode::Filtered, Some(false)) if !missing.is_empty() => {
-            let mend = add(&missing);
+            let fix = add(&missing);
             if facts.owns_publication {
-                foreign(facts, &missing, &mend, findings);
-                strangers(config, facts, &all, findings);
+                foreign(facts, &missing, &fix, findings);
+                uncaptured_tables(config, facts, &all, findings);
             } else {
                 let text = format!(
                     "publication {shown} belongs to another role and lacks {} captured tables; give this connector \
-                     a publication.name of its own, or run as its owner: {mend}",
+                     a publication.name of its own, or run as its owner: {fix}",
                     missing.len()
                 );
                 findings.add("publication.name", Error, text);
             }
         }
-        (PublicationMode::Filtered, Some(false)) => strangers(config, facts, &all, findings),
+        (PublicationMode::Filtered, Some(false)) => uncaptured_tables(config, facts, &all, findings),
         (PublicationMode::AllTables | PublicationMode::Disabled | PublicationMode::NoTables, Some(false))
             if !missing.is_empty() =>
         {
@@ -220,7 +221,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 /// The SQL that publishes `tables` with `statement`. Tables without a replica identity get one first, because the server would
 /// otherwise reject the application's UPDATEs and DELETEs.
 fn publishing(facts: &Facts, statement: &str, tables: &[&TableId]) -> String {
-    let named = tables.get(..MOST_NAMES).unwrap_or(tables);
+    let named = tables.get(..MAX_NAMES).unwrap_or(tables);
     let keyless: BTreeSet<_> =
         facts.keyless.iter().filter(|(table, _)| named.contains(&table)).map(|(_, keyless)| keyless).collect();
     let mut sql: Vec<_> =
@@ -248,7 +249,7 @@ fn bystanders(facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
 }
 
 /// Tables of the publication that this connector does not capture, and that it leaves there.
-fn strangers(config: &SourceConfig, facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
+fn uncaptured_tables(config: &SourceConfig, facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
     let signals = config.snapshot.source_table();
     let other = |id: &&TableId| !captured.contains(id) && signals.as_ref() != Some(*id);
     let others: Vec<_> = facts.published.iter().filter(other).collect();
@@ -266,27 +267,27 @@ fn strangers(config: &SourceConfig, facts: &Facts, captured: &[&TableId], findin
     findings.add("publication.name", Advice, text);
 }
 
-/// More tables than the configuration expects.
+/// Checks the number of tables against the configured limit.
 fn guardrail(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
-    let most = usize::try_from(config.capture.max_tables).unwrap_or(0);
-    if most == 0 || facts.tables.len() <= most {
+    let max = usize::try_from(config.capture.max_tables).unwrap_or(0);
+    if max == 0 || facts.tables.len() <= max {
         return;
     }
     let fails = config.capture.max_tables_action == GuardrailAction::Fail;
-    findings.add("guardrail.collections.max", if fails { Error } else { Warning }, too_many(facts.tables.len(), most));
+    findings.add("guardrail.collections.max", if fails { Error } else { Warning }, too_many(facts.tables.len(), max));
 }
 
-/// What is told of more captured tables than `guardrail.collections.max`.
-pub(crate) fn too_many(tables: usize, most: usize) -> String {
+/// The message for more captured tables than `guardrail.collections.max`.
+pub(crate) fn too_many(tables: usize, max: usize) -> String {
     format!(
-        "{tables} tables are captured, more than guardrail.collections.max={most}; narrow table.include.list or raise it"
+        "{tables} tables are captured, more than guardrail.collections.max={max}; narrow table.include.list or raise it"
     )
 }
 
-/// The table that signals are written into.
+/// Checks the signal table.
 fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let Some(table) = &facts.missing_signals else { return };
-    // Only then the publication is made of it.
+    // Only in that case does the publication include it.
     let of_all = facts.publication.is_some_and(|state| state.all_tables);
     let needed = config.streaming.publication_mode == PublicationMode::Filtered && !of_all;
     let text = format!(
@@ -298,14 +299,14 @@ fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 }
 
 /// Tables that only their owners may publish.
-fn foreign(facts: &Facts, tables: &[&TableId], mend: &str, findings: &mut Findings) {
+fn foreign(facts: &Facts, tables: &[&TableId], fix: &str, findings: &mut Findings) {
     let owned = |id: &TableId| facts.tables.iter().any(|table| table.id == *id && table.owned);
     let foreign: Vec<_> = tables.iter().copied().filter(|id| !owned(id)).collect();
     if facts.superuser || foreign.is_empty() {
         return;
     }
     let text = format!(
-        "role {} does not own {} captured tables ({}), and only owners publish; let a superuser run: {mend} and set \
+        "role {} does not own {} captured tables ({}), and only owners publish; let a superuser run: {fix} and set \
          publication.autocreate.mode to disabled",
         facts.role,
         foreign.len(),
@@ -314,7 +315,7 @@ fn foreign(facts: &Facts, tables: &[&TableId], mend: &str, findings: &mut Findin
     findings.add("publication.autocreate.mode", Error, text);
 }
 
-/// Tables whose updates and deletions the server will refuse to its users.
+/// Finds tables on which the server will reject UPDATE and DELETE.
 fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let set = config
         .streaming
@@ -333,7 +334,7 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
     let sql: Vec<_> = lacking
         .iter()
-        .take(MOST_NAMES)
+        .take(MAX_NAMES)
         .map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted()))
         .collect();
     let text = format!(
@@ -345,35 +346,35 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     findings.add("replica.identity.autoset.values", Warning, text);
 }
 
-/// Keys that would be null, so that nobody could tell the rows of a compacted topic apart.
+/// Finds keys that would be null, which would make the rows of a compacted topic indistinguishable.
 fn keys_of_events(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let entries = config.capture.message_key_columns.as_deref().unwrap_or_default();
-    for (table, column) in facts.missing_keys.iter().take(MOST_NAMES) {
-        // A pattern may mean tables that it does not fit: they have their own keys.
+    for (table, column) in facts.missing_keys.iter().take(MAX_NAMES) {
+        // A pattern may also match tables that lack these columns. They keep their own keys.
         let named = entries.split(';').any(|entry| entry.trim().starts_with(&format!("{table}:")));
-        let (weight, then) = if named {
+        let (severity, then) = if named {
             (Error, "column names are case-sensitive")
         } else {
             (Warning, "its events have the table's own key")
         };
         let text = format!("table {table} has no column \"{column}\"; {then}");
-        findings.add("message.key.columns", weight, text);
+        findings.add("message.key.columns", severity, text);
     }
 }
 
-/// Tables whose names differ in what no topic's name may have, or behind its longest length.
+/// Finds tables that share a topic, because their names differ only in invalid characters or beyond the maximum length.
 fn shared_topics(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let naming = Naming::new(&config.capture, &config.events);
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for TableFacts { id, .. } in &facts.tables {
         topics.entry(naming.table(&id.schema, &id.name)).or_default().push(id);
     }
-    for (topic, tables) in topics.into_iter().filter(|(_, tables)| tables.len() > 1).take(MOST_NAMES) {
+    for (topic, tables) in topics.into_iter().filter(|(_, tables)| tables.len() > 1).take(MAX_NAMES) {
         findings.add("topic.prefix", Warning, shared_topic(&topic, &tables));
     }
 }
 
-/// What is told of tables that share a topic.
+/// The message for tables that share a topic.
 pub(crate) fn shared_topic(topic: &str, tables: &[&TableId]) -> String {
     format!(
         "the tables {} share the topic {topic}, where rows of one can't be distinguished from those of another by \
@@ -383,7 +384,7 @@ pub(crate) fn shared_topic(topic: &str, tables: &[&TableId]) -> String {
     )
 }
 
-/// What may fill the server's disk.
+/// Finds settings and slots that may fill the server's disk.
 fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let own = &config.streaming.slot_name;
     let left: Vec<_> = facts.idle_slots.iter().filter(|name| *name != own).map(String::as_str).collect();
@@ -405,10 +406,10 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Names for SQL, not more than can be read.
+/// A bounded list of quoted table names.
 fn names(tables: &[&TableId]) -> String {
-    let mut names: Vec<_> = tables.iter().take(MOST_NAMES).map(|id| id.quoted()).collect();
-    if tables.len() > MOST_NAMES {
+    let mut names: Vec<_> = tables.iter().take(MAX_NAMES).map(|id| id.quoted()).collect();
+    if tables.len() > MAX_NAMES {
         names.push("...".to_owned());
     }
     names.join(", ")
@@ -437,7 +438,7 @@ pub(super) mod tests {
             superuser: false,
             replication: true,
             may_create: true,
-            room: SlotFacts { slots: 1, most_slots: 10, senders: 1, most_senders: 10 },
+            usage: SlotFacts { slots: 1, max_slots: 10, senders: 1, max_senders: 10 },
             slot: None,
             partitions: crate::doctor::partitions::Partitions::default(),
             publication: None,
@@ -452,14 +453,14 @@ pub(super) mod tests {
         }
     }
 
-    fn keys(findings: &[Finding]) -> Vec<(&str, crate::doctor::Weight)> {
-        findings.iter().map(|finding| (finding.key, finding.weight)).collect()
+    fn keys(findings: &[Finding]) -> Vec<(&str, crate::doctor::Severity)> {
+        findings.iter().map(|finding| (finding.key, finding.severity)).collect()
     }
 
     #[test]
-    fn nothing_is_said_where_everything_is_right() {
+    fn a_correct_setup_has_no_findings() {
         let filtered = [("publication.autocreate.mode", "filtered")];
-        assert_eq!(judge(&config(&filtered), &sound()), []);
+        assert_eq!(evaluate(&config(&filtered), &sound()), []);
     }
 
     #[test]
@@ -468,17 +469,17 @@ pub(super) mod tests {
             wal_level: "replica".to_owned(),
             replication: false,
             may_create: false,
-            room: SlotFacts { slots: 10, most_slots: 10, senders: 10, most_senders: 10 },
+            usage: SlotFacts { slots: 10, max_slots: 10, senders: 10, max_senders: 10 },
             idle_slots: vec!["old".to_owned()],
             ..sound()
         };
         (facts.tables[0].readable, facts.tables[0].owned, facts.tables[0].keyed) = (false, false, false);
-        let findings = judge(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
+        let findings = evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
         let expected = [
             ("plugin.name", Error),
             ("database.user", Error),
-            ("slot.name", Passing),
-            ("database.user", Passing),
+            ("slot.name", Transient),
+            ("database.user", Transient),
             ("database.user", Error),
             ("publication.autocreate.mode", Error),
             ("publication.autocreate.mode", Error),
@@ -503,25 +504,25 @@ pub(super) mod tests {
     #[test]
     fn keys_without_columns_and_a_failover_that_the_server_lacks_are_found() {
         let facts = Facts { missing_keys: vec![(sound().tables[0].id.clone(), "nocol".to_owned())], ..sound() };
-        for (entries, weight) in [("public.T:nocol", Error), ("public.*:nocol", Warning)] {
+        for (entries, severity) in [("public.T:nocol", Error), ("public.*:nocol", Warning)] {
             let keys_of = ("message.key.columns", entries);
             let set = config(&[("publication.autocreate.mode", "filtered"), ("slot.failover", "true"), keys_of]);
-            let findings = judge(&set, &facts);
-            assert_eq!(keys(&findings), [("slot.failover", Warning), ("message.key.columns", weight)]);
+            let findings = evaluate(&set, &facts);
+            assert_eq!(keys(&findings), [("slot.failover", Warning), ("message.key.columns", severity)]);
             assert!(findings[1].text.contains("public.T") && findings[1].text.contains("nocol"), "{findings:?}");
-            assert_eq!(judge(&set, &Facts { version: 170_000, ..sound() }), []);
+            assert_eq!(evaluate(&set, &Facts { version: 170_000, ..sound() }), []);
         }
     }
 
     #[test]
-    fn tables_that_share_a_topic_are_told_together() {
+    fn tables_that_share_a_topic_are_reported_together() {
         let mut facts = sound();
         for name in ["таблица", "тарелка", "a b", "a_b", "other"] {
             let mut table = facts.tables[0].clone();
             name.clone_into(&mut table.id.name);
             facts.tables.push(table);
         }
-        let findings = judge(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
+        let findings = evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
         assert_eq!(keys(&findings), [("topic.prefix", Warning); 2]);
         for (finding, names) in findings.iter().zip([["таблица", "тарелка"], ["a b", "a_b"]]) {
             assert!(names.iter().all(|name| finding.text.contains(&format!("\"{name}\""))), "{findings:?}");
@@ -529,12 +530,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_publication_is_judged_by_its_mode() {
+    fn a_publication_is_evaluated_by_its_mode() {
         let by = |mode, facts: &Facts| {
-            let findings = judge(&config(&[("publication.autocreate.mode", mode)]), facts);
-            keys(&findings).into_iter().map(|(key, weight)| (key.to_owned(), weight)).collect::<Vec<_>>()
+            let findings = evaluate(&config(&[("publication.autocreate.mode", mode)]), facts);
+            keys(&findings).into_iter().map(|(key, severity)| (key.to_owned(), severity)).collect::<Vec<_>>()
         };
-        let one = |key: &str, weight| vec![(key.to_owned(), weight)];
+        let one = |key: &str, severity| vec![(key.to_owned(), severity)];
         let of = |all_tables| Some(PublicationState { all_tables, via_root: false });
         assert_eq!(by("all_tables", &sound()), one("publication.autocreate.mode", Error));
         assert_eq!(by("all_tables", &Facts { superuser: true, ..sound() }), []);
@@ -551,9 +552,9 @@ pub(super) mod tests {
     fn a_running_connector_s_own_slot_and_sender_count_for_it() {
         let slot =
             crate::catalog::SlotState { active_pid: Some(5), confirmed: None, ..crate::catalog::SlotState::at(0) };
-        let room = SlotFacts { slots: 10, most_slots: 10, senders: 10, most_senders: 10 };
+        let usage = SlotFacts { slots: 10, max_slots: 10, senders: 10, max_senders: 10 };
         let publication = Some(PublicationState { all_tables: true, via_root: false });
-        let facts = Facts { slot: Some(slot), room, publication, ..sound() };
-        assert_eq!(judge(&config(&[]), &facts), []);
+        let facts = Facts { slot: Some(slot), usage, publication, ..sound() };
+        assert_eq!(evaluate(&config(&[]), &facts), []);
     }
 }

@@ -5,8 +5,8 @@ use crate::table::{DecodedRow, Table};
 use levada_connector_api::{Header, Schema, SchemaType, SourceRecord, Str, Value};
 use std::sync::Arc;
 
-/// Header with the names of fields of `after` that hold no value, where nothing in their places tells so. Levada's own: other
-/// readers see null or an empty list there, as Debezium has it.
+/// The header that lists the fields of `after` whose values were not sent and have no recognizable placeholder. It is
+/// specific to Levada: other consumers see null or an empty list there, as with Debezium.
 pub(crate) const UNSENT: &str = levada_connector_kit::jdbc::sink::event::UNSENT;
 
 /// The header [`UNSENT`], when there are such fields.
@@ -20,7 +20,7 @@ fn unsent(names: &[&str]) -> Option<Header> {
 }
 
 impl Emitter {
-    /// A row of a snapshot. Not put into a batch: its mark is not known yet.
+    /// The record of a snapshot row. It is not added to a batch, because its mark is not known yet.
     pub(crate) fn read(&mut self, table: &Table, row: DecodedRow, moment: &Moment) -> SourceRecord {
         let key = table.key_of(&row);
         let value = self.envelope(table, "r", Value::Null, table.value_of(row), moment);
@@ -37,8 +37,8 @@ impl Emitter {
         batch.push(self.record(table, key, value, None));
     }
 
-    /// A changed row. A changed key makes two events of it, and a tombstone between them; `skipped.operations` then
-    /// goes by what they are, not by what they were made of.
+    /// An updated row. A key change becomes a delete, a tombstone and a create, and `skipped.operations` applies to
+    /// these events instead of the update.
     pub(crate) fn update(
         &mut self,
         table: &Table,
@@ -105,7 +105,7 @@ impl Emitter {
         }
     }
 
-    /// A table that was emptied.
+    /// A truncated table.
     pub(crate) fn truncate(&mut self, table: &Table, moment: &Moment, batch: &mut Batch) {
         if self.skips("t") {
             return;

@@ -1,15 +1,15 @@
-//! Makes records. Holds what all of them share, so that one costs its own values and little else. The records of transactions,
-//! messages and heartbeats are made here, those of rows in `change`.
+//! Builds records. It holds everything that they share, so that a record costs little more than its own values.
+//! Transaction, message and heartbeat records are built here, and row records in `change`.
 
 use super::{SharedSchemas, TransactionCount};
 use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice, table::Table};
 use levada_connector_api::{Bytes, Header, Headers, SourceRecord, Str, Struct, Value};
 use std::{fmt::Write, sync::Arc};
 
-/// Bytes of memory that a record takes beside its values, about.
+/// The approximate memory of a record besides its values.
 const RECORD_OVERHEAD: usize = 1024;
 
-/// What decides how events look.
+/// The settings that affect events.
 #[derive(Clone, Debug)]
 pub(crate) struct EmitterOptions {
     /// `topic.prefix`.
@@ -41,7 +41,7 @@ pub(crate) struct EmitterOptions {
 pub(crate) struct Batch {
     /// Records in order.
     pub records: Vec<SourceRecord>,
-    /// Bytes of memory they take, about.
+    /// Their approximate memory in bytes.
     pub bytes: usize,
 }
 
@@ -57,7 +57,7 @@ impl Batch {
     }
 }
 
-/// A row's place in a snapshot.
+/// A row's position in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SnapshotMark {
     /// It comes from the stream.
@@ -90,26 +90,26 @@ impl SnapshotMark {
     }
 }
 
-/// When and where in the log something happened.
+/// The time and WAL position of an event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Moment {
-    /// Microseconds since 1970: of the commit, or of the snapshot's reading.
+    /// Microseconds since 1970 of the commit, or of the snapshot read.
     pub micros: i64,
-    /// Number of the transaction.
+    /// The transaction id.
     pub tx_id: Option<i64>,
     /// Position.
     pub lsn: u64,
-    /// Position behind the last commit before.
+    /// The position after the previous commit.
     pub last_commit: Option<u64>,
     /// The slot's xmin.
     pub xmin: Option<i64>,
-    /// Where the transaction came from.
+    /// The transaction's replication origin.
     pub origin: Option<(Str, i64)>,
-    /// Place in a snapshot.
+    /// The position in a snapshot.
     pub mark: SnapshotMark,
 }
 
-/// A block `source`, and what it is of.
+/// A cached `source` block, and the values that it was built from.
 struct SharedBlock {
     moment: Moment,
     schema: Str,
@@ -117,30 +117,30 @@ struct SharedBlock {
     block: Arc<Struct>,
 }
 
-/// Makes records.
+/// Builds records.
 pub(crate) struct Emitter {
     pub(super) options: EmitterOptions,
     pub(super) schemas: SharedSchemas,
     pub(super) transaction_topic: Arc<str>,
     pub(super) heartbeat_topic: Arc<str>,
     pub(super) message_topic: Arc<str>,
-    /// The transaction under way, while transactions are counted.
+    /// The open transaction, if transaction metadata is enabled.
     pub(super) transaction: Option<TransactionCount>,
     pub(super) headers: Headers,
-    /// Nanoseconds since 1970 that events name as the time of their making.
+    /// The processing time of events, in nanoseconds since 1970.
     pub(super) now: i64,
     version: Str,
     connector: Str,
     prefix: Str,
     database: Str,
-    /// Where texts are written.
+    /// A reusable buffer for formatting.
     text: String,
-    /// The block `source` of the last row that was not of the stream: most rows of a snapshot share it.
+    /// The `source` block of the last snapshot row. Most rows of a snapshot share it.
     shared: Option<SharedBlock>,
 }
 
 impl Emitter {
-    /// With the schemas that its events share with the tables'.
+    /// Creates an emitter. `schemas` is shared with the tables.
     pub(crate) fn new(options: EmitterOptions, schemas: SharedSchemas, naming: &Naming) -> Self {
         let header = |key: &'static str, value: Str| Header {
             key: Str::from_static(key),
@@ -180,17 +180,17 @@ impl Emitter {
         self.now = nanos;
     }
 
-    /// The count of the transaction under way, for the offset.
+    /// The event count of the open transaction, for the offset.
     pub(crate) fn transaction(&self) -> Option<&TransactionCount> {
         self.transaction.as_ref()
     }
 
-    /// Goes on with a count that was stored.
+    /// Resumes from a stored event count.
     pub(crate) fn resume_transaction(&mut self, count: Option<TransactionCount>) {
         self.transaction = count.filter(|_| self.options.transactions);
     }
 
-    /// Whether events of this operation are left out.
+    /// Whether events of this operation are skipped.
     pub(crate) fn skips(&self, operation: &str) -> bool {
         self.options.skipped.iter().any(|skipped| skipped == operation)
     }
@@ -218,7 +218,7 @@ impl Emitter {
     fn source_block(&mut self, moment: &Moment, schema: &Str, table: &Str) -> Struct {
         let number = |number: Option<i64>| number.map_or(Value::Null, Value::Int64);
         self.text.clear();
-        // Writing to a text can't fail.
+        // Writing to a String cannot fail.
         let _ = match moment.last_commit {
             Some(commit) => write!(self.text, "[\"{commit}\",\"{}\"]", moment.lsn),
             None => write!(self.text, "[null,\"{}\"]", moment.lsn),
@@ -248,7 +248,7 @@ impl Emitter {
         Struct { schema: Arc::clone(&self.schemas.source), values }
     }
 
-    /// Changes a record's place in its snapshot, which is only known when the next row comes or none.
+    /// Changes a record's snapshot mark, which is known only once the next row or the end arrives.
     pub(crate) fn mark(record: &mut SourceRecord, mark: SnapshotMark) {
         // `source` is the third field of an envelope, `snapshot` the fifth of a source.
         if let Value::Struct(envelope) = &mut record.value
@@ -259,7 +259,7 @@ impl Emitter {
         }
     }
 
-    /// Block `transaction` of the next event of a table, which is counted by it.
+    /// Counts the next event of a table, and returns its `transaction` block.
     pub(super) fn transaction_block(&mut self, collection: &str, moment: &Moment) -> Value {
         let Some(count) = &mut self.transaction else { return Value::Null };
         let (total, place) = count.count(collection);
@@ -286,7 +286,7 @@ impl Emitter {
         }
     }
 
-    /// A transaction begins. One that a stored offset stands in the midst of goes on being counted.
+    /// Begins a transaction. If a stored offset is in the middle of it, its count continues.
     pub(crate) fn begin(&mut self, xid: u32, moment: &Moment, batch: &mut Batch) {
         if !self.options.transactions || self.transaction.as_ref().is_some_and(|count| count.xid == xid) {
             return;
@@ -359,7 +359,7 @@ impl Emitter {
         ));
     }
 
-    /// A sign of life.
+    /// A heartbeat.
     pub(crate) fn heartbeat(&self, batch: &mut Batch) {
         let key =
             Value::structure(Arc::clone(&self.schemas.heartbeat_key), vec![Value::string(self.options.prefix.clone())]);
@@ -369,7 +369,7 @@ impl Emitter {
     }
 }
 
-/// A record that is of no table.
+/// A record that belongs to no table.
 fn side_record(topic: &Arc<str>, key: Value, value: Value) -> SourceRecord {
     let schema = |value: &Value| match value {
         Value::Struct(value) => Some(Arc::clone(&value.schema)),

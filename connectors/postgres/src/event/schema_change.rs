@@ -1,5 +1,5 @@
-//! Records of the schema-change topic: those of Debezium's connectors that have one (its PostgreSQL connector has none), with
-//! the table before and the list of what changed beside the table.
+//! Records of the schema change topic. They follow Debezium's connectors that have such a topic (its PostgreSQL
+//! connector has none), and add the previous table schema and the list of changes.
 
 use super::{Batch, Emitter, Moment};
 use crate::{
@@ -45,7 +45,7 @@ fn text(text: Option<&String>) -> Value {
 }
 
 impl SchemaChanges {
-    /// To `topic`, with schemas beside the block `source`.
+    /// For records in `topic`. `source` is the schema of the `source` block.
     pub(crate) fn new(topic: Arc<str>, naming: &Naming, source: &Arc<Schema>) -> Self {
         use SchemaType::{Boolean, Int32, Int64, String};
         let relational = |name: &str| naming.schema(&format!("io.debezium.connector.schema.{name}"));
@@ -132,7 +132,7 @@ impl SchemaChanges {
         let values = vec![
             Value::string(column.name.clone()),
             Value::Int32(jdbc_type(&column.type_name)),
-            // Numbers of types have 32 bits without a sign; Connect's have one.
+            // Type OIDs are unsigned 32-bit numbers, but Connect's are signed.
             Value::Int32(column.type_oid as i32),
             Value::string(column.type_name.clone()),
             Value::string(column.type_text()),
@@ -156,7 +156,7 @@ impl SchemaChanges {
         Value::structure(Arc::clone(&self.effect), values)
     }
 
-    /// Makes the record of a table that is seen for the first time (`before` is none), or that has changed.
+    /// Builds the record for a table that has changed, or that is seen for the first time (`before` is `None`).
     pub(crate) fn emit(
         &self,
         emitter: &mut Emitter,

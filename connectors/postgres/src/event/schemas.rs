@@ -18,7 +18,7 @@ fn versioned(schema: Schema, name: String) -> Schema {
     schema
 }
 
-/// Schemas made once per task.
+/// The schemas that are built once for each task.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedSchemas {
     /// Block `source`.
@@ -41,12 +41,12 @@ pub(crate) struct SharedSchemas {
     pub message_block: Arc<Schema>,
     /// Value of logical decoding messages.
     pub message_value: Arc<Schema>,
-    /// A header of text.
+    /// The schema of a string header.
     pub text: Arc<Schema>,
 }
 
 impl SharedSchemas {
-    /// Of the configured names.
+    /// Builds the schemas with the configured names.
     pub(crate) fn new(naming: &Naming, binary: BinaryMode) -> Self {
         let source = Arc::new(source(naming));
         let transaction = Arc::new(transaction());

@@ -1,9 +1,9 @@
-//! How many events of which tables a transaction has had.
+//! Counts a transaction's events by table.
 
-/// The count of a transaction; part of the offset while it is under way.
+/// The event count of a transaction. It is part of the offset while the transaction is open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TransactionCount {
-    /// Number of the transaction.
+    /// The transaction id.
     pub xid: u32,
     /// Events so far.
     pub total: i64,
@@ -17,7 +17,7 @@ impl TransactionCount {
         Self { xid, ..Self::default() }
     }
 
-    /// Counts an event; its place in the transaction and among those of its table.
+    /// Counts an event. Returns its index in the transaction, and among the events of its table.
     pub(crate) fn count(&mut self, collection: &str) -> (i64, i64) {
         self.total += 1;
         match self.collections.iter_mut().find(|(name, _)| name == collection) {

@@ -1,4 +1,4 @@
-//! A stream to the first host that answers, in plain or under TLS, or to a socket on this machine.
+//! Connects to the first host that responds, with or without TLS, or to a local Unix socket.
 
 use super::{plaintext_warning, tls};
 use crate::{
@@ -19,28 +19,28 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-/// Longest wait for a host to answer.
+/// The timeout for establishing a connection to a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest time for all of a login, from the first byte on: a host may take the connection and then say nothing for ever.
-/// Long enough for a slow directory behind `pg_hba.conf`.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the whole handshake, because a host may accept the connection and then never respond. It is long
+/// enough for a slow directory service behind `pg_hba.conf`.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Silence after which a connection is probed.
+/// The idle time after which TCP keepalive probes start.
 const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(60);
 
-/// Bytes to and from a server.
+/// A connection to a server.
 pub(crate) enum Stream {
-    /// In plain.
+    /// Unencrypted TCP.
     Plain(TcpStream),
-    /// Under TLS.
+    /// TLS.
     Tls(Box<TlsStream<TcpStream>>),
-    /// To a server on this machine.
+    /// A Unix socket.
     Unix(UnixStream),
 }
 
 impl Stream {
-    /// Whether it leads over TCP to this same machine, or what forwards a port on it.
+    /// Whether it is a TCP connection to this machine, which includes forwarded ports.
     pub(crate) fn is_loopback(&self) -> bool {
         let tcp = match self {
             Self::Plain(tcp) => tcp,
@@ -52,34 +52,34 @@ impl Stream {
     }
 }
 
-/// One way to begin a connection.
+/// Whether a connection attempt uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Plain,
-    /// TLS, or plain when the server has none.
+    /// TLS, or plain text if the server does not support it.
     Offered,
     Tls,
 }
 
-/// Knows where the server is.
+/// Opens connections to the configured hosts.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     hosts: Vec<(String, u16)>,
     mode: SslMode,
     keep_alive: bool,
     tls: Option<TlsConnector>,
-    login_timeout: Duration,
+    handshake_timeout: Duration,
 }
 
 impl Dialer {
-    /// Of the configuration; reads the files of certificates.
+    /// Creates a dialer, and reads the certificate files.
     pub(crate) fn new(config: &ConnectionConfig) -> Result<Self> {
         let port = u16::try_from(config.port).unwrap_or(5432);
         let hosts = config.hostname.split(',').map(str::trim).filter(|host| !host.is_empty());
         let hosts = hosts.map(|host| with_port(host, port)).collect();
         let tls = if config.sslmode == SslMode::Disable { None } else { Some(tls::connector(config)?) };
         let (mode, keep_alive) = (config.sslmode, config.tcp_keep_alive);
-        Ok(Self { hosts, mode, keep_alive, tls, login_timeout: LOGIN_TIMEOUT })
+        Ok(Self { hosts, mode, keep_alive, tls, handshake_timeout: HANDSHAKE_TIMEOUT })
     }
 
     fn ways(&self) -> &'static [Way] {
@@ -91,20 +91,21 @@ impl Dialer {
         }
     }
 
-    /// Begins a session on the first host where `begin` succeeds. A refusal for how the connection is made (`28000`) is
-    /// tried the other way where the mode has one; other refusals are final, what does not answer, or takes longer than
-    /// [`LOGIN_TIMEOUT`] with the whole of it, is passed over.
+    /// Starts a session on the first host on which `begin` succeeds. If the server rejects the kind of connection
+    /// (`28000`), the mode's other kind is tried. Other rejections are final. A host that does not respond, or exceeds
+    /// [`HANDSHAKE_TIMEOUT`], is skipped.
     pub(crate) async fn session<T>(&self, begin: impl AsyncFn(Stream) -> Result<T>) -> Result<T> {
         let mut last = Error::Setup("database.hostname names no host".to_owned());
         for (host, port) in &self.hosts {
             let mut offers_tls = true;
             for way in self.ways() {
-                let login = async {
+                let handshake = async {
                     let stream = self.stream(host, *port, *way).await?;
                     offers_tls &= !(*way == Way::Offered && matches!(stream, Stream::Plain(_)));
                     begin(stream).await
                 };
-                let began = timeout(self.login_timeout, login).await.unwrap_or_else(|_| Err(self.silent(host, *port)));
+                let began =
+                    timeout(self.handshake_timeout, handshake).await.unwrap_or_else(|_| Err(self.silent(host, *port)));
                 last = match began {
                     Ok(session) => {
                         if self.mode == SslMode::Prefer && !is_unix_socket(host) && (!offers_tls || *way == Way::Plain)
@@ -119,7 +120,7 @@ impl Dialer {
                     }
                     Err(error @ (Error::Tls { .. } | Error::Broken(_))) => error,
                     Err(error) if error.code() == Some("28000") => error,
-                    // A server that starts, stops or only stands by: the next host may do.
+                    // The server is starting, stopping or in recovery, so try the next host.
                     Err(error) if error.code().is_some_and(|code| code.starts_with("57P")) => error,
                     Err(error) => return Err(error),
                 };
@@ -132,7 +133,7 @@ impl Dialer {
         let text = format!(
             "it accepted the connection, but no session was established within {} s; check that database.hostname \
              (a sink's connection.url) names a PostgreSQL server there that is not overloaded",
-            self.login_timeout.as_secs_f32()
+            self.handshake_timeout.as_secs_f32()
         );
         Error::Connect { address: format!("{host}:{port}"), cause: io::Error::new(io::ErrorKind::TimedOut, text) }
     }
@@ -148,7 +149,7 @@ impl Dialer {
         let mut tcp = in_time(TcpStream::connect((host, port))).await.map_err(failed)?;
         tcp.set_nodelay(true).map_err(failed)?;
         if self.keep_alive {
-            // Without probes a peer that vanished would only be missed when something is sent.
+            // Without keepalive probes, a vanished peer would be noticed only on the next send.
             rustix::net::sockopt::set_socket_keepalive(&tcp, true).map_err(|cause| failed(cause.into()))?;
             rustix::net::sockopt::set_tcp_keepidle(&tcp, KEEP_ALIVE_AFTER).map_err(|cause| failed(cause.into()))?;
         }
@@ -165,13 +166,13 @@ impl Dialer {
                 }),
             };
         }
-        let refused = |reason: String| Error::Tls { address: address.clone(), reason };
+        let rejected = |reason: String| Error::Tls { address: address.clone(), reason };
         let name = rustls::pki_types::ServerName::try_from(host.to_owned())
-            .map_err(|_| refused("the host's name can't be checked under TLS".to_owned()))?;
+            .map_err(|_| rejected("the host's name can't be checked under TLS".to_owned()))?;
         let tls = timeout(CONNECT_TIMEOUT, connector.connect(name, tcp)).await;
         match tls {
             Err(_) => Err(failed(io::ErrorKind::TimedOut.into())),
-            Ok(Err(cause)) => Err(refused(format!("TLS failed: {cause}"))),
+            Ok(Err(cause)) => Err(rejected(format!("TLS failed: {cause}"))),
             Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream))),
         }
     }
@@ -181,12 +182,12 @@ fn is_unix_socket(host: &str) -> bool {
     host.starts_with('/')
 }
 
-/// What comes of a connection within [`CONNECT_TIMEOUT`].
+/// Limits `connect` to [`CONNECT_TIMEOUT`].
 async fn in_time<T>(connect: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// `host:port`, or `host` with the common port.
+/// Parses `host:port`, or `host` with the default port.
 fn with_port(host: &str, port: u16) -> (String, u16) {
     let own = split_port(host).and_then(|(name, own)| Some((name, own.parse().ok()?)));
     let (name, port) = own.unwrap_or((host, port));
@@ -248,7 +249,7 @@ mod tests {
         assert_eq!(with_port("[::1]:6543", 5432), ("::1".to_owned(), 6543));
     }
 
-    /// A host that takes connections and says nothing, until the runtime ends.
+    /// A host that accepts connections and never responds, until the runtime ends.
     async fn silent_host() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -261,13 +262,13 @@ mod tests {
         address
     }
 
-    fn dialer(hosts: &str, mode: &str, login_timeout: Duration) -> Dialer {
+    fn dialer(hosts: &str, mode: &str, handshake_timeout: Duration) -> Dialer {
         let authority = format!("{CERTIFICATES}/authority.pem");
         let given =
             [("hostname", hosts), ("sslmode", mode), ("sslrootcert", &authority), ("user", "u"), ("dbname", "d")];
         let given = given.map(|(key, value)| (format!("database.{key}"), value.to_owned()));
         let config = ConnectionConfig::parse(&Config::from_iter(given)).unwrap();
-        Dialer { login_timeout, ..Dialer::new(&config).unwrap() }
+        Dialer { handshake_timeout, ..Dialer::new(&config).unwrap() }
     }
 
     async fn first_byte(mut stream: Stream) -> Result<u8> {
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_host_that_says_nothing_fails_and_may_be_tried_again() {
+    async fn a_silent_host_fails_with_a_retriable_error() {
         for mode in ["disable", "prefer"] {
             let host = silent_host().await;
             let error = dialer(&host, mode, Duration::from_millis(50)).session(first_byte).await.unwrap_err();
@@ -286,14 +287,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_host_is_tried_behind_one_that_says_nothing() {
+    async fn tries_the_next_host_after_a_silent_one() {
         let talks = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let hosts = format!("{},{}", silent_host().await, talks.local_addr().unwrap());
         tokio::spawn(async move {
             let (mut stream, _) = talks.accept().await.unwrap();
             stream.write_all(b"R").await.unwrap();
         });
-        // The host that talks is not to be hurried on a busy machine.
+        // The responding host needs a generous timeout on a busy machine.
         assert_eq!(dialer(&hosts, "disable", Duration::from_secs(2)).session(first_byte).await.unwrap(), b'R');
     }
 
@@ -335,7 +336,7 @@ mod tests {
             let _ = stream.write_u64(0).await;
             Ok(matches!(stream, Stream::Tls(_)))
         }
-        dialer(address, mode, LOGIN_TIMEOUT).session(is_encrypted).await
+        dialer(address, mode, HANDSHAKE_TIMEOUT).session(is_encrypted).await
     }
 
     #[tokio::test]

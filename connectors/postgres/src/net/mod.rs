@@ -14,18 +14,19 @@ pub(crate) use session::Credentials;
 pub(crate) use sql::Sql;
 pub(crate) use sql::{connect, open};
 
-/// What sessions are listed as on the server, but for those that read a slot.
+/// The `application_name` of all sessions that do not read a slot.
 pub(crate) const LEVADA: &str = "levada";
 
-/// What a session that reads a slot is listed as: with the connector's name, as far as the server takes it.
+/// The `application_name` of a session that reads a slot. It includes as much of the connector's name as the server
+/// allows.
 pub(crate) fn application(connector: &str) -> String {
     let connector = connector.bytes().map(|byte| if (b' '..=b'~').contains(&byte) { char::from(byte) } else { '?' });
-    // The server cuts it there.
+    // The server truncates it to this length.
     format!("{LEVADA}: ").chars().chain(connector).take(63).collect()
 }
 
-/// Settings that decide how the server writes values; the same for every session, so that a snapshot's values are those
-/// of the stream.
+/// The settings that determine how the server formats values. All sessions use them, so that snapshots and the stream
+/// have the same values.
 pub(crate) const SESSION: [(&str, &str); 9] = [
     ("client_encoding", "UTF8"),
     ("datestyle", "ISO, MDY"),

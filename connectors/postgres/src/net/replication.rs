@@ -1,4 +1,4 @@
-//! The replication stream: our own thin layer over COPY BOTH.
+//! The replication stream: a thin layer over COPY BOTH.
 
 use super::{
     Dialer,
@@ -18,43 +18,44 @@ use std::{
 /// Microseconds between 1970 and PostgreSQL's own epoch, 2000.
 pub(crate) const PG_EPOCH_MICROS: i64 = 946_684_800_000_000;
 
-/// What comes over the stream.
+/// A message of the replication stream.
 #[derive(Debug)]
 pub(crate) enum Frame {
     /// A message of the decoding plug-in.
     Data {
-        /// Its position in the log; 0 for what describes others.
+        /// Its WAL position; 0 for a message that only describes others.
         start: u64,
         /// When it was sent by the server's clock, microseconds since 1970.
         sent: i64,
         /// The message.
         message: Bytes,
     },
-    /// "I am here", up to which position everything was sent.
+    /// A keepalive, with the position up to which everything was sent.
     Keepalive {
         /// End of what was sent.
         end: u64,
-        /// Whether an answer is asked for.
+        /// Whether the server requests a reply.
         reply: bool,
     },
 }
 
-/// Bytes of frames that are read at once, about.
-const MOST_DRAINED: usize = 1 << 20;
+/// The approximate maximum bytes of frames that are read at once.
+const MAX_DRAINED_BYTES: usize = 1 << 20;
 
 /// A replication session.
 pub(crate) struct Replication {
     session: Session,
     /// Frames that were read ahead.
     drained: VecDeque<Frame>,
-    /// Their bytes since all there was was read.
+    /// The bytes of frames since the socket was last drained.
     burst: usize,
 }
 
 impl Replication {
     /// Opens a session, which the server lists as `application`.
-    pub(crate) async fn connect(dialer: &Dialer, login: &Credentials, application: &str) -> Result<Self> {
-        let session = dialer.session(async |stream| Session::replication(stream, login, application).await).await?;
+    pub(crate) async fn connect(dialer: &Dialer, credentials: &Credentials, application: &str) -> Result<Self> {
+        let session =
+            dialer.session(async |stream| Session::replication(stream, credentials, application).await).await?;
         Ok(Self { session, drained: VecDeque::new(), burst: 0 })
     }
 
@@ -63,8 +64,8 @@ impl Replication {
         self.session.query(action, sql).await
     }
 
-    /// How long the server waits for a sign of life before it cuts the session; zero for ever.
-    pub(crate) async fn patience(&mut self) -> Result<Duration> {
+    /// The server's `wal_sender_timeout`; zero for none.
+    pub(crate) async fn sender_timeout(&mut self) -> Result<Duration> {
         let query = "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'";
         let rows = self.query("wal_sender_timeout can't be read", query).await?;
         let millis = rows.first().and_then(|row| row.first()?.as_deref()?.parse().ok());
@@ -78,7 +79,7 @@ impl Replication {
         let sql =
             format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {} ({})", crate::lsn::Lsn(from), options.join(", "));
         self.session.send_query(&sql).await?;
-        // The codec knows COPY IN and OUT only; `W` is looked at here.
+        // The codec supports only COPY IN and COPY OUT, so `W` is handled here.
         loop {
             match self.frame_tag() {
                 None => self.session.fill().await?,
@@ -88,16 +89,16 @@ impl Replication {
                 }
                 Some(_) => {
                     if let Message::ErrorResponse(body) = self.session.message().await? {
-                        return Err(self.refused(&format!("slot {slot} can't be streamed"), &body).await);
+                        return Err(self.rejected(&format!("slot {slot} can't be streamed"), &body).await);
                     }
                 }
             }
         }
     }
 
-    async fn refused(&mut self, action: &str, body: &ErrorResponseBody) -> Error {
+    async fn rejected(&mut self, action: &str, body: &ErrorResponseBody) -> Error {
         let error = server_error(action, body.fields());
-        // The session is usable again behind the next prompt; if it breaks instead, the next use tells.
+        // The session is usable again after the next ReadyForQuery. If it breaks instead, its next use reports that.
         while let Ok(message) = self.session.message().await {
             if matches!(message, Message::ReadyForQuery(_)) {
                 break;
@@ -139,7 +140,7 @@ impl Replication {
                         return Err(ended(server_error("the stream ended", body.fields())));
                     }
                 }
-                // The server ends the stream: it shuts down.
+                // The server ends the stream because it is shutting down.
                 b'c' => return Err(Error::server("the stream ended", "57P01", "the server is shutting down")),
                 _ => drop(self.take_frame()),
             }
@@ -147,13 +148,13 @@ impl Replication {
         Ok(None)
     }
 
-    /// Reads what there is, at least a byte. Safe to drop.
+    /// Reads the available data, at least one byte. Cancel-safe.
     pub(crate) async fn fill(&mut self) -> Result<()> {
         self.session.fill().await
     }
 
-    /// Reads on, not much more than [`MOST_DRAINED`], and takes no time for anything in between; gives how many bytes of frames
-    /// came since the last time when that was all. Safe to drop.
+    /// Reads frames without processing them, up to about [`MAX_DRAINED_BYTES`]. If that drained the socket, returns the
+    /// bytes of frames since it was last drained. Cancel-safe.
     pub(crate) async fn drain(&mut self) -> Result<Option<usize>> {
         let mut bytes = 0;
         loop {
@@ -163,11 +164,11 @@ impl Replication {
                 self.burst += body.len();
                 self.drained.extend(frame(body)?);
             }
-            // Another message is for `ready`.
-            if bytes >= MOST_DRAINED || self.frame_tag().is_some() {
+            // Other messages are left to `ready`.
+            if bytes >= MAX_DRAINED_BYTES || self.frame_tag().is_some() {
                 return Ok(None);
             }
-            // Reading made room, which the server's side has filled by now; the poller is to see that.
+            // The read freed buffer space, which the server has refilled by now. Yield, so that the poller notices.
             tokio::task::yield_now().await;
             let read = tokio::select! {
                 biased;
@@ -175,7 +176,7 @@ impl Replication {
                 () = std::future::ready(()) => return Ok(Some(std::mem::take(&mut self.burst))),
             };
             if read.is_err() {
-                // The next read tells it, behind what the server said before.
+                // The next read reports it, after the data that the server sent before.
                 return Ok(None);
             }
         }
@@ -186,8 +187,8 @@ impl Replication {
         self.session.stream.is_loopback()
     }
 
-    /// Tells what was received and what is stored; `ask` asks for a sign of life.
-    pub(crate) async fn status(&mut self, received: u64, stored: u64, ask: bool) -> Result<()> {
+    /// Sends the received and the stored position. `request_reply` makes the server respond with a keepalive.
+    pub(crate) async fn status(&mut self, received: u64, stored: u64, request_reply: bool) -> Result<()> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64);
         let mut body = BytesMut::with_capacity(34);
         body.put_u8(b'r');
@@ -195,13 +196,13 @@ impl Replication {
         body.put_u64(stored);
         body.put_u64(stored);
         body.put_i64(now - PG_EPOCH_MICROS);
-        body.put_u8(u8::from(ask));
+        body.put_u8(u8::from(request_reply));
         let mut out = BytesMut::with_capacity(40);
         frontend::CopyData::new(body.freeze())?.write(&mut out);
         self.session.write(&out).await
     }
 
-    /// Ends the stream in order, as far as the server answers.
+    /// Ends the stream gracefully, if the server responds.
     pub(crate) async fn finish(mut self) {
         let mut out = BytesMut::new();
         frontend::copy_done(&mut out);
@@ -210,7 +211,8 @@ impl Replication {
     }
 }
 
-/// Before PostgreSQL 18 the stream itself fails when its publication is gone.
+/// Before PostgreSQL 18, the stream itself fails when its publication is dropped. A missing slot has the same SQLSTATE,
+/// so this decodes the message.
 fn ended(error: Error) -> Error {
     let Error::Server { code, message, .. } = &error else { return error };
     let name = message.strip_prefix("publication \"").and_then(|rest| rest.strip_suffix("\" does not exist"));
@@ -254,7 +256,7 @@ mod tests {
         [&[tag], &u32::try_from(body.len() + 4).unwrap().to_be_bytes()[..], body].concat()
     }
 
-    /// Of so many bytes, with its number as its position.
+    /// A data frame of `length` bytes, with `number` as its position.
     fn data(number: u64, length: usize) -> Vec<u8> {
         message(b'd', &[b"w", &number.to_be_bytes()[..], &[0; 16], &vec![b'x'; length]].concat())
     }
@@ -306,7 +308,7 @@ mod tests {
 
         let writer = tokio::spawn(async move {
             server
-                .write_all(&(3..9).flat_map(|number| data(number, MOST_DRAINED / 4)).collect::<Vec<_>>())
+                .write_all(&(3..9).flat_map(|number| data(number, MAX_DRAINED_BYTES / 4)).collect::<Vec<_>>())
                 .await
                 .unwrap();
             server
@@ -315,8 +317,8 @@ mod tests {
             replication.fill().await.unwrap();
             let _ = replication.drain().await.unwrap();
         }
-        let bytes: usize = replication.drained.len() * MOST_DRAINED / 4;
-        assert!(bytes <= MOST_DRAINED * 2, "{bytes}");
+        let bytes: usize = replication.drained.len() * MAX_DRAINED_BYTES / 4;
+        assert!(bytes <= MAX_DRAINED_BYTES * 2, "{bytes}");
         let mut seen = numbers(&mut replication);
         while seen.len() < 6 {
             replication.fill().await.unwrap();

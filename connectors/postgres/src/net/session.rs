@@ -1,4 +1,4 @@
-//! A raw session: start-up, authentication, simple queries. Replication needs a kind that the SQL client does not have.
+//! A raw session: start-up, authentication and simple queries. The SQL client does not support replication sessions.
 
 use super::{SESSION, Stream};
 use crate::{
@@ -18,12 +18,12 @@ use postgres_protocol::{
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Bytes that input is read into at a time.
+/// The size of an input buffer.
 const BLOCK: usize = 64 * 1024;
-/// Bytes that a read has room for at least.
-const LEAST_ROOM: usize = 8 * 1024;
+/// The minimum spare capacity for a read.
+const MIN_READ_CAPACITY: usize = 8 * 1024;
 
-/// Who opens a session.
+/// The user, password and database of a session.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     /// User.
@@ -35,21 +35,17 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Refuses what no server should see: a placeholder that no config provider has resolved.
+    /// Rejects a placeholder that no config provider has resolved, so that it is never sent to a server.
     pub(crate) fn check(&self) -> Result<()> {
         let open = |text: &str| text.contains("${") && text.contains(':') && text.ends_with('}');
         let password = self.password.as_ref().is_some_and(|password| open(password.reveal()));
-        let which = if password { "password" } else { "user" };
         if !password && !open(&self.user) {
             return Ok(());
         }
-        Err(Error::Setup(format!(
-            "database.{which} is a placeholder that no config provider has resolved; check that its file exists, \
-             and that config.providers of the worker names its provider"
-        )))
+        Err(Error::UnresolvedPlaceholder(if password { "database.password" } else { "database.user" }))
     }
 
-    /// Of the configuration.
+    /// The credentials of the configuration.
     pub(crate) fn of(config: &ConnectionConfig) -> Self {
         Self { user: config.user.clone(), password: config.password.clone(), database: config.dbname.clone() }
     }
@@ -64,7 +60,7 @@ pub(super) struct Session {
     pub(super) input: BytesMut,
 }
 
-/// What a server's error says.
+/// Converts a server's error response.
 pub(crate) fn server_error(action: &str, mut fields: ErrorFields<'_>) -> Error {
     let (mut code, mut message) = (String::new(), String::new());
     while let Ok(Some(field)) = fields.next() {
@@ -80,19 +76,19 @@ pub(crate) fn server_error(action: &str, mut fields: ErrorFields<'_>) -> Error {
 
 impl Session {
     /// Opens a session for replication on `stream`, which the server lists as `application`.
-    pub(super) async fn replication(stream: Stream, login: &Credentials, application: &str) -> Result<Self> {
-        login.check()?;
+    pub(super) async fn replication(stream: Stream, credentials: &Credentials, application: &str) -> Result<Self> {
+        credentials.check()?;
         let mut session = Self { stream, input: BytesMut::with_capacity(BLOCK) };
         let own = [
-            ("user", login.user.as_str()),
-            ("database", login.database.as_str()),
+            ("user", credentials.user.as_str()),
+            ("database", credentials.database.as_str()),
             ("replication", "database"),
             ("application_name", application),
         ];
         let mut out = BytesMut::new();
         frontend::startup_message(own.into_iter().chain(SESSION), &mut out)?;
         session.write(&out).await?;
-        session.authenticate(login).await?;
+        session.authenticate(credentials).await?;
         loop {
             match session.message().await? {
                 Message::ReadyForQuery(_) => return Ok(session),
@@ -102,9 +98,9 @@ impl Session {
         }
     }
 
-    async fn authenticate(&mut self, login: &Credentials) -> Result<()> {
+    async fn authenticate(&mut self, credentials: &Credentials) -> Result<()> {
         let missing = || Error::Setup("the server asks for a password and database.password is not set".to_owned());
-        let password = login.password.as_ref().map(Secret::reveal);
+        let password = credentials.password.as_ref().map(Secret::reveal);
         let mut out = BytesMut::new();
         match self.message().await? {
             Message::AuthenticationOk => return Ok(()),
@@ -113,7 +109,7 @@ impl Session {
             }
             Message::AuthenticationMd5Password(body) => {
                 let password = password.ok_or_else(missing)?;
-                let hash = md5_hash(login.user.as_bytes(), password.as_bytes(), body.salt());
+                let hash = md5_hash(credentials.user.as_bytes(), password.as_bytes(), body.salt());
                 frontend::password_message(hash.as_bytes(), &mut out)?;
             }
             Message::AuthenticationSasl(body) => {
@@ -201,7 +197,7 @@ impl Session {
         Ok(())
     }
 
-    /// The next message. Safe to drop between its reads.
+    /// The next message. Cancel-safe.
     pub(super) async fn message(&mut self) -> Result<Message> {
         loop {
             if let Some(message) = Message::parse(&mut self.input)? {
@@ -211,10 +207,10 @@ impl Session {
         }
     }
 
-    /// Reads what there is, at least a byte. Safe to drop.
+    /// Reads the available data, at least one byte. Cancel-safe.
     pub(super) async fn fill(&mut self) -> Result<()> {
-        // A block is filled by several reads: messages that are kept hold the whole of it.
-        if self.input.capacity() - self.input.len() < LEAST_ROOM {
+        // Several reads share a block, because a retained message keeps the whole block alive.
+        if self.input.capacity() - self.input.len() < MIN_READ_CAPACITY {
             self.input.reserve(BLOCK);
         }
         if self.stream.read_buf(&mut self.input).await? == 0 {

@@ -25,11 +25,11 @@ impl Drop for Sql {
 }
 
 impl Credentials {
-    /// The client's configuration for it, on a stream of our own.
+    /// The SQL client's configuration for these credentials, on a stream that the dialer opens.
     pub(crate) fn client(&self) -> tokio_postgres::Config {
         let mut config = tokio_postgres::Config::new();
         config.user(&self.user).dbname(&self.database);
-        // The stream is under TLS already, where the mode wants it.
+        // The dialer has already set up TLS, if the mode requires it.
         config.ssl_mode(tokio_postgres::config::SslMode::Disable);
         if let Some(password) = &self.password {
             config.password(password.reveal());
@@ -38,7 +38,7 @@ impl Credentials {
     }
 }
 
-/// Logs in on a stream; the session is driven by a task of the current runtime.
+/// Authenticates on a stream. A task of the current runtime drives the session.
 pub(crate) async fn open(config: &tokio_postgres::Config, stream: Stream) -> Result<(Client, JoinHandle<()>)> {
     let connected = config.connect_raw(stream, NoTls).await;
     let (client, connection) = connected.map_err(|error| Error::sql("the session is rejected", &error))?;
@@ -52,20 +52,20 @@ pub(crate) async fn open(config: &tokio_postgres::Config, stream: Stream) -> Res
 
 impl Sql {
     /// Opens a session. Queries take at most `timeout`, and so does the next row of a copy.
-    pub(crate) async fn connect(dialer: &Dialer, login: &Credentials, timeout: Option<Duration>) -> Result<Self> {
-        Self::connect_with(dialer, login, timeout, "levada", "").await
+    pub(crate) async fn connect(dialer: &Dialer, credentials: &Credentials, timeout: Option<Duration>) -> Result<Self> {
+        Self::connect_with(dialer, credentials, timeout, "levada", "").await
     }
 
-    /// The same with a name of the session's and settings beyond the common ones, as the start-up message has them.
+    /// Like [`Self::connect`], with an `application_name` and additional start-up options.
     pub(crate) async fn connect_with(
         dialer: &Dialer,
-        login: &Credentials,
+        credentials: &Credentials,
         timeout: Option<Duration>,
         application: &str,
         options: &str,
     ) -> Result<Self> {
-        login.check()?;
-        let mut config = login.client();
+        credentials.check()?;
+        let mut config = credentials.client();
         config.application_name(application);
         let common = SESSION.map(|(name, value)| format!("-c {name}={}", value.replace(' ', "\\ "))).join(" ");
         config.options(format!("{common} {options}").trim_end());
@@ -76,16 +76,16 @@ impl Sql {
     /// Rows of a query, values as text; `action` names it in errors.
     pub(crate) async fn rows(&self, action: &str, sql: &str) -> Result<Vec<SimpleQueryRow>> {
         let query = self.client.simple_query(sql);
-        let answer = match self.timeout {
+        let response = match self.timeout {
             None => query.await,
             Some(timeout) => match tokio::time::timeout(timeout, query).await {
-                Ok(answer) => answer,
+                Ok(response) => response,
                 Err(_) => {
                     return Err(Error::server(action, "57014", "it took longer than database.query.timeout.ms"));
                 }
             },
         };
-        let messages = answer.map_err(|error| Error::sql(action, &error))?;
+        let messages = response.map_err(|error| Error::sql(action, &error))?;
         let row = |message| match message {
             SimpleQueryMessage::Row(row) => Some(row),
             _ => None,
@@ -98,12 +98,13 @@ impl Sql {
         Ok(self.rows(action, sql).await?.into_iter().next())
     }
 
-    /// Statements without an answer.
+    /// Executes statements that return no rows.
     pub(crate) async fn execute(&self, action: &str, sql: &str) -> Result<()> {
         self.rows(action, sql).await.map(drop)
     }
 
-    /// Waits for the next sign of a copy: it may take long, but a peer that vanished says nothing for ever.
+    /// Waits for the next data of a COPY, with a timeout. The whole COPY may take long, but a vanished peer never sends
+    /// anything.
     async fn patiently<T>(&self, action: &str, sign: impl Future<Output = T>) -> Result<T> {
         let Some(timeout) = self.timeout else { return Ok(sign.await) };
         tokio::time::timeout(timeout, sign).await.map_err(|_| {
@@ -112,7 +113,7 @@ impl Sql {
         })
     }
 
-    /// Columns of a query's answer, without running it. The server takes no more than one statement.
+    /// Describes the columns of a query without running it. The server accepts only one statement.
     pub(crate) async fn describe(&self, action: &str, sql: &str) -> Result<Statement> {
         self.patiently(action, self.client.prepare(sql)).await?.map_err(|error| Error::sql(action, &error))
     }
@@ -148,15 +149,17 @@ impl Sql {
 }
 
 /// Opens an SQL session, with the configured statements run.
-pub(crate) async fn connect(config: &SourceConfig, dialer: &Dialer, login: &Credentials) -> Result<Sql> {
+pub(crate) async fn connect(config: &SourceConfig, dialer: &Dialer, credentials: &Credentials) -> Result<Sql> {
     let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
-    let sql = Sql::connect(dialer, login, timeout).await?;
+    let sql = Sql::connect(dialer, credentials, timeout).await?;
     if let Some(statements) = config.connection.initial_statements.as_deref().filter(|text| !text.trim().is_empty()) {
         // `;;` is a semicolon within a statement.
         let mark = "\u{0}";
         let statements = statements.replace(";;", mark);
         for statement in statements.split(';').map(str::trim).filter(|statement| !statement.is_empty()) {
-            sql.execute("a statement of database.initial.statements failed", &statement.replace(mark, ";")).await?;
+            sql.execute("a statement of database.initial.statements failed", &statement.replace(mark, ";"))
+                .await
+                .map_err(|error| error.with_key("database.initial.statements"))?;
         }
     }
     Ok(sql)

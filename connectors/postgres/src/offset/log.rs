@@ -1,4 +1,4 @@
-//! How far the server's log is processed, and where a stream goes on from there.
+//! How far the WAL is processed, and where a stream resumes from there.
 
 use std::cmp::Ordering;
 
@@ -7,11 +7,11 @@ use std::cmp::Ordering;
 pub(crate) struct LogPosition {
     /// Position of the last event.
     pub lsn: u64,
-    /// Position up to which the transaction under way is processed.
+    /// The position up to which the open transaction is processed.
     pub processed: Option<u64>,
-    /// Position behind the last transaction that is processed whole.
+    /// The position after the last completely processed transaction.
     pub commit: Option<u64>,
-    /// Number of the last transaction.
+    /// The id of the last transaction.
     pub tx_id: Option<i64>,
     /// Microseconds since 1970 of the last event.
     pub micros: i64,
@@ -27,7 +27,7 @@ impl LogPosition {
         (self.lsn, self.commit, self.processed, self.events, self.micros) = (lsn, None, None, 0, micros);
     }
 
-    /// Moves behind the change of a row. Several changes may share one position.
+    /// Moves past a row change. Several changes may share one position.
     pub(crate) fn pass_change(&mut self, lsn: u64, kind: &str) {
         self.events = if self.processed == Some(lsn) { self.events + 1 } else { 1 };
         (self.lsn, self.processed) = (lsn, Some(lsn));
@@ -40,26 +40,26 @@ impl LogPosition {
         self.set_kind("MESSAGE");
     }
 
-    /// Moves behind a commit that ends at `end`.
+    /// Moves past a commit that ends at `end`.
     pub(crate) fn pass_commit(&mut self, end: u64) {
         self.pass_idle(end, self.micros);
         self.set_kind("COMMIT");
     }
 
-    /// Moves over log without captured changes, up to `end`.
+    /// Moves over WAL without captured changes, up to `end`.
     pub(crate) fn pass_idle(&mut self, end: u64, micros: i64) {
         (self.lsn, self.commit, self.processed, self.events, self.micros) = (end, Some(end), Some(end), 0, micros);
     }
 
-    /// Keeps the text's memory: this runs for every row.
+    /// Reuses the string's allocation, because this runs for every row.
     fn set_kind(&mut self, kind: &str) {
         kind.clone_into(self.message_type.get_or_insert_default());
     }
 
-    /// Where a stream goes on. `ours` says that Levada has written the position, not Debezium.
+    /// Where a stream resumes. `ours` means that Levada wrote the position, not Debezium.
     pub(crate) fn resume(&self, ours: bool) -> Resume {
         let from = self.commit.or(self.processed).unwrap_or(self.lsn);
-        // A transaction's first change may stand exactly where the commit before it ends.
+        // A transaction's first change may be exactly where the previous commit ends.
         let kinds = ["INSERT", "UPDATE", "DELETE", "TRUNCATE"];
         let of_change = self.events > 0 && self.message_type.as_deref().is_some_and(|kind| kinds.contains(&kind));
         let within = |processed: u64| match processed.cmp(&from) {
@@ -74,19 +74,19 @@ impl LogPosition {
     }
 }
 
-/// Where streaming goes on.
+/// Where streaming resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resume {
-    /// Transactions that commit behind it are streamed.
+    /// Transactions that commit after it are streamed.
     pub from: u64,
-    /// What was sent of the one that was under way.
+    /// The part of the open transaction that was already sent.
     pub sent: Option<Sent>,
 }
 
-/// The events of a transaction that were sent before, when it had not been sent whole.
+/// The already sent events of a partially sent transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sent {
-    /// Number of the transaction; `None` stands for the first that comes.
+    /// The transaction id; `None` stands for the first transaction that arrives.
     pub xid: Option<i64>,
     /// Position of the last event that was sent.
     pub until: u64,
@@ -95,12 +95,12 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
-    /// Whether it is about this transaction.
+    /// Whether it refers to this transaction.
     pub(crate) fn is_of(&self, xid: u32) -> bool {
         self.xid.is_none_or(|own| own == i64::from(xid))
     }
 
-    /// Whether the next event, at `lsn`, was sent; each is asked about once, in order.
+    /// Whether the next event, at `lsn`, was sent. Call this once for each event, in order.
     pub(crate) fn has(&mut self, lsn: u64) -> bool {
         let last = lsn == self.until && self.count > 0;
         self.count -= u64::from(last);

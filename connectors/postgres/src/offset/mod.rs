@@ -1,10 +1,12 @@
-//! Source offsets: Debezium's keys, so that either connector goes on with an offset of the other, and a few keys of our own.
+//! Source offsets. They have Debezium's keys, so that each connector can resume from the other's offset, and a few keys
+//! of Levada's.
 //!
-//! Ours say which server and publication the position belongs to (`levada_system`, `levada_timeline`, `levada_publication`), which
-//! tables were published (`levada_published`), how far snapshots have come (`levada_snapshot`, `levada_incremental`), and which
-//! changes to come the first snapshot has already (`levada_covered`). Debezium ignores keys that it does not know.
+//! Levada's keys record which server and publication the position belongs to (`levada_system`, `levada_timeline`,
+//! `levada_publication`), which tables were published (`levada_published`), the progress of snapshots
+//! (`levada_snapshot`, `levada_incremental`), and which upcoming changes the initial snapshot already contains
+//! (`levada_covered`). Debezium ignores unknown keys.
 //!
-//! This is the stored form. The reader's `Ledger` makes it, and goes on from it.
+//! This is the stored form. The reader's `Ledger` builds it, and resumes from it.
 
 mod log;
 mod position;

@@ -1,7 +1,7 @@
 //! A position as it is stored, and its keys in an offset.
 
 use super::log::{LogPosition, Resume};
-use crate::{event::TransactionCount, signal::Asked};
+use crate::{event::TransactionCount, signal::TableRequest};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use serde_json::{Value, json};
 use std::{
@@ -12,9 +12,9 @@ use std::{
 /// How far a snapshot has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// Tables that a signal has asked for, while the stream stands still; none in a snapshot of all tables.
-    pub asked: Vec<Asked>,
-    /// Tables that are read.
+    /// The tables that a signal has requested for a blocking snapshot. Empty in a snapshot of all tables.
+    pub requested: Vec<TableRequest>,
+    /// The finished tables.
     pub done: Vec<String>,
     /// The tables that are being read.
     pub current: Vec<Current>,
@@ -25,68 +25,69 @@ pub(crate) struct Progress {
 pub(crate) struct Current {
     /// Table.
     pub table: String,
-    /// File of its rows: after a rewrite its pages mean nothing.
+    /// Its `relfilenode`. After a rewrite, the page number is meaningless.
     pub file: u32,
     /// First page that is not read.
     pub page: u64,
-    /// Number of the oldest transaction that the reading did not see the end of.
+    /// The oldest transaction whose end the read did not see.
     pub xmin: u64,
 }
 
-/// How far an incremental snapshot has come; in the offset, so that it goes on after a restart.
+/// The progress of an incremental snapshot. It is stored in the offset, so that the snapshot resumes after a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Incremental {
-    /// Tables still to be read, the first of them now.
-    pub tables: Vec<Asked>,
-    /// Key of the last row that was read of the first.
+    /// The remaining tables. The first one is being read.
+    pub tables: Vec<TableRequest>,
+    /// The key of the last row that was read from the first table.
     pub last: Option<Vec<String>>,
-    /// Greatest key that it had when its reading began.
-    pub most: Option<Vec<String>>,
+    /// The greatest key of that table when its read began.
+    pub max: Option<Vec<String>>,
     /// Whether it waits for `resume-snapshot`.
     pub paused: bool,
-    /// Rows that were read of the first, about.
+    /// The approximate number of rows that were read from the first table.
     pub read: u64,
-    /// Tables that are read.
+    /// The finished tables.
     pub done: u64,
 }
 
-/// Changes that a slot brings behind a snapshot which has them already: the slot was there before it.
+/// Changes that the slot will deliver although the snapshot already contains them, because the slot is older than the
+/// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Covered {
     /// The snapshot, as `pg_current_snapshot` shows it: which transactions it saw.
     pub snapshot: String,
-    /// Where the log ended behind it. It saw nothing that committed later.
+    /// The end of the WAL after it. It saw nothing that committed later.
     pub until: u64,
-    /// Numbers of the tables that were read whole.
+    /// The OIDs of the tables that were read in full.
     pub tables: Arc<BTreeSet<u32>>,
 }
 
 /// A position in a database's changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// How far the log is processed.
+    /// How far the WAL is processed.
     pub log: LogPosition,
     /// A snapshot that has begun, and whether it is complete.
     pub snapshot: Option<bool>,
     /// How far the snapshot has come.
     pub progress: Option<Progress>,
-    /// What of the changes to come the snapshot has already.
+    /// The upcoming changes that the snapshot already contains.
     pub covered: Option<Covered>,
     /// How far an incremental snapshot has come.
     pub incremental: Option<Incremental>,
-    /// Numbers of the captured tables, where they are remembered.
+    /// The OIDs of the captured tables, if they are remembered.
     pub tables: Option<BTreeSet<u32>>,
-    /// Numbers of the captured tables that the publication shows, unless it is one of all tables.
+    /// The OIDs of the captured tables in the publication, unless it is a publication of all tables.
     pub published: Option<Arc<BTreeSet<u32>>>,
-    /// Offset of the next record in each partition of the topic of signals.
+    /// The next offset in each partition of the signal topic.
     pub signals: BTreeMap<i32, i64>,
     /// The server's identity.
     pub system: Option<String>,
     /// Its timeline.
     pub timeline: Option<i64>,
-    /// Number of the publication.
+    /// The publication's OID.
     pub publication: Option<u32>,
-    /// The transaction under way.
+    /// The open transaction.
     pub transaction: Option<TransactionCount>,
 }
 
@@ -103,12 +104,12 @@ impl Position {
         self.snapshot == Some(false)
     }
 
-    /// Where streaming goes on.
+    /// Where streaming resumes.
     pub(crate) fn resume(&self) -> Resume {
         self.log.resume(self.system.is_some())
     }
 
-    /// As an offset.
+    /// The stored form.
     pub(crate) fn to_offset(&self) -> SourceOffset {
         let mut map = OffsetMap::new();
         let mut set = |key: &str, value: Value| drop(map.insert(key.to_owned(), value));
@@ -172,7 +173,7 @@ impl Position {
         map
     }
 
-    /// Of an offset; the error says what is wrong with it.
+    /// Parses a stored offset. The error says why it is invalid.
     pub(crate) fn from_offset(offset: &SourceOffset) -> Result<Self, String> {
         let number = |key: &str| match offset.get(key) {
             None | Some(Value::Null) => Ok(None),
@@ -207,7 +208,7 @@ impl Position {
     }
 }
 
-/// Numbers of tables by their distances: there may be many, and offsets are written often.
+/// Delta-encodes table OIDs, because there may be many and offsets are written often.
 fn distances(tables: &BTreeSet<u32>) -> Value {
     let mut before = 0;
     tables.iter().map(|oid| oid - std::mem::replace(&mut before, *oid)).collect()
@@ -230,7 +231,7 @@ fn signals(offset: &SourceOffset) -> BTreeMap<i32, i64> {
 fn transaction(offset: &SourceOffset) -> Option<TransactionCount> {
     let id = offset.get("transaction_id")?;
     let id = id.as_str().map_or_else(|| id.to_string(), str::to_owned);
-    // Debezium appends the position to the number.
+    // Debezium appends the position to the transaction id.
     let xid = id.split(':').next()?.parse().ok()?;
     let count =
         |(key, value): (&String, &Value)| Some((key.strip_prefix(TRANSACTION_ORDER)?.to_owned(), value.as_i64()?));
@@ -255,9 +256,9 @@ impl Covered {
 
 impl Incremental {
     fn to_json(&self) -> Value {
-        let tables: Vec<_> = self.tables.iter().map(Asked::to_json).collect();
+        let tables: Vec<_> = self.tables.iter().map(TableRequest::to_json).collect();
         json!({
-            "tables": tables, "last": self.last, "most": self.most, "paused": self.paused, "read": self.read,
+            "tables": tables, "last": self.last, "most": self.max, "paused": self.paused, "read": self.read,
             "done": self.done,
         })
     }
@@ -268,9 +269,9 @@ impl Incremental {
             texts.iter().map(|text| text.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
         };
         Some(Self {
-            tables: value.get("tables")?.as_array()?.iter().filter_map(Asked::from_json).collect(),
+            tables: value.get("tables")?.as_array()?.iter().filter_map(TableRequest::from_json).collect(),
             last: key("last"),
-            most: key("most"),
+            max: key("most"),
             paused: value.get("paused").and_then(Value::as_bool).unwrap_or(false),
             read: value.get("read").and_then(Value::as_u64).unwrap_or(0),
             done: value.get("done").and_then(Value::as_u64).unwrap_or(0),
@@ -283,8 +284,8 @@ impl Progress {
         let current = |current: &Current| json!({ "table": current.table, "file": current.file, "page": current.page, "xmin": current.xmin });
         let current: Vec<_> = self.current.iter().map(current).collect();
         let mut value = json!({ "done": self.done, "current": current });
-        if !self.asked.is_empty() {
-            value["asked"] = self.asked.iter().map(Asked::to_json).collect();
+        if !self.requested.is_empty() {
+            value["asked"] = self.requested.iter().map(TableRequest::to_json).collect();
         }
         value
     }
@@ -302,11 +303,11 @@ impl Progress {
         };
         let current = match value.get("current") {
             Some(Value::Array(tables)) => tables.iter().filter_map(current).collect(),
-            // Of a version that read one table at a time.
+            // The form of earlier versions, which read one table at a time.
             other => other.and_then(current).into_iter().collect(),
         };
-        let asked = value.get("asked").and_then(Value::as_array).into_iter().flatten();
-        Some(Self { asked: asked.filter_map(Asked::from_json).collect(), done, current })
+        let requested = value.get("asked").and_then(Value::as_array).into_iter().flatten();
+        Some(Self { requested: requested.filter_map(TableRequest::from_json).collect(), done, current })
     }
 }
 
@@ -320,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_comes_back_as_it_was() {
+    fn an_offset_round_trips() {
         let position = Position {
             log: LogPosition {
                 lsn: u64::MAX - 5,
@@ -333,7 +334,7 @@ mod tests {
             },
             snapshot: Some(false),
             progress: Some(Progress {
-                asked: vec![Asked { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
+                requested: vec![TableRequest { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
                 done: vec!["a.b".to_owned()],
                 current: vec![Current { table: "c.d".to_owned(), file: 9, page: 4, xmin: 3 }],
             }),
@@ -343,9 +344,9 @@ mod tests {
                 tables: Arc::new(BTreeSet::from([16_384, 16_390])),
             }),
             incremental: Some(Incremental {
-                tables: vec![Asked { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
+                tables: vec![TableRequest { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
                 last: Some(vec!["1".to_owned()]),
-                most: None,
+                max: None,
                 paused: true,
                 read: 7,
                 done: 2,
@@ -364,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_of_a_transaction_is_told_whether_its_rows_lie_behind_the_last_commit_or_before() {
+    fn finds_the_sent_part_of_a_transaction_before_or_after_the_last_commit() {
         let resume = |processed, system: Option<&str>| {
             let position = Position {
                 log: LogPosition {
@@ -387,8 +388,8 @@ mod tests {
         assert_eq!(resume(80, None), None, "Debezium's may be of the one before");
         let mut sent = sent(80).unwrap();
         assert!(sent.is_of(7) && !sent.is_of(8));
-        let asked: Vec<_> = [70, 80, 80, 80, 90].into_iter().map(|lsn| sent.has(lsn)).collect();
-        assert_eq!(asked, [true, true, true, false, false]);
+        let requested: Vec<_> = [70, 80, 80, 80, 90].into_iter().map(|lsn| sent.has(lsn)).collect();
+        assert_eq!(requested, [true, true, true, false, false]);
     }
 
     #[test]

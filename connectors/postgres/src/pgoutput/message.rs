@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 /// A table as the server announces it before its first change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Relation {
-    /// Number of the table.
+    /// The table's OID.
     pub oid: u32,
     /// Schema.
     pub schema: String,
@@ -25,7 +25,7 @@ pub(crate) struct RelationColumn {
     pub in_identity: bool,
     /// Name.
     pub name: String,
-    /// Number of its type.
+    /// The OID of its type.
     pub type_oid: u32,
     /// Modifier of its type.
     pub modifier: i32,
@@ -49,15 +49,15 @@ pub(crate) enum Message<'a> {
         commit: u64,
         /// Time of its commit, microseconds since 1970.
         commit_micros: i64,
-        /// Its number.
+        /// Its id.
         xid: u32,
     },
     /// A transaction ends.
     Commit {
-        /// Position behind the commit.
+        /// The position after the commit.
         end: u64,
     },
-    /// Where the transaction came from.
+    /// The transaction's replication origin.
     Origin {
         /// Position there.
         lsn: u64,
@@ -72,7 +72,7 @@ pub(crate) enum Message<'a> {
     Update(u32, Option<OldRow<'a>>, Tuple<'a>),
     /// A deleted row.
     Delete(u32, OldRow<'a>),
-    /// Tables that were emptied.
+    /// Truncated tables.
     Truncate(Vec<u32>),
     /// A message of `pg_logical_emit_message`.
     Logical {
@@ -85,7 +85,7 @@ pub(crate) enum Message<'a> {
         /// Content.
         content: &'a [u8],
     },
-    /// Nothing that matters.
+    /// A message that the connector ignores.
     Other,
 }
 
@@ -115,7 +115,7 @@ impl<'a> Message<'a> {
             b'T' => {
                 let count = read.u32()?;
                 read.u8()?;
-                // Bounded by what is there, not by what is claimed.
+                // The allocation is bounded by the actual data, not by the declared count.
                 Self::Truncate((0..count).map(|_| read.u32()).collect::<Result<_>>()?)
             }
             b'M' => {

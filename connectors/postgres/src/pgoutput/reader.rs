@@ -1,4 +1,4 @@
-//! Reads numbers and texts off the front of a message.
+//! Reads numbers and strings from the front of a message.
 
 use crate::error::{Error, Result};
 
@@ -50,7 +50,7 @@ impl<'a> Reader<'a> {
         Ok(since_2000.saturating_add(crate::net::PG_EPOCH_MICROS))
     }
 
-    /// Text up to a zero byte.
+    /// A null-terminated string.
     pub(super) fn text(&mut self) -> Result<String> {
         let end = memchr::memchr(0, self.0).ok_or_else(short)?;
         let text = String::from_utf8_lossy(self.bytes(end)?).into_owned();

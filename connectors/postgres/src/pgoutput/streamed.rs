@@ -8,24 +8,24 @@ use crate::error::Result;
 pub(crate) enum Piece {
     /// Messages of this transaction follow.
     Start(u32),
-    /// They end, for now.
+    /// The current part ends.
     Stop,
     /// The transaction has committed.
     Commit {
-        /// Its number.
+        /// Its id.
         xid: u32,
         /// Position of the commit.
         commit: u64,
-        /// Position behind the commit.
+        /// The position after the commit.
         end: u64,
         /// Time of its commit, microseconds since 1970.
         micros: i64,
     },
     /// The transaction, or a part of it, was rolled back.
     Abort {
-        /// Its number.
+        /// Its id.
         xid: u32,
-        /// The part's number; the transaction's own for all of it.
+        /// The subtransaction id, or the transaction's own id if all of it was rolled back.
         part: u32,
     },
 }
@@ -47,8 +47,8 @@ impl Piece {
         }))
     }
 
-    /// A message within the part of transaction `open`: the number of its subtransaction, its kind, and the rest as
-    /// version 1 has it; `None` for one that says nothing.
+    /// Splits a message within a part of transaction `open` into its subtransaction id, its kind, and the rest in the
+    /// format of version 1. `None` if the message is irrelevant.
     pub(crate) fn within(open: u32, bytes: &[u8]) -> Result<Option<(u32, u8, &[u8])>> {
         let mut read = Reader(bytes);
         Ok(match read.u8()? {
@@ -65,7 +65,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_number_within_is_taken_out() {
+    fn strips_the_subtransaction_id() {
         assert_eq!(Piece::within(5, b"I\0\0\0\x07rest").unwrap(), Some((7, b'I', &b"rest"[..])));
         assert_eq!(Piece::within(5, b"Orest").unwrap(), Some((5, b'O', &b"rest"[..])));
         assert_eq!(Piece::within(5, b"Y\0\0\0\x07").unwrap(), None);

@@ -22,7 +22,7 @@ pub(crate) struct Tuple<'a> {
 }
 
 impl<'a> Tuple<'a> {
-    /// Takes a row off the front of `rest`, past its end.
+    /// Splits a row off the front of `rest`.
     pub(super) fn take(rest: &mut Reader<'a>) -> Result<Self> {
         let left = rest.u16()?;
         let tuple = Self { left, rest: *rest };

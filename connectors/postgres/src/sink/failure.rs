@@ -89,7 +89,7 @@ pub(crate) fn at_once(error: &Error) -> bool {
 /// The runtime's error for one that no other treatment is left for; `user` is the key of the user.
 pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
     let kind = match &error {
-        Error::Tls { .. } | Error::Setup(_) => Kind::Config,
+        Error::Tls { .. } | Error::Setup(_) | Error::UnresolvedPlaceholder(_) => Kind::Config,
         Error::Server { code, .. } if ["28", "3D", "42"].contains(&code.get(..2).unwrap_or_default()) => Kind::Config,
         Error::Data(_) => Kind::Data,
         Error::Stopped => Kind::Cancelled,

@@ -1,4 +1,5 @@
-//! Makes a table's plan from what the server announces, and from the catalog what it does not: keys, defaults, NOT NULL.
+//! Builds a table's plan from the server's announcement, and from the catalog for what that lacks: keys, defaults and
+//! NOT NULL.
 
 use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters, placeholder::missing};
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
 use std::sync::Arc;
 
-/// Makes tables.
+/// Builds the plans of tables.
 pub(crate) struct Builder {
     types_config: TypesConfig,
     placeholder: Placeholder,
@@ -24,17 +25,17 @@ pub(crate) struct Builder {
     transaction_schema: Arc<Schema>,
 }
 
-/// A column on its way into a plan.
+/// A column while its plan is built.
 struct Column {
     name: String,
     schema: Schema,
-    /// The schema within a key, where it is another.
+    /// Its schema within a key, if that differs.
     key_schema: Option<Schema>,
     plan: ColumnPlan,
 }
 
 impl Builder {
-    /// With the schemas that all events share.
+    /// Creates a builder with the schemas that all events share.
     pub(crate) fn new(
         types_config: TypesConfig,
         filters: Filters,
@@ -52,8 +53,8 @@ impl Builder {
         &self.filters
     }
 
-    /// The announcement that the server would make of a table as the catalog has it, for snapshots. `stored`
-    /// says whether stored generated columns are replicated.
+    /// Derives a table's announcement from the catalog, for snapshots. `stored` says whether stored generated columns
+    /// are replicated.
     pub(crate) fn announce(info: &TableInfo, stored: bool) -> Relation {
         let key = info.key();
         let column = |column: &crate::catalog::CatalogColumn| RelationColumn {
@@ -84,7 +85,7 @@ impl Builder {
         self.naming.table(&id.schema, &id.name)
     }
 
-    /// The plan of a table. `info` is the catalog's present view of it, which may be newer than the announcement or gone.
+    /// The plan of a table. `info` is its current catalog entry, which may be newer than the announcement, or missing.
     pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>, types: &TypeRegistry) -> Table {
         let (schema, name) = (relation.schema.as_str(), relation.name.as_str());
         let topic = self.naming.table(schema, name);
@@ -124,7 +125,7 @@ impl Builder {
             key_places: (0..relation.columns.len())
                 .filter(|place| relation.columns.get(*place).is_some_and(|column| keys.contains(&column.name)))
                 .collect(),
-            most: usize::try_from(self.types_config.max_value).ok().filter(|most| *most > 0).unwrap_or(usize::MAX),
+            max: usize::try_from(self.types_config.max_value).ok().filter(|max| *max > 0).unwrap_or(usize::MAX),
             fields,
             row_keys,
             labels: Labels::of(relation, types),
@@ -132,13 +133,14 @@ impl Builder {
         }
     }
 
-    /// Names of the key's columns. Where the announcement and the catalog differ about the primary key, as while its
-    /// definition changes, the announcement is right: it is of the time of the change.
+    /// The names of the key columns. If the announcement and the catalog disagree about the primary key, as while its
+    /// definition changes, the announcement wins, because it dates from the time of the change.
     fn key_columns(&self, relation: &Relation, info: Option<&TableInfo>) -> Vec<String> {
         let sent = |name: &String| relation.columns.iter().any(|column| column.name == *name);
         if let Some(columns) = self.filters.key_columns(&relation.schema, &relation.name) {
             let columns: Vec<_> = columns.iter().filter(|name| sent(name)).cloned().collect();
-            // A start tells of columns that are not there; those that go later leave the table its own key.
+            // Missing columns are reported at the start. If they are dropped later, the table falls back to its own
+            // key.
             return if columns.is_empty() { Self::own_key(relation, info) } else { columns };
         }
         Self::own_key(relation, info)
@@ -180,7 +182,7 @@ impl Builder {
             field.default =
                 default_value(&codec, type_name, scale, expression).filter(|_| in_key || !is_computed(expression));
         }
-        // Keys stay as Debezium has them: another schema would move their records to other partitions.
+        // Keys keep Debezium's schemas, because another schema would move their records to other partitions.
         if let Some(known) =
             known.filter(|known| known.not_null && !in_key && (known.default.is_some() || known.counts))
         {
@@ -189,7 +191,7 @@ impl Builder {
         let mut key_schema = None;
         let type_name = types.get(column.type_oid).map_or("", |info| info.name.as_str());
         if self.filters.propagates(schema, table, &column.name, type_name) {
-            // Keys stay without, as upstream.
+            // Key fields do not get this change, as in Debezium.
             key_schema = in_key.then(|| field.clone());
             parameters::propagate(&mut field, types, &column.name, column.type_oid, column.modifier);
         }
@@ -202,7 +204,7 @@ impl Builder {
         let absent = missing(&Schema { optional: !known.is_some_and(|known| known.not_null), ..field.clone() });
         let plan = ColumnPlan {
             missing: absent.clone(),
-            marked: mask.is_none() && is_telling(&codec.placeholder),
+            marked: mask.is_none() && is_distinguishable(&codec.placeholder),
             placeholder: if codec.placeholder.is_null() { absent } else { codec.placeholder },
             decode: codec.decode,
             extra: in_key && (!in_value || mask.is_some()),
@@ -251,8 +253,8 @@ impl Builder {
     }
 }
 
-/// Whether what stands for a value that was not sent can be told from one.
-fn is_telling(placeholder: &Value) -> bool {
+/// Whether the placeholder for an unsent value can be distinguished from a real value.
+fn is_distinguishable(placeholder: &Value) -> bool {
     match placeholder {
         Value::Null => false,
         Value::Array(items) => !items.is_empty(),
@@ -260,7 +262,7 @@ fn is_telling(placeholder: &Value) -> bool {
     }
 }
 
-/// Places and types of a key's columns; empty when one of them is not there.
+/// The indexes and types of a key's columns; empty if one of them is missing.
 fn row_key(relation: &Relation, info: Option<&TableInfo>, key: &[String]) -> Vec<(usize, String)> {
     let part = |name: &String| {
         let place = relation.columns.iter().position(|column| column.name == *name)?;

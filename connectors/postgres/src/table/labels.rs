@@ -1,5 +1,5 @@
-//! Labels of enumerations. A type gets new ones without its tables being announced anew, so that a row may have a label that
-//! the table's schema does not name.
+//! The labels of enum types. A type gets new labels without a new announcement of its tables, so a row may have a label
+//! that the table's schema lacks.
 
 use crate::{
     datatype::{Kind, TypeRegistry},
@@ -7,12 +7,12 @@ use crate::{
 };
 use std::collections::HashSet;
 
-/// Columns of enumerations and of arrays of them, by their places in a row as it comes, with the labels that are known.
+/// The columns of enum types and of enum arrays, by their indexes in a received row, with their known labels.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Labels(Vec<(usize, HashSet<Vec<u8>>)>);
 
 impl Labels {
-    /// As `types` has them.
+    /// Takes the labels from `types`.
     pub(crate) fn of(relation: &Relation, types: &TypeRegistry) -> Self {
         let known = |(place, oid, modifier): (usize, u32, i32)| {
             let (info, ..) = types.root(oid, modifier)?;
@@ -32,12 +32,12 @@ impl Labels {
         !self.0.is_empty()
     }
 
-    /// Whether a row has none but known ones.
+    /// Whether all labels of a row are known.
     pub(crate) fn have(&self, row: Tuple<'_>) -> bool {
         self.0.is_empty() || self.each(row, |known, label| known.contains(label))
     }
 
-    /// Takes those of a row for known, whatever the catalog says: a label may have been renamed since.
+    /// Adds a row's labels to the known ones, regardless of the catalog, because a label may have been renamed since.
     pub(crate) fn learn(&mut self, row: Tuple<'_>) {
         let mut learnt = Vec::new();
         for place in 0..self.0.len() {
@@ -54,7 +54,7 @@ impl Labels {
         }
     }
 
-    /// Asks `fine` about each label of a row until one is not.
+    /// Calls `fine` for each label of a row, until it returns false.
     fn each(&self, mut row: Tuple<'_>, mut fine: impl FnMut(&HashSet<Vec<u8>>, &[u8]) -> bool) -> bool {
         let (mut place, mut columns) = (0, self.0.iter().peekable());
         while let (Some((next, known)), Ok(Some(cell))) = (columns.peek(), row.next()) {
@@ -66,7 +66,7 @@ impl Labels {
                 };
                 let elements = text.strip_prefix(b"{").and_then(|text| text.strip_suffix(b"}"));
                 let all = match elements {
-                    // An element that is in quotes for its commas is told in parts, and learnt so.
+                    // A quoted element with commas is split into parts here, and is learned in the same parts.
                     Some(elements) => elements.split(|byte| *byte == b',').all(|element| {
                         let bare = element.strip_prefix(b"\"").and_then(|element| element.strip_suffix(b"\""));
                         element.is_empty() || element == b"NULL" || fine(known, bare.unwrap_or(element))

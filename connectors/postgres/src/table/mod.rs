@@ -1,4 +1,4 @@
-//! A captured table: schemas made once, and rows decoded by a plan.
+//! A captured table: its schemas, and the plan that decodes its rows.
 
 mod build;
 mod labels;
@@ -15,7 +15,7 @@ use crate::{catalog::TableId, datatype::Decode, mask::Mask};
 use levada_connector_api::{Schema, Str, Value};
 use std::sync::Arc;
 
-/// What is worked out once for a table, and again when the server announces it anew.
+/// The plan of a table. It is built once, and again when the server announces the table again.
 #[derive(Debug)]
 pub(crate) struct Table {
     /// Name.
@@ -26,7 +26,7 @@ pub(crate) struct Table {
     pub schema_name: Str,
     /// Table's name, for source blocks.
     pub name: Str,
-    /// The columns of a row as they come; `None` for those that are left out.
+    /// The columns of a received row; `None` for excluded ones.
     columns: Vec<Option<ColumnPlan>>,
     /// Schema of a row.
     pub value_schema: Arc<Schema>,
@@ -34,18 +34,17 @@ pub(crate) struct Table {
     pub envelope_schema: Arc<Schema>,
     /// The key of events.
     key: Option<KeyPlan>,
-    /// Names of the columns as they come.
+    /// The column names of a received row.
     names: Vec<String>,
-    /// Places of the key's columns among them.
+    /// The indexes of the key columns among them.
     key_places: Vec<usize>,
-    /// Most bytes of a value, as text.
-    most: usize,
-    /// Places, in a row as it comes, of what the row's value has.
+    /// The maximum size of a value's text in bytes.
+    max: usize,
+    /// For each field of the value, its index in a received row.
     fields: Vec<usize>,
-    /// What finds a row in the table: places of columns, and their types for SQL. By the table's own key, and by that of
-    /// events.
+    /// The column indexes and SQL types that identify a row: for the table's own key, and for the event key.
     row_keys: [Vec<(usize, String)>; 2],
-    /// Labels of enumerations that the schemas name.
+    /// The enum labels that the schemas contain.
     pub labels: Labels,
 }
 
@@ -54,15 +53,15 @@ pub(crate) struct Table {
 struct ColumnPlan {
     decode: Decode,
     mask: Option<Mask>,
-    /// In place of a null that the schema does not allow: what an old row leaves out.
+    /// Replaces a null that the schema does not allow, as for a column that an old row omits.
     missing: Value,
-    /// In place of a large value that did not change.
+    /// Replaces a large value that did not change.
     placeholder: Value,
-    /// Whether that can be told from a value.
+    /// Whether that placeholder can be distinguished from a real value.
     marked: bool,
     /// Whether it is in the row's value.
     in_value: bool,
-    /// Whether the key takes it apart from the value.
+    /// Whether it is decoded separately for the key.
     extra: bool,
 }
 
@@ -78,7 +77,7 @@ struct KeyPlan {
 enum KeyPart {
     /// In the row's value.
     Value(usize),
-    /// Among what was decoded for keys alone.
+    /// Among the values that were decoded only for the key.
     Extra(usize),
 }
 
@@ -93,7 +92,7 @@ impl Table {
         self.fields.get(field).and_then(|place| self.names.get(*place)).map_or("", String::as_str)
     }
 
-    /// Fields of a row that the server did not send, and in whose places stands what could be a value.
+    /// The fields of a row that the server did not send, and whose placeholder looks like a real value.
     pub(crate) fn unmarked(&self, row: &DecodedRow) -> Vec<&str> {
         let unmarked = |field: &usize| {
             let plan = self.fields.get(*field).and_then(|place| self.columns.get(*place)?.as_ref());
@@ -103,14 +102,14 @@ impl Table {
         row.unavailable().iter().filter(|field| unmarked(field)).filter_map(name).collect()
     }
 
-    /// What finds a row in the table: places of columns in a row as it comes, and their types for SQL; empty where nothing
-    /// does, or where the catalog does not know the table as it comes.
+    /// The column indexes and SQL types that identify a row in the table. Empty if there is no such key, or if the
+    /// catalog does not match the announcement.
     pub(crate) fn row_key(&self, of_events: bool) -> &[(usize, String)] {
         let [own, events] = &self.row_keys;
         if of_events { events } else { own }
     }
 
-    /// Names of the columns as they come.
+    /// The column names of a received row.
     pub(crate) fn column_names(&self) -> &[String] {
         &self.names
     }

@@ -6,7 +6,7 @@ use levada_connector_api::Schema;
 /// Adds the parameters: type, length, scale and name of the column, as the JDBC driver names them.
 pub(super) fn propagate(schema: &mut Schema, types: &TypeRegistry, column: &str, oid: u32, modifier: i32) {
     let Some(info) = types.get(oid) else { return };
-    // Length and scale are those of what is beneath arrays and domains.
+    // Length and scale are those of the base type of arrays and domains.
     let (beneath, modifier) =
         types.root(oid, modifier).map_or((Some(info), modifier), |(root, _, modifier)| match root.kind {
             Kind::Array(element, _) => (types.get(element), modifier),
@@ -16,7 +16,7 @@ pub(super) fn propagate(schema: &mut Schema, types: &TypeRegistry, column: &str,
     let (length, mut scale) = length_and_scale(beneath, modifier);
     let (mut common_length, common_scale) = common(beneath);
     if let (6, Some(digits)) = (common_scale, scale) {
-        // The text of a time without some digits of its fraction, or without all and the point.
+        // A lower precision shortens the text by the missing digits, and precision 0 also by the decimal point.
         common_length -= if digits == 0 { 7 } else { 6 - digits };
     }
     if beneath == "interval" {
@@ -31,7 +31,7 @@ pub(super) fn propagate(schema: &mut Schema, types: &TypeRegistry, column: &str,
     set("name", column.to_owned());
 }
 
-/// Length and scale where a column declares none.
+/// The default length and scale of a type.
 fn common(name: &str) -> (i32, i32) {
     match name {
         "bool" | "bit" | "char" => (1, 0),

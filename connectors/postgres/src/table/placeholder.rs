@@ -33,7 +33,7 @@ pub(super) fn missing(schema: &Schema) -> Value {
         SchemaType::Bytes => Value::Bytes(Bytes::new()),
         SchemaType::Array => Value::Array(Vec::new()),
         SchemaType::Map => Value::Map(Vec::new()),
-        // A number without a scale of its own: 0, whose bytes are one.
+        // A variable-scale decimal: 0, which takes one byte.
         SchemaType::Struct if schema.name.as_deref() == Some("io.debezium.data.VariableScaleDecimal") => {
             let values = vec![Value::Int32(0), Value::Bytes(Bytes::from_static(&[0]))];
             Value::structure(Arc::new(schema.clone()), values)

@@ -1,4 +1,4 @@
-//! A row from its cells.
+//! Decodes a row from its cells.
 
 use super::{ColumnPlan, KeyPart, Table};
 use crate::{
@@ -8,8 +8,8 @@ use crate::{
 use levada_connector_api::{Bytes, Value};
 use std::sync::Arc;
 
-/// Most characters of a part of a key in an error.
-const MOST_KEY_CHARACTERS: usize = 100;
+/// The maximum number of characters of a key column in an error.
+const MAX_KEY_CHARACTERS: usize = 100;
 
 /// A row that can't be represented.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) enum RowError {
     /// A value above the limit.
     #[error(
         "column {column} of table {table}: a value of {size} bytes in the row with the key {key} is above \
-         max.value.bytes={most}; raise it, with max.message.bytes of the topic"
+         max.value.bytes={max}; raise it, with max.message.bytes of the topic"
     )]
     TooLarge {
         /// Table.
@@ -39,9 +39,9 @@ pub(crate) enum RowError {
         /// Size of the value, as text.
         size: usize,
         /// The limit.
-        most: usize,
+        max: usize,
     },
-    /// The message itself.
+    /// The row does not match the table's columns.
     #[error("a row of table {table} that does not fit its announcement")]
     Shape {
         /// Table.
@@ -49,13 +49,13 @@ pub(crate) enum RowError {
     },
 }
 
-/// A row: its value, and what only keys take of it.
+/// A decoded row: its value, and the columns that only the key uses.
 #[derive(Debug)]
 pub(crate) struct DecodedRow {
     /// Values in the order of the schema.
     pub values: Vec<Value>,
     extra: Vec<Value>,
-    /// Places of values that the server did not send.
+    /// The indexes of the values that the server did not send.
     unavailable: Vec<usize>,
 }
 
@@ -76,7 +76,7 @@ impl Table {
             let cell = row.next().ok().flatten().ok_or_else(|| self.misfit())?;
             let Some(plan) = column else { continue };
             let value = match cell {
-                Cell::Text(text) if text.len() > self.most => {
+                Cell::Text(text) if text.len() > self.max => {
                     return Err(self.too_large(index, text.len(), |place| cell_text(whole, place)));
                 }
                 Cell::Text(text) => self.value(index, plan, text, owner)?,
@@ -113,8 +113,8 @@ impl Table {
             let field = line.get(start..end).unwrap_or_default();
             start = end + 1;
             let Some(plan) = column else { continue };
-            // Escapes make a value longer: what is below without them is let through.
-            if field.len() > self.most && unescaped_length(field) > self.most {
+            // Escapes make a value longer, so the limit applies to its unescaped length.
+            if field.len() > self.max && unescaped_length(field) > self.max {
                 return Err(self.too_large(index, unescaped_length(field), |place| line_field(line, place)));
             }
             let value = if field == b"\\N" {
@@ -133,7 +133,7 @@ impl Table {
         Ok(decoded)
     }
 
-    /// Decodes a line of COPY's text format of a number and these fields of the row's value.
+    /// Decodes a line of COPY's text format that has an index, followed by these fields of the row's value.
     pub(crate) fn decode_fields(&self, line: &Bytes, fields: &[usize]) -> Result<(usize, Vec<Value>), RowError> {
         let mut parts = line.split(|byte| *byte == b'\t');
         let number = parts.next().and_then(|number| std::str::from_utf8(number).ok()?.parse().ok());
@@ -164,7 +164,7 @@ impl Table {
     fn too_large(&self, index: usize, size: usize, text: impl Fn(usize) -> Option<String>) -> RowError {
         let part = |place: &usize| {
             let mut value = text(*place).unwrap_or_else(|| "null".to_owned());
-            if let Some((end, _)) = value.char_indices().nth(MOST_KEY_CHARACTERS) {
+            if let Some((end, _)) = value.char_indices().nth(MAX_KEY_CHARACTERS) {
                 value.truncate(end);
             }
             format!("{}={value}", self.names.get(*place).map_or("", String::as_str))
@@ -175,7 +175,7 @@ impl Table {
             column: self.names.get(index).cloned().unwrap_or_default(),
             key: if key.is_empty() { "(none)".to_owned() } else { key.join(", ") },
             size,
-            most: self.most,
+            max: self.max,
         }
     }
 
@@ -209,7 +209,7 @@ impl Table {
 }
 
 impl DecodedRow {
-    /// Places of values that the server did not send.
+    /// The indexes of the values that the server did not send.
     pub(crate) fn unavailable(&self) -> &[usize] {
         &self.unavailable
     }
@@ -225,7 +225,7 @@ impl DecodedRow {
     }
 }
 
-/// What leaves the process of a value.
+/// Applies the column's mask to a value.
 fn masked(plan: &ColumnPlan, value: Value) -> Value {
     match &plan.mask {
         Some(mask) if mask.hides_null() || !value.is_null() => mask.apply(value),
@@ -244,7 +244,7 @@ fn cell_text(mut row: Tuple<'_>, place: usize) -> Option<String> {
     }
 }
 
-/// Bytes of a field of COPY's text format without its escapes, each of which is two.
+/// The unescaped length of a field in COPY's text format. Each escape takes two bytes.
 fn unescaped_length(field: &[u8]) -> usize {
     let (mut length, mut rest) = (field.len(), field);
     while let Some(at) = memchr::memchr(b'\\', rest) {

@@ -1,4 +1,4 @@
-//! What differs between two shapes of a table.
+//! Computes the differences between two schemas of a table.
 
 use super::{SchemaColumn, TableSchema};
 use std::fmt;
@@ -22,7 +22,7 @@ pub(crate) enum ChangeKind {
     ColumnAdded,
     /// The primary key is of other columns.
     PrimaryKeyChanged,
-    /// Old rows are told apart by something else.
+    /// The replica identity has changed.
     ReplicaIdentityChanged,
 }
 
@@ -48,11 +48,11 @@ impl ChangeKind {
 pub(crate) struct Change {
     /// Kind.
     pub kind: ChangeKind,
-    /// The column by its name now, or by its last one.
+    /// The column's current name, or its last name if it was dropped.
     pub column: Option<String>,
-    /// What was.
+    /// The old value.
     pub from: Option<String>,
-    /// What is.
+    /// The new value.
     pub to: Option<String>,
 }
 
@@ -61,8 +61,8 @@ impl Change {
         Self { kind, column: column.map(str::to_owned), from, to }
     }
 
-    /// Whether somebody who reads by the shape before may be unable to read on. A new column, another default, a column
-    /// that can no longer be null and another replica identity break nobody.
+    /// Whether the change may break a consumer of the previous schema. A new column, a new default, a new NOT NULL
+    /// constraint and a new replica identity do not.
     pub(crate) fn breaks(&self) -> bool {
         match self.kind {
             ChangeKind::ColumnAdded | ChangeKind::DefaultChanged | ChangeKind::ReplicaIdentityChanged => false,
@@ -90,7 +90,7 @@ impl fmt::Display for Change {
     }
 }
 
-/// What `after` has that `before` had not, and the other way round: empty when they are the same.
+/// The changes from `before` to `after`; empty if they are equal.
 pub(crate) fn diff(before: &TableSchema, after: &TableSchema) -> Vec<Change> {
     use ChangeKind::{ColumnAdded, ColumnDropped, PrimaryKeyChanged, ReplicaIdentityChanged, TableRenamed};
     let mut changes = Vec::new();
@@ -110,7 +110,7 @@ pub(crate) fn diff(before: &TableSchema, after: &TableSchema) -> Vec<Change> {
     for (_, new) in pairs.iter().filter(|(old, _)| old.is_none()) {
         changes.push(Change::of(ColumnAdded, Some(&new.name), None, Some(new.type_text())));
     }
-    // A column that is only called otherwise is the same one in the key.
+    // A renamed column is still the same column of the key.
     let now_called = |name: &String| {
         let pair = pairs.iter().find(|(old, _)| old.is_some_and(|old| old.name == *name));
         pair.map_or_else(|| name.clone(), |(_, new)| new.name.clone())
@@ -127,7 +127,7 @@ pub(crate) fn diff(before: &TableSchema, after: &TableSchema) -> Vec<Change> {
     changes
 }
 
-/// The column before: by its number where both are known, else by its name.
+/// Finds a column in the previous schema: by its number if both are known, or else by its name.
 fn before_of<'a>(column: &SchemaColumn, before: &'a TableSchema, after: &TableSchema) -> Option<&'a SchemaColumn> {
     let by_name = |old: &&SchemaColumn| old.name == column.name;
     let Some(number) = column.number() else {

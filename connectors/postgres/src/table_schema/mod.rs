@@ -7,11 +7,11 @@ mod stored;
 
 pub(crate) use diff::Change;
 pub(crate) use diff::diff;
-pub(crate) use number::shape_of;
+pub(crate) use number::schema_of;
 pub(crate) use stored::Origin;
 pub(crate) use stored::{StoredSchema, partition};
 
-/// What a table looks like.
+/// The schema of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableSchema {
     /// Schema.
@@ -28,31 +28,31 @@ pub(crate) struct TableSchema {
     pub columns: Vec<SchemaColumn>,
 }
 
-/// A column of a shape.
+/// A column of a table schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SchemaColumn {
     /// Name.
     pub name: String,
-    /// Number of its type.
+    /// The OID of its type.
     pub type_oid: u32,
     /// Modifier of its type.
     pub modifier: i32,
     /// Name of its type.
     pub type_name: String,
-    /// What only the catalog says; `None` where the catalog had changed again when it was asked.
+    /// The details that only the catalog has; `None` if the catalog had already changed again.
     pub catalog: Option<CatalogPart>,
 }
 
-/// What only the catalog says of a column.
+/// The details of a column that only the catalog has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CatalogPart {
-    /// Its number, which stays when it is renamed and is never used again.
+    /// Its `attnum`, which a rename does not change and which is never reused.
     pub number: i16,
     /// Whether it is NOT NULL.
     pub not_null: bool,
     /// Expression of its default.
     pub default: Option<String>,
-    /// Whether it counts by itself.
+    /// Whether it is an identity column.
     pub counts: bool,
 }
 
@@ -61,7 +61,7 @@ impl SchemaColumn {
         self.catalog.as_ref().map(|part| part.number)
     }
 
-    /// Its type as people write it: `numeric(10,2)`.
+    /// Its type in SQL syntax: `numeric(10,2)`.
     pub(crate) fn type_text(&self) -> String {
         match crate::table::length_and_scale(&self.type_name, self.modifier) {
             (Some(length), Some(scale)) => format!("{}({length},{scale})", self.type_name),
@@ -72,12 +72,12 @@ impl SchemaColumn {
 }
 
 impl TableSchema {
-    /// Name for people.
+    /// The table's name in messages.
     pub(crate) fn table(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
 
-    /// The replica identity for people.
+    /// The replica identity in messages.
     pub(crate) fn identity_text(&self) -> String {
         match self.identity {
             b'f' => "FULL".to_owned(),
@@ -87,10 +87,10 @@ impl TableSchema {
         }
     }
 
-    /// A short text that another shape, or the same shape of another table, does not have: what a user accepts.
+    /// A short id of this schema of this table, with which a user accepts a change.
     pub(crate) fn fingerprint(&self, oid: u32) -> String {
-        // FNV-1a: the same in every version, and nobody gains by a collision.
-        let text = StoredSchema { shape: self.clone(), at: (0, 0), of: None }.to_offset();
+        // FNV-1a is stable across versions, and a collision has no security impact.
+        let text = StoredSchema { table_schema: self.clone(), at: (0, 0), of: None }.to_offset();
         let text = format!("{oid} {}", serde_json::Value::Object(text));
         let hash = text
             .bytes()

@@ -1,5 +1,6 @@
-//! The shape of an announcement. It is of the time of the change and has no column numbers; the catalog has them and is of
-//! now. What the two agree about is taken from the catalog, the rest from the shape that was known before.
+//! Derives a table schema from an announcement. The announcement dates from the time of the change and has no column
+//! numbers; the catalog has them, but shows the present. Details are taken from the catalog where the two agree, and
+//! otherwise from the previous schema.
 
 use super::{CatalogPart, SchemaColumn, TableSchema};
 use crate::{
@@ -9,8 +10,8 @@ use crate::{
     pgoutput::{Relation, RelationColumn},
 };
 
-/// The shape that `relation` announces; `info` is the catalog's present view of the table, `before` the shape before.
-pub(crate) fn shape_of(
+/// The schema that `relation` announces. `info` is the table's current catalog entry, and `before` its previous schema.
+pub(crate) fn schema_of(
     relation: &Relation,
     info: Option<&TableInfo>,
     before: Option<&TableSchema>,
@@ -40,7 +41,8 @@ pub(crate) fn shape_of(
     }
 }
 
-/// The primary key. With the default identity the announcement has it, at its time; else the catalog must do.
+/// The primary key. With the default replica identity, the announcement has it as of its own time. Otherwise it comes
+/// from the catalog.
 fn key(relation: &Relation, info: Option<&TableInfo>, before: Option<&TableSchema>) -> Vec<String> {
     let catalog = info.map(|info| info.primary.as_slice()).unwrap_or_default();
     if relation.identity == b'd' {
@@ -68,7 +70,7 @@ fn parts(
     let known = before.map(|before| before.columns.as_slice()).unwrap_or_default();
     let mut parts: Vec<_> = columns.iter().map(|column| of_catalog(column, now)).collect();
     if !ascending(&parts) {
-        // Names changed places since: the catalog says nothing of this announcement.
+        // Columns have swapped names since, so the catalog does not apply to this announcement.
         parts = vec![None; columns.len()];
     }
     for (column, part) in columns.iter().zip(&mut parts) {
@@ -101,8 +103,8 @@ fn ascending(parts: &[Option<CatalogPart>]) -> bool {
     numbers.is_sorted_by(|a, b| a < b)
 }
 
-/// A name that neither side knows, where between its neighbours one of the known columns is missing that has its type:
-/// that column was renamed, and once more since.
+/// Matches a name that neither side knows to a missing known column of the same type between the same neighbours. That
+/// column was renamed, and has been renamed again since.
 fn renamed_since(columns: &[RelationColumn], parts: &mut [Option<CatalogPart>], known: &[SchemaColumn]) {
     for index in 0..parts.len() {
         let Some(column) = columns.get(index).filter(|_| parts.get(index).is_some_and(Option::is_none)) else {

@@ -1,11 +1,11 @@
-//! A shape as a source offset: each table has a source partition of its own, `{"server": PREFIX, "relation": NUMBER}`,
-//! which is written when the table changes and at no other time. The stream's offset stays as small as it is.
+//! A table schema as a source offset. Each table has its own source partition, `{"server": PREFIX, "relation":
+//! NUMBER}`, which is written only when the table changes. The stream's offset thus stays small.
 
 use super::{CatalogPart, SchemaColumn, TableSchema};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use serde_json::{Value, json};
 
-/// Whose log a position is of.
+/// The server and timeline that a position belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     /// The server's identity.
@@ -14,14 +14,14 @@ pub(crate) struct Origin {
     pub timeline: i64,
 }
 
-/// A shape that was told, or accepted in silence.
+/// A table schema that was announced, or accepted silently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredSchema {
-    /// The shape.
-    pub shape: TableSchema,
-    /// Position of the commit, and of the announcement within it. What comes again from before says nothing new.
+    /// The schema.
+    pub table_schema: TableSchema,
+    /// The positions of the commit, and of the announcement within it. Replayed announcements from before are ignored.
     pub at: (u64, u64),
-    /// Whose log that is in.
+    /// The server and timeline of these positions.
     pub of: Option<Origin>,
 }
 
@@ -34,9 +34,9 @@ pub(crate) fn partition(prefix: &str, oid: u32) -> SourcePartition {
 }
 
 impl StoredSchema {
-    /// As an offset.
+    /// The stored form.
     pub(crate) fn to_offset(&self) -> SourceOffset {
-        let shape = &self.shape;
+        let table_schema = &self.table_schema;
         let column = |column: &SchemaColumn| {
             let part = column.catalog.as_ref();
             json!([
@@ -52,12 +52,12 @@ impl StoredSchema {
         };
         let text = |bytes: u8| char::from(bytes).to_string();
         let pairs = [
-            ("schema", json!(shape.schema)),
-            ("table", json!(shape.name)),
-            ("identity", json!(text(shape.identity))),
-            ("identity_columns", json!(shape.identity_columns)),
-            ("key", json!(shape.key)),
-            ("columns", Value::Array(shape.columns.iter().map(column).collect())),
+            ("schema", json!(table_schema.schema)),
+            ("table", json!(table_schema.name)),
+            ("identity", json!(text(table_schema.identity))),
+            ("identity_columns", json!(table_schema.identity_columns)),
+            ("key", json!(table_schema.key)),
+            ("columns", Value::Array(table_schema.columns.iter().map(column).collect())),
             ("lsn_commit", json!(self.at.0 as i64)),
             ("lsn", json!(self.at.1 as i64)),
         ];
@@ -65,7 +65,7 @@ impl StoredSchema {
         pairs.into_iter().chain(of).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// Of an offset; the error says what is wrong with it.
+    /// Parses a stored offset. The error says why it is invalid.
     pub(crate) fn from_offset(offset: &SourceOffset) -> Result<Self, String> {
         let missing = |key: &str| format!("it has no `{key}`");
         let text = |key: &str| offset.get(key).and_then(Value::as_str).map(str::to_owned).ok_or_else(|| missing(key));
@@ -75,7 +75,7 @@ impl StoredSchema {
             values.iter().filter_map(|value| value.as_str().map(str::to_owned)).collect()
         };
         let columns = offset.get("columns").and_then(Value::as_array).ok_or_else(|| missing("columns"))?;
-        let shape = TableSchema {
+        let table_schema = TableSchema {
             schema: text("schema")?,
             name: text("table")?,
             identity: text("identity")?.bytes().next().unwrap_or(b'd'),
@@ -85,7 +85,7 @@ impl StoredSchema {
         };
         let timeline = offset.get("timeline").and_then(Value::as_i64);
         let of = text("system").ok().zip(timeline).map(|(system, timeline)| Origin { system, timeline });
-        Ok(Self { shape, at: (number("lsn_commit").unwrap_or(0), number("lsn").unwrap_or(0)), of })
+        Ok(Self { table_schema, at: (number("lsn_commit").unwrap_or(0), number("lsn").unwrap_or(0)), of })
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shape_comes_back_as_it_was() {
+    fn a_schema_round_trips() {
         let catalog = CatalogPart { number: 7, not_null: true, default: Some("'x'".to_owned()), counts: true };
         let known = SchemaColumn {
             name: "a \"b\"".to_owned(),
@@ -123,7 +123,7 @@ mod tests {
         };
         assert_eq!(known.type_text(), "numeric(10,2)");
         let unknown = SchemaColumn { catalog: None, modifier: -1, ..known.clone() };
-        let shape = TableSchema {
+        let table_schema = TableSchema {
             schema: "s".to_owned(),
             name: "t".to_owned(),
             identity: b'i',
@@ -132,14 +132,14 @@ mod tests {
             columns: vec![known, unknown],
         };
         let of = Some(Origin { system: "7".to_owned(), timeline: 2 });
-        let told = StoredSchema { shape, at: (u64::MAX - 1, 5), of };
-        let old = StoredSchema { of: None, ..told.clone() };
+        let reported = StoredSchema { table_schema, at: (u64::MAX - 1, 5), of };
+        let old = StoredSchema { of: None, ..reported.clone() };
         assert_eq!(StoredSchema::from_offset(&old.to_offset()).unwrap(), old);
-        assert_eq!(StoredSchema::from_offset(&told.to_offset()).unwrap(), told);
+        assert_eq!(StoredSchema::from_offset(&reported.to_offset()).unwrap(), reported);
         assert!(StoredSchema::from_offset(&OffsetMap::new()).is_err());
-        let print = told.shape.fingerprint(5);
+        let print = reported.table_schema.fingerprint(5);
         assert_eq!(print.len(), 16);
-        assert_ne!(print, told.shape.fingerprint(6));
-        assert_eq!(print, TableSchema { ..told.shape.clone() }.fingerprint(5));
+        assert_ne!(print, reported.table_schema.fingerprint(6));
+        assert_eq!(print, TableSchema { ..reported.table_schema.clone() }.fingerprint(5));
     }
 }

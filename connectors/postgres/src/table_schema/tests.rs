@@ -1,4 +1,4 @@
-//! TableSchemas of announcements, and what differs between them.
+//! Table schemas of announcements, and their differences.
 
 use super::*;
 use crate::{
@@ -63,8 +63,8 @@ fn catalog(columns: &[(i16, &str, u32)]) -> TableInfo {
     }
 }
 
-fn shape(columns: &[(&str, u32)], info: Option<&TableInfo>, before: Option<&TableSchema>) -> TableSchema {
-    shape_of(&relation(columns), info, before, &TypeRegistry::default(), &filters())
+fn table_schema(columns: &[(&str, u32)], info: Option<&TableInfo>, before: Option<&TableSchema>) -> TableSchema {
+    schema_of(&relation(columns), info, before, &TypeRegistry::default(), &filters())
 }
 
 fn texts(before: &TableSchema, after: &TableSchema) -> Vec<String> {
@@ -72,58 +72,58 @@ fn texts(before: &TableSchema, after: &TableSchema) -> Vec<String> {
 }
 
 #[test]
-fn a_renamed_column_is_told_from_a_dropped_and_an_added_one_by_its_number() {
-    let before = shape(&[("id", INT), ("a", TEXT)], Some(&catalog(&[(1, "id", INT), (2, "a", TEXT)])), None);
+fn the_column_number_distinguishes_a_rename_from_a_drop_and_add() {
+    let before = table_schema(&[("id", INT), ("a", TEXT)], Some(&catalog(&[(1, "id", INT), (2, "a", TEXT)])), None);
     assert_eq!(texts(&before, &before), [""; 0]);
     let renamed = catalog(&[(1, "id", INT), (2, "b", TEXT)]);
-    let after = shape(&[("id", INT), ("b", TEXT)], Some(&renamed), Some(&before));
+    let after = table_schema(&[("id", INT), ("b", TEXT)], Some(&renamed), Some(&before));
     assert_eq!(texts(&before, &after), ["column a was renamed to b"]);
     let other = catalog(&[(1, "id", INT), (3, "b", TEXT)]);
-    let after = shape(&[("id", INT), ("b", TEXT)], Some(&other), Some(&before));
+    let after = table_schema(&[("id", INT), ("b", TEXT)], Some(&other), Some(&before));
     assert_eq!(texts(&before, &after), ["column a (25) was dropped", "column b (25) was added"]);
     let again = catalog(&[(1, "id", INT), (3, "a", TEXT)]);
-    let after = shape(&[("id", INT), ("a", TEXT)], Some(&again), Some(&before));
+    let after = table_schema(&[("id", INT), ("a", TEXT)], Some(&again), Some(&before));
     assert_eq!(texts(&before, &after), ["column a (25) was dropped", "column a (25) was added"]);
     // The key's column, renamed, is the same key.
     let key = TableInfo { primary: vec!["no".to_owned()], ..catalog(&[(1, "no", INT), (2, "a", TEXT)]) };
-    let mut told = relation(&[("no", INT), ("a", TEXT)]);
-    told.columns[0].in_identity = true;
-    let after = shape_of(&told, Some(&key), Some(&before), &TypeRegistry::default(), &filters());
+    let mut reported = relation(&[("no", INT), ("a", TEXT)]);
+    reported.columns[0].in_identity = true;
+    let after = schema_of(&reported, Some(&key), Some(&before), &TypeRegistry::default(), &filters());
     assert_eq!(texts(&before, &after), ["column id was renamed to no"]);
 }
 
 #[test]
 fn an_announcement_that_is_older_than_the_catalog_is_understood() {
-    let before = shape(&[("id", INT), ("a", TEXT)], Some(&catalog(&[(1, "id", INT), (2, "a", TEXT)])), None);
+    let before = table_schema(&[("id", INT), ("a", TEXT)], Some(&catalog(&[(1, "id", INT), (2, "a", TEXT)])), None);
     // a -> b -> c: the catalog knows c only.
     let later = catalog(&[(1, "id", INT), (2, "c", TEXT)]);
-    let between = shape(&[("id", INT), ("b", TEXT)], Some(&later), Some(&before));
+    let between = table_schema(&[("id", INT), ("b", TEXT)], Some(&later), Some(&before));
     assert_eq!(texts(&before, &between), ["column a was renamed to b"]);
-    let last = shape(&[("id", INT), ("c", TEXT)], Some(&later), Some(&between));
+    let last = table_schema(&[("id", INT), ("c", TEXT)], Some(&later), Some(&between));
     assert_eq!(texts(&between, &last), ["column b was renamed to c"]);
-    // Two columns that changed their names for each other's.
+    // Two columns that have swapped names.
     let two = catalog(&[(1, "id", INT), (2, "a", TEXT), (3, "b", TEXT)]);
-    let before = shape(&[("id", INT), ("a", TEXT), ("b", TEXT)], Some(&two), None);
+    let before = table_schema(&[("id", INT), ("a", TEXT), ("b", TEXT)], Some(&two), None);
     let swapped = catalog(&[(1, "id", INT), (2, "b", TEXT), (3, "a", TEXT)]);
-    let old = shape(&[("id", INT), ("a", TEXT), ("b", TEXT)], Some(&swapped), Some(&before));
+    let old = table_schema(&[("id", INT), ("a", TEXT), ("b", TEXT)], Some(&swapped), Some(&before));
     assert_eq!(texts(&before, &old), [""; 0], "the announcement is of before");
-    let after = shape(&[("id", INT), ("b", TEXT), ("a", TEXT)], Some(&swapped), Some(&before));
+    let after = table_schema(&[("id", INT), ("b", TEXT), ("a", TEXT)], Some(&swapped), Some(&before));
     assert_eq!(texts(&before, &after), ["column a was renamed to b", "column b was renamed to a"]);
     // A table that is gone by now.
-    let added = shape(&[("id", INT), ("a", TEXT), ("b", TEXT), ("c", INT)], None, Some(&before));
+    let added = table_schema(&[("id", INT), ("a", TEXT), ("b", TEXT), ("c", INT)], None, Some(&before));
     assert_eq!(texts(&before, &added), ["column c (23) was added"]);
-    let dropped = shape(&[("id", INT), ("b", TEXT), ("c", INT)], None, Some(&added));
+    let dropped = table_schema(&[("id", INT), ("b", TEXT), ("c", INT)], None, Some(&added));
     assert_eq!(texts(&added, &dropped), ["column a (25) was dropped"]);
 }
 
 #[test]
-fn what_breaks_readers_is_told_apart() {
+fn classifies_breaking_changes() {
     let info = catalog(&[(1, "id", INT), (2, "a", TEXT)]);
-    let before = shape(&[("id", INT), ("a", TEXT)], Some(&info), None);
+    let before = table_schema(&[("id", INT), ("a", TEXT)], Some(&info), None);
     let changed = |change: &dyn Fn(&mut TableInfo)| {
         let mut info = info.clone();
         change(&mut info);
-        let after = shape(&[("id", INT), ("a", TEXT)], Some(&info), Some(&before));
+        let after = table_schema(&[("id", INT), ("a", TEXT)], Some(&info), Some(&before));
         (diff(&before, &after), diff(&after, &before))
     };
     let (stricter, laxer) = changed(&|info| info.columns[1].not_null = true);
@@ -136,7 +136,7 @@ fn what_breaks_readers_is_told_apart() {
     full.identity = b'f';
     full.name = "u".to_owned();
     let without = TableInfo { primary: Vec::new(), ..catalog(&[(1, "id", INT), (2, "a", INT)]) };
-    let after = shape_of(&full, Some(&without), Some(&before), &TypeRegistry::default(), &filters());
+    let after = schema_of(&full, Some(&without), Some(&before), &TypeRegistry::default(), &filters());
     let kinds: Vec<_> = diff(&before, &after).iter().map(|change| (change.kind.name(), change.breaks())).collect();
     let expected = [
         ("TABLE_RENAMED", true),

@@ -1,4 +1,4 @@
-//! The first snapshot beside the stream.
+//! The initial snapshot, running alongside the stream.
 
 use crate::{json::json, server::Server, signals::apply};
 use levada_connector_api::{
@@ -14,7 +14,7 @@ use std::{
 const KEYS: [(&str, &str); 3] =
     [("snapshot.while.streaming", "true"), ("incremental.snapshot.chunk.size", "100"), ("max.batch.size", "100")];
 
-/// Time behind which something hangs.
+/// The time after which a test counts as hung.
 const HANG: Duration = Duration::from_secs(180);
 
 /// Operation and mark of a record's source.
@@ -35,7 +35,7 @@ fn has_progress(offsets: &Offsets) -> bool {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn changes_come_between_the_rows_and_a_restart_goes_on_behind_the_last_chunk() {
+fn changes_come_between_the_rows_and_a_restart_resumes_after_the_last_chunk() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 3000) i");
     let offsets = Offsets::default();
@@ -97,7 +97,7 @@ fn until_equal(server: &Server, run: &mut SourceRun, state: &mut BTreeMap<i64, i
     });
 }
 
-/// Polls until the records that came last are what is waited for.
+/// Polls until `is_it` accepts the latest records.
 fn until(run: &mut SourceRun, mut is_it: impl FnMut(&mut SourceRun, &[SourceRecord]) -> bool) {
     let since = Instant::now();
     loop {
@@ -110,7 +110,7 @@ fn until(run: &mut SourceRun, mut is_it: impl FnMut(&mut SourceRun, &[SourceReco
 }
 
 #[test]
-fn tables_without_an_order_are_read_before_and_what_is_left_out_stays_out() {
+fn unordered_tables_are_read_first_and_excluded_ones_are_skipped() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 250);
@@ -124,7 +124,7 @@ fn tables_without_an_order_are_read_before_and_what_is_left_out_stays_out() {
         &KEYS[..],
         &[
             ("snapshot.include.collection.list", r"public\.a,public\.keyless,public\.chosen,public\.grouped"),
-            // It tells no row from another: chunks by it would leave rows out.
+            // This key is not unique, so chunks that are ordered by it would skip rows.
             ("message.key.columns", "public.grouped:g"),
             ("snapshot.select.statement.overrides", "public.chosen"),
             ("snapshot.select.statement.overrides.public.chosen", "SELECT * FROM chosen WHERE id <= 20"),
@@ -132,24 +132,24 @@ fn tables_without_an_order_are_read_before_and_what_is_left_out_stays_out() {
     ]
     .concat();
     let offsets = Offsets::default();
-    // Without a commit nothing of it counts, and all of it comes again.
+    // Without a commit, everything is delivered again.
     for _ in 0..2 {
         let mut run = server.source(&keys, &offsets);
         let records = run.take(600).unwrap();
-        let told: Vec<_> = records.iter().map(|record| (record.topic.to_string(), is_chunked(record))).collect();
-        let mut whole = told[..350].to_vec();
+        let reported: Vec<_> = records.iter().map(|record| (record.topic.to_string(), is_chunked(record))).collect();
+        let mut whole = reported[..350].to_vec();
         whole.sort();
         let rows = |table: &str, count, chunked| vec![(format!("p.public.{table}"), chunked); count];
         assert_eq!(
             whole,
             [rows("chosen", 20, false), rows("grouped", 300, false), rows("keyless", 30, false)].concat()
         );
-        assert_eq!(told[350..], rows("a", 250, true));
+        assert_eq!(reported[350..], rows("a", 250, true));
         run.expect_nothing();
         run.stop();
     }
     let mut run = server.source(&keys, &offsets);
-    // In the midst of what is read before: the rest of it comes, and the chunks behind it.
+    // Stop during the tables that are read first. Their remaining rows follow, and then the chunks.
     until(&mut run, |_, records| !records.is_empty());
     run.commit().unwrap();
     run.stop();

@@ -1,4 +1,4 @@
-//! What a slot brings that was there before the first snapshot, and rows that a snapshot reads in more than one way.
+//! Changes from a slot that is older than the initial snapshot, and rows that a snapshot reads in more than one way.
 
 use crate::{
     capture::wait_for_slot,
@@ -9,16 +9,16 @@ use levada_connector_api::{Problem, testkit::Offsets};
 use serde_json::json;
 
 #[test]
-fn events_that_the_snapshot_has_do_not_come_again_and_a_commit_beside_it_does() {
+fn events_in_the_snapshot_are_not_repeated_and_a_concurrent_commit_is_sent() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)");
     server.sql("CREATE PUBLICATION dbz_publication FOR ALL TABLES");
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     server.sql("INSERT INTO t VALUES (1, 1), (2, 1), (3, 1); INSERT INTO u VALUES (1)");
     server.sql("UPDATE t SET v = 2 WHERE id = 1");
-    // It begins before the snapshot and commits behind it.
+    // It begins before the snapshot and commits after it.
     let beside = server.transaction("INSERT INTO t VALUES (4, 1)");
-    // The second table is not read: its changes are nowhere but in the slot.
+    // The second table is not read, so its changes exist only in the slot.
     let keys = [("snapshot.include.collection.list", "public.t")];
     let offsets = Offsets::default();
     let mut run = server.source(&keys, &offsets);
@@ -66,7 +66,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
     run.stop();
 }
 
-/// A crash that comes before the first offset is stored leaves rows in the topic, and to the next start all looks new.
+/// A crash before the first offset is stored leaves rows in the topic, although the next start sees no offset.
 #[test]
 #[ignore = "repeats the machine's snapshot::a_snapshot_that_begins_again on a server; part of make test-long"]
 fn a_snapshot_that_begins_again_hides_no_deletion() {
@@ -85,7 +85,7 @@ fn a_snapshot_that_begins_again_hides_no_deletion() {
         json!(["tombstone", {"id": 1}]),
         json!(["d", {"id": 2, "v": null}]),
         json!(["tombstone", {"id": 2}]),
-        // It is in the snapshot, and behind its deletion it must come again, up to its last state.
+        // It is in the snapshot, but after its delete it must be sent again, up to its final state.
         json!(["c", {"id": 2, "v": 2}]),
         json!(["u", {"id": 2, "v": 3}]),
         json!(["d", {"id": 4, "v": null}]),
@@ -108,7 +108,7 @@ fn a_later_snapshot_hides_no_deletion() {
     wait_for_slot(&server, &mut run);
     run.commit().unwrap();
     run.stop();
-    // Whoever copies the table has this row, and no snapshot tells that it is gone.
+    // A consumer's copy of the table has this row, and no snapshot shows that it was deleted.
     server.sql("DELETE FROM t WHERE id = 1");
     let mut run = server.source(&keys, &offsets);
     let expected = [json!(["r", {"id": 2}]), json!(["d", {"id": 1}]), json!(["tombstone", {"id": 1}])];

@@ -1,4 +1,4 @@
-//! Blocking snapshots: the stream stands still while tables are read.
+//! Blocking snapshots: the stream is paused while tables are read.
 
 use crate::{
     capture::wait_for_slot,
@@ -34,7 +34,7 @@ fn signal(tables: &str, filters: &str) -> String {
     )
 }
 
-/// The stored offset, when nothing of a snapshot is to be done any more.
+/// Waits until the stored offset shows no unfinished snapshot.
 fn wait_for_end(run: &mut SourceRun, offsets: &Offsets) {
     let going_on = || offsets.get(&partition()).is_none_or(|offset| offset.contains_key("levada_snapshot"));
     while going_on() {
@@ -44,21 +44,21 @@ fn wait_for_end(run: &mut SourceRun, offsets: &Offsets) {
 }
 
 #[test]
-fn the_stream_stands_still_behind_the_signal_and_goes_on_behind_the_rows() {
+fn the_stream_pauses_after_the_signal_and_resumes_after_the_rows() {
     let server = Server::start();
     server.sql(&format!(
         "{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY, v int);
          INSERT INTO t SELECT i, 0 FROM generate_series(1, 3) i; INSERT INTO u SELECT i, 0 FROM generate_series(1, 9) i;
          CREATE SEQUENCE gate;"
     ));
-    // The reading stands still until the gate opens.
+    // The read blocks until the gate opens.
     server.sql(
         "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql VOLATILE AS $$ BEGIN
            WHILE (SELECT last_value FROM gate) = 1 LOOP PERFORM pg_sleep(0.05); END LOOP;
            RETURN true;
          END $$",
     );
-    // Who says nothing for so long is cut off.
+    // The server disconnects a client that is silent for this long.
     server.sql("ALTER SYSTEM SET wal_sender_timeout = '2s'");
     server.reload();
     let offsets = Offsets::default();
@@ -76,7 +76,7 @@ fn the_stream_stands_still_behind_the_signal_and_goes_on_behind_the_rows() {
     let mut records = run.take(2).unwrap();
     let reading = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'COPY%gate()%' AND state = 'active'";
     records.extend(run.poll_until(|_| server.sql(reading) == "1"));
-    records.extend(run.poll_until(|run| run.context.progress().is_some_and(|told| told.phase == "snapshot")));
+    records.extend(run.poll_until(|run| run.context.progress().is_some_and(|reported| reported.phase == "snapshot")));
     server.sql("UPDATE t SET v = 1 WHERE id = 1; DELETE FROM t WHERE id = 2; INSERT INTO u VALUES (10, 0)");
     server.sql("SELECT pg_sleep(5)");
     assert_eq!(server.sql(holder), pid, "the server was kept waiting, not the slot given back");
@@ -129,7 +129,7 @@ fn signals_of_any_channel_take_queries_and_a_bad_one_harms_nothing() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_restart_in_the_midst_goes_on_with_the_rows_and_then_with_the_stream() {
+fn a_restart_midway_resumes_the_rows_and_then_the_stream() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.
     server.sql(&format!(
@@ -163,7 +163,7 @@ fn a_restart_in_the_midst_goes_on_with_the_rows_and_then_with_the_stream() {
     assert!(seen < 100_000, "it is in the midst of it");
     let stored = offsets.get(&partition()).unwrap();
     assert!(stored.get("snapshot").is_none(), "the position is the stream's: {stored:?}");
-    // What changes now is read by the first try or the second, and streamed behind both.
+    // These changes are read by the first or the second attempt, and streamed after both.
     server.sql("UPDATE big SET v = 1 WHERE id % 3 = 0; DELETE FROM big WHERE id % 1000 = 0");
     run.stop();
     server.sql("UPDATE big SET v = v + 1 WHERE id % 7 = 0; INSERT INTO big VALUES (1000001, 5, '')");
@@ -194,7 +194,7 @@ fn a_restart_in_the_midst_goes_on_with_the_rows_and_then_with_the_stream() {
     run.stop();
 }
 
-/// A commit waits for a standby behind its record in the log: the stream shows it, and no other session sees it.
+/// A commit waits for a standby after its WAL record is written: the stream has it, but no other session sees it.
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn rows_are_not_older_than_what_was_streamed() {
@@ -266,7 +266,7 @@ fn a_blocking_snapshot_comes_in_between_the_chunks_of_an_incremental_one() {
 }
 
 #[test]
-fn a_query_that_lacks_a_column_is_given_up_for_good() {
+fn a_query_that_lacks_a_column_is_abandoned() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)"));
     let offsets = Offsets::default();

@@ -72,13 +72,13 @@ fn changes_come_as_debeziums_events() {
     run.stop();
 }
 
-/// Waits until the source streams from its slot: what is written then is streamed.
+/// Waits until the source streams from its slot, so that later writes are captured.
 pub(crate) fn wait_for_slot(server: &Server, run: &mut SourceRun) {
     let records = run.poll_until(|_| server.last_source_streams());
     assert!(records.is_empty(), "{records:?}");
 }
 
-/// Commits until the stored offset stands behind a transaction's end. A row may be handed out before that end has come.
+/// Commits until the stored offset is past a transaction's end. A row may be emitted before that end arrives.
 pub(crate) fn store_commit(run: &mut SourceRun, offsets: &Offsets) {
     let stream = json!({"server": "p"});
     until("an offset stands behind a commit", || {
@@ -224,7 +224,7 @@ fn filters_masks_and_keys_are_obeyed() {
 }
 
 #[test]
-fn elements_of_unknown_types_are_told_one_by_one_and_types_by_their_name() {
+fn unknown_array_elements_are_sent_individually_and_types_are_propagated_by_name() {
     let server = Server::start();
     server.sql(
         "CREATE DOMAIN price AS numeric(8,2); CREATE TYPE pair AS (a int, b text); \
@@ -246,11 +246,11 @@ fn elements_of_unknown_types_are_told_one_by_one_and_types_by_their_name() {
     assert_eq!(after["one"], "28322c6329", "(2,c)");
     assert_eq!(after["bo"], json!(["28312c31292c28302c3029", "28322c32292c28312c3129"]), "apart by semicolons");
     let schema = records[0].value_schema.as_ref().unwrap().field("after").unwrap().1.schema.clone();
-    let told = |column: &str, what: &str| {
+    let reported = |column: &str, what: &str| {
         let column = &schema.field(column).unwrap().1.schema;
         column.parameters.get(&format!("__debezium.source.column.{what}")).cloned()
     };
-    let type_and_scale = |column| told(column, "type").zip(told(column, "scale"));
+    let type_and_scale = |column| reported(column, "type").zip(reported(column, "scale"));
     let some = |name: &str, scale: &str| Some((name.to_owned(), scale.to_owned()));
     assert_eq!(type_and_scale("iv"), some("INTERVAL", "3"));
     assert_eq!((type_and_scale("co"), type_and_scale("one")), (some("_PAIR", "0"), some("PAIR", "0")));
@@ -260,7 +260,7 @@ fn elements_of_unknown_types_are_told_one_by_one_and_types_by_their_name() {
 
 #[test]
 #[ignore = "repeats the machine's events::skipped_operations_go_by_what_is_sent on a server; part of make test-long"]
-fn skipped_operations_go_by_what_is_sent() {
+fn skipped_operations_apply_to_the_emitted_events() {
     let server = Server::start();
     server.sql(TABLE);
     let offsets = Offsets::default();

@@ -1,4 +1,4 @@
-//! Conditions and queries of signals and of the configuration: one expression each, or they are refused.
+//! Conditions and queries from signals and the configuration must be single expressions, or they are rejected.
 
 use crate::{
     capture::wait_for_slot,
@@ -21,7 +21,7 @@ fn ask(run: &SourceRun, kind: &str, filter: &str) {
 }
 
 #[test]
-fn what_ends_the_statement_that_it_stands_in_is_not_run() {
+fn a_condition_that_escapes_its_statement_is_not_run() {
     let server = Server::start();
     server.sql(TABLES);
     let keys = [("snapshot.mode", "no_data"), ("signal.poll.interval.ms", "50")];
@@ -36,9 +36,9 @@ fn what_ends_the_statement_that_it_stands_in_is_not_run() {
         "id",
     ];
     let query = "SELECT * FROM t) q; COMMIT; DROP TABLE x; COMMIT; SELECT 1 FROM (SELECT 1";
-    let refused = bad.map(|filter| ("incremental", filter)).into_iter();
-    let refused = refused.chain(bad.map(|filter| ("blocking", filter))).chain([("blocking", query)]);
-    for (number, (kind, filter)) in refused.enumerate() {
+    let rejected = bad.map(|filter| ("incremental", filter)).into_iter();
+    let rejected = rejected.chain(bad.map(|filter| ("blocking", filter))).chain([("blocking", query)]);
+    for (number, (kind, filter)) in rejected.enumerate() {
         ask(&run, kind, filter);
         let count = |run: &SourceRun| {
             let warnings = run.context.warnings();
@@ -78,7 +78,7 @@ fn a_query_of_the_configuration_is_one_query() {
 
 #[test]
 #[ignore = "repeats the machine's incremental::a_signal_that_no_offset_has_room_for on a server; part of make test-long"]
-fn more_tables_than_an_offset_has_room_for_are_refused() {
+fn rejects_more_tables_than_fit_an_offset() {
     let server = Server::start();
     server.sql(TABLES);
     let keys = [("snapshot.mode", "no_data"), ("signal.poll.interval.ms", "50")];
@@ -91,7 +91,7 @@ fn more_tables_than_an_offset_has_room_for_are_refused() {
 }
 
 #[test]
-fn a_query_of_the_configuration_that_lacks_columns_is_told_with_its_key() {
+fn a_configured_query_that_lacks_columns_is_reported_with_its_key() {
     let server = Server::start();
     server.sql(TABLES);
     let key = "snapshot.select.statement.overrides.public.t";

@@ -1,4 +1,4 @@
-//! Changes of tables: told in order, across restarts, and what the policies make of them.
+//! Schema changes: they are announced in order and across restarts, and the policies apply to them.
 
 use crate::{
     capture::wait_for_slot,
@@ -12,20 +12,20 @@ use levada_connector_api::{
 use serde_json::{Value as Json, json};
 
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
-const TOLD: (&str, &str) = ("include.schema.changes", "true");
+const SCHEMA_CHANGES: (&str, &str) = ("include.schema.changes", "true");
 
-/// Records short: rows as operation and row, changes of tables as table and what happened.
+/// Summarizes a record: a row as its operation and values, and a schema change as its table and changes.
 pub(crate) fn short(record: &SourceRecord) -> Json {
     if *record.topic != *"p" {
         return change(record);
     }
     let value = json(&record.value);
-    let told = &value["tableChanges"][0];
-    let effects = told["changes"].as_array().unwrap().iter().map(|effect| {
+    let reported = &value["tableChanges"][0];
+    let effects = reported["changes"].as_array().unwrap().iter().map(|effect| {
         let text = |key: &str| effect[key].as_str().unwrap_or("-").to_owned();
         format!("{} {} {}>{}", text("kind"), text("column"), text("from"), text("to"))
     });
-    json!([told["type"], told["id"], effects.collect::<Vec<_>>()])
+    json!([reported["type"], reported["id"], effects.collect::<Vec<_>>()])
 }
 
 pub(crate) fn all(records: &[SourceRecord]) -> Vec<Json> {
@@ -38,11 +38,11 @@ fn stop(mut run: SourceRun) {
 }
 
 #[test]
-fn each_change_is_told_before_the_first_row_of_the_new_shape() {
+fn each_change_is_announced_before_the_first_row_of_the_new_schema() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int, b varchar(5))");
     let offsets = Offsets::default();
-    let mut run = server.source(&[NO_DATA, TOLD], &offsets);
+    let mut run = server.source(&[NO_DATA, SCHEMA_CHANGES], &offsets);
     wait_for_slot(&server, &mut run);
     let statements = [
         "INSERT INTO t VALUES (1, 1, 'x')",
@@ -55,7 +55,7 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
         "ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (8, 1, 'x')",
         "INSERT INTO u VALUES (9, 1, 'x')",
     ];
-    // The catalog shows only a table's newest shape, so each row is waited for before the table changes again.
+    // The catalog has only a table's newest schema, so wait for each row before the table changes again.
     let (mut records, since) = (Vec::new(), std::time::Instant::now());
     for (id, statement) in (1..).zip(statements) {
         server.sql(statement);
@@ -64,10 +64,10 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
             records.extend(run.poll().unwrap());
         }
     }
-    let told: Vec<_> = records.iter().filter(|record| *record.topic == *"p").map(short).collect();
+    let reported: Vec<_> = records.iter().filter(|record| *record.topic == *"p").map(short).collect();
     let (t, u) = ("\"d\".\"public\".\"t\"", "\"d\".\"public\".\"u\"");
-    assert_eq!(told[0], json!(["CREATE", t, []]));
-    let effects: Vec<_> = told.iter().flat_map(|told| told[2].as_array().unwrap().clone()).collect();
+    assert_eq!(reported[0], json!(["CREATE", t, []]));
+    let effects: Vec<_> = reported.iter().flat_map(|reported| reported[2].as_array().unwrap().clone()).collect();
     assert_eq!(
         effects,
         [
@@ -82,8 +82,8 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
             "TABLE_RENAMED - public.t>public.u",
         ]
     );
-    assert_eq!(told.last().unwrap()[1], u);
-    // Each row has the columns of the shape that was told last.
+    assert_eq!(reported.last().unwrap()[1], u);
+    // Each row has the columns of the last announced schema.
     let mut columns = Vec::new();
     for record in &records {
         let value = json(&record.value);
@@ -127,11 +127,11 @@ fn each_change_is_told_before_the_first_row_of_the_new_shape() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn what_changes_while_the_task_is_stopped_is_told_and_nothing_is_told_twice() {
+fn changes_while_the_task_is_stopped_are_announced_once() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1)");
     let offsets = Offsets::default();
-    let keys = [TOLD, ("schema.changes.topic", "p")];
+    let keys = [SCHEMA_CHANGES, ("schema.changes.topic", "p")];
     let mut run = server.source(&keys, &offsets);
     let t = "\"d\".\"public\".\"t\"";
     let read = all(&run.take(2).unwrap());
@@ -153,7 +153,7 @@ fn what_changes_while_the_task_is_stopped_is_told_and_nothing_is_told_twice() {
     ];
     let mut run = server.source(&keys, &offsets);
     assert_eq!(all(&run.take(5).unwrap()), expected);
-    // Nothing of it was committed: it comes again, all of it.
+    // Nothing was committed, so everything is delivered again.
     run.stop();
     let mut run = server.source(&keys, &offsets);
     assert_eq!(all(&run.take(5).unwrap()), expected);
@@ -166,12 +166,12 @@ fn what_changes_while_the_task_is_stopped_is_told_and_nothing_is_told_twice() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_shape_that_was_stored_before_its_rows_is_not_told_backwards() {
+fn a_schema_stored_before_its_rows_is_not_announced_in_reverse() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
     let offsets = Offsets::default();
-    // The slot stays where it is, so that an older offset is none that is missing something.
-    let keys = [NO_DATA, TOLD, ("lsn.flush.mode", "manual")];
+    // The slot does not advance, so that an older offset leaves no gap.
+    let keys = [NO_DATA, SCHEMA_CHANGES, ("lsn.flush.mode", "manual")];
     let mut run = server.source(&keys, &offsets);
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (1, 1)");
@@ -192,19 +192,19 @@ fn a_shape_that_was_stored_before_its_rows_is_not_told_backwards() {
     run.stop();
 }
 
-/// The word that accepts the change which a failure tells.
+/// Extracts the id that accepts a change from the failure's message.
 fn accept(text: &str) -> &str {
     text.split("schema.change.accepted=").nth(1).unwrap().split(", or all").next().unwrap()
 }
 
 #[test]
 #[ignore = "repeats the machine's shapes::a_refused_change_stops_the_stream on a server; part of make test-long"]
-fn a_failed_task_goes_on_when_the_change_is_accepted() {
+fn a_failed_task_resumes_when_the_change_is_accepted() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
     let offsets = Offsets::default();
     let policy = ("schema.change.policy", "fail");
-    let mut run = server.source(&[NO_DATA, TOLD, policy], &offsets);
+    let mut run = server.source(&[NO_DATA, SCHEMA_CHANGES, policy], &offsets);
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (1, 1)");
     server.sql("INSERT INTO t VALUES (2, 1); ALTER TABLE t DROP COLUMN a; INSERT INTO t VALUES (3)");
@@ -217,15 +217,15 @@ fn a_failed_task_goes_on_when_the_change_is_accepted() {
     }
     run.stop();
     // A restart alone accepts nothing.
-    let mut run = server.source(&[NO_DATA, TOLD, policy], &offsets);
+    let mut run = server.source(&[NO_DATA, SCHEMA_CHANGES, policy], &offsets);
     let again = run.take_error();
     assert_eq!(again.message, error.message);
     run.stop();
     let accepted = ("schema.change.accepted", accept(&error.message));
-    let mut run = server.source(&[NO_DATA, TOLD, policy, accepted], &offsets);
-    let told = json!(["ALTER", "\"d\".\"public\".\"t\"", ["COLUMN_DROPPED a int4>-"]]);
-    assert_eq!(all(&run.take(2).unwrap()), [told, json!(["c", {"id": 3}])]);
-    // The next one is another.
+    let mut run = server.source(&[NO_DATA, SCHEMA_CHANGES, policy, accepted], &offsets);
+    let reported = json!(["ALTER", "\"d\".\"public\".\"t\"", ["COLUMN_DROPPED a int4>-"]]);
+    assert_eq!(all(&run.take(2).unwrap()), [reported, json!(["c", {"id": 3}])]);
+    // The next change has another id.
     server.sql("ALTER TABLE t ADD COLUMN c int; INSERT INTO t VALUES (4, 1)");
     let error = run.take_error();
     assert!(error.message.contains("column c (int4) was added"), "{error}");
@@ -235,7 +235,7 @@ fn a_failed_task_goes_on_when_the_change_is_accepted() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_paused_task_hands_out_nothing_and_lets_harmless_changes_pass() {
+fn a_paused_task_emits_nothing_and_lets_harmless_changes_pass() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
     let offsets = Offsets::default();
@@ -253,7 +253,7 @@ fn a_paused_task_hands_out_nothing_and_lets_harmless_changes_pass() {
     // Only now: a column that the catalog never showed under its old name counts as dropped.
     server.sql("ALTER TABLE t RENAME COLUMN a TO z; INSERT INTO t VALUES (3, 1, 1)");
     run.commit().unwrap();
-    // Each try says the same, and the task never gives up.
+    // Every retry reports the same error, and the task never gives up.
     let first = run.take_error();
     assert_eq!(first.kind, ErrorKind::Retriable, "{first}");
     assert!(first.message.contains("column a was renamed to z"), "{first}");

@@ -1,11 +1,11 @@
-//! What is not set up is told all at once, each with its key and the SQL to run, by validation and by the task.
+//! Validation and the task report all setup problems at once, each with its key and the SQL to run.
 
 use crate::{capture::wait_for_slot, server::Server};
 use levada_connector_api::{ErrorKind, SourceConnector as _, testkit::Offsets};
 use levada_connector_postgres::PostgresSource;
 
 impl Server {
-    /// What validation finds: keys and texts.
+    /// The keys and messages of the validation errors.
     pub(crate) fn validate(&self, keys: &[(&str, &str)]) -> Vec<(String, String)> {
         match PostgresSource::default().info().config_def.check(&self.config(keys)) {
             Ok(()) => Vec::new(),
@@ -14,14 +14,14 @@ impl Server {
     }
 }
 
-/// What is no error.
+/// The findings that are not errors.
 fn advice(server: &Server, keys: &[(&str, &str)]) -> Vec<(String, String)> {
     let advice = PostgresSource::default().info().config_def.advice(&server.config(keys));
     advice.into_iter().map(|found| (found.key, found.message)).collect()
 }
 
 #[test]
-fn what_is_no_error_is_told_to_who_asks_with_the_sql_to_run() {
+fn advice_includes_the_sql_to_run() {
     let server = Server::start();
     server.sql("CREATE TABLE keyed (id int PRIMARY KEY); CREATE TABLE nokey (v int); CREATE PUBLICATION dbz_publication FOR TABLE keyed");
     server.sql("SELECT pg_create_logical_replication_slot('left_over', 'pgoutput')");
@@ -115,7 +115,7 @@ fn keys(found: &[(String, String)]) -> Vec<&str> {
 }
 
 #[test]
-fn everything_that_is_missing_is_found_at_once_and_mended_by_the_sql() {
+fn everything_missing_is_found_at_once_and_fixed_by_the_sql() {
     let server = Server::with(&["max_replication_slots=1", "max_wal_senders=3"]);
     server.sql(
         "CREATE ROLE lowly LOGIN; CREATE SCHEMA s; CREATE TABLE s.t (id int PRIMARY KEY); CREATE TABLE s.nokey (v int);
@@ -125,7 +125,7 @@ fn everything_that_is_missing_is_found_at_once_and_mended_by_the_sql() {
     let lowly = [("database.user", "lowly"), ("publication.autocreate.mode", "disabled")];
     let found = server.validate(&lowly);
     assert_eq!(keys(&found), ["database.user", "database.user", "slot.name", "publication.name"], "{found:?}");
-    // The task tells the same, in one text, with the warnings beside it.
+    // The task reports the same in one message, together with the warnings.
     let offsets = Offsets::default();
     let mut run = server.source(&lowly, &offsets);
     let error = run.take_error();
@@ -139,7 +139,7 @@ fn everything_that_is_missing_is_found_at_once_and_mended_by_the_sql() {
         "{warnings:?}"
     );
     run.stop();
-    // What the texts say is what helps.
+    // The SQL in the messages fixes the problems.
     for (_, text) in &found {
         let sql = text.split_once("run: ").or_else(|| text.split_once("run as superuser: "));
         let sql = sql.or_else(|| text.split_once("run as their owner: ")).unwrap().1;
@@ -153,13 +153,13 @@ fn everything_that_is_missing_is_found_at_once_and_mended_by_the_sql() {
     assert_eq!(server.validate(&lowly), []);
     let mut run = server.source(&lowly, &offsets);
     assert_eq!(run.take(1).unwrap().len(), 1);
-    // A running connector's own slot and sender are no hindrance.
+    // A running connector's own slot and sender do not count against the limits.
     assert_eq!(server.validate(&lowly), []);
     run.stop();
 }
 
 #[test]
-fn settings_and_refused_connections_name_their_keys() {
+fn settings_and_rejected_connections_name_their_keys() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     for (key, value, word) in [
@@ -181,7 +181,7 @@ fn settings_and_refused_connections_name_their_keys() {
 }
 
 #[test]
-fn no_room_for_a_slot_may_pass_by_itself() {
+fn a_lack_of_free_slots_is_transient() {
     let server = Server::with(&["max_replication_slots=1"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     server.sql("SELECT pg_create_logical_replication_slot('old', 'pgoutput')");
@@ -193,7 +193,7 @@ fn no_room_for_a_slot_may_pass_by_itself() {
 }
 
 #[test]
-fn what_names_no_column_or_no_statement_is_found_at_its_key() {
+fn missing_columns_and_statements_are_reported_at_their_keys() {
     let server = Server::start();
     server.sql("CREATE TABLE tt (id int PRIMARY KEY, v text); CREATE TABLE other (id int PRIMARY KEY)");
     for (key, value, word) in [
@@ -205,7 +205,7 @@ fn what_names_no_column_or_no_statement_is_found_at_its_key() {
         assert!(found[0].1.contains(word), "{found:?}");
     }
     assert_eq!(server.validate(&[("message.key.columns", "public.tt:v")]), []);
-    // Never a row without a key.
+    // No row may be sent without a key.
     let mut run = server.source(&[("message.key.columns", "public.tt:nocol")], &Offsets::default());
     let error = run.take_error();
     assert_eq!(error.kind, ErrorKind::Config, "{error}");
@@ -214,7 +214,7 @@ fn what_names_no_column_or_no_statement_is_found_at_its_key() {
 }
 
 #[test]
-fn a_publication_of_others_is_added_to_and_a_table_of_signals_that_is_not_there_is_told() {
+fn extends_a_shared_publication_and_reports_a_missing_signal_table() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR TABLE b");
     let narrow = [("table.include.list", "public.a"), ("publication.autocreate.mode", "filtered")];
@@ -233,38 +233,43 @@ fn a_publication_of_others_is_added_to_and_a_table_of_signals_that_is_not_there_
 }
 
 #[test]
-fn a_table_that_comes_later_and_shares_a_topic_is_told_too() {
+fn a_new_table_that_shares_a_topic_is_reported() {
     let server = Server::start();
     server.sql("CREATE TABLE \"a b\" (id int PRIMARY KEY); CREATE TABLE \"a c\" (id int PRIMARY KEY); CREATE TABLE a_c (id int PRIMARY KEY)");
     let mut run = server.source(&[("snapshot.mode", "no_data")], &Offsets::default());
     crate::capture::wait_for_slot(&server, &mut run);
-    let told = |run: &levada_connector_api::testkit::SourceRun, topic: &str| {
+    let reported = |run: &levada_connector_api::testkit::SourceRun, topic: &str| {
         run.context.warnings().iter().filter(|text| text.contains(&format!("share the topic {topic},"))).count()
     };
     server.sql("CREATE TABLE a_b (id int PRIMARY KEY); INSERT INTO a_b VALUES (1); INSERT INTO \"a c\" VALUES (1)");
     assert_eq!(run.take(2).unwrap().len(), 2);
-    assert_eq!((told(&run, "p.public.a_b"), told(&run, "p.public.a_c")), (1, 1), "{:?}", run.context.warnings());
+    assert_eq!(
+        (reported(&run, "p.public.a_b"), reported(&run, "p.public.a_c")),
+        (1, 1),
+        "{:?}",
+        run.context.warnings()
+    );
     run.stop();
 }
 
 #[test]
-fn nulls_that_converters_would_turn_into_defaults_are_told() {
+fn reports_nulls_that_converters_would_turn_into_defaults() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY, n int DEFAULT 5, m int NOT NULL DEFAULT 5, o int); CREATE TABLE b (v int DEFAULT 1)");
     const KEY: &str = "value.converter.replace.null.with.default";
-    let told = |keys: &[(&str, &str)]| {
+    let reported = |keys: &[(&str, &str)]| {
         let found = advice(&server, &[&[("table.include.list", "public.a")], keys].concat());
         found.into_iter().find(|(_, text)| text.contains(KEY)).map(|(_, text)| text)
     };
-    let text = told(&[]).unwrap();
+    let text = reported(&[]).unwrap();
     assert!(text.contains("column n of table public.a may be null"), "{text}");
-    assert_eq!(told(&[(KEY, "false")]), None);
-    assert_eq!(told(&[("value.converter", "io.confluent.connect.avro.AvroConverter")]), None);
-    assert_eq!(told(&[("column.exclude.list", "public.a.n")]), None);
+    assert_eq!(reported(&[(KEY, "false")]), None);
+    assert_eq!(reported(&[("value.converter", "io.confluent.connect.avro.AvroConverter")]), None);
+    assert_eq!(reported(&[("column.exclude.list", "public.a.n")]), None);
 }
 
 #[test]
-fn a_placeholder_that_nobody_resolved_is_no_password() {
+fn an_unresolved_placeholder_is_not_sent_as_a_password() {
     let server = Server::start();
     let found = server.validate(&[("database.password", "${file:/none.properties:password}")]);
     assert!(keys(&found) == ["database.password"] && found[0].1.contains("config.providers"), "{found:?}");

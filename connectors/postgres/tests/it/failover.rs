@@ -23,7 +23,7 @@ fn ids(records: &[SourceRecord]) -> Vec<i64> {
     records.iter().map(|record| json(&record.key)["id"].as_i64().unwrap()).collect()
 }
 
-/// A primary that lets no change out to a failover slot before its standby has it, and that standby.
+/// A primary that withholds changes from a failover slot until its standby has them, and that standby.
 fn pair() -> (Server, Server) {
     let mut primary = Server::newer(&[]);
     primary.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -40,7 +40,7 @@ fn pair() -> (Server, Server) {
 }
 
 #[test]
-fn a_promoted_standby_goes_on_where_the_primary_ended() {
+fn a_promoted_standby_resumes_where_the_primary_ended() {
     let (mut primary, standby) = pair();
     let hosts = format!("127.0.0.1:{},127.0.0.1:{}", primary.port(), standby.port());
     let keys = [
@@ -53,7 +53,7 @@ fn a_promoted_standby_goes_on_where_the_primary_ended() {
     let mut run = primary.source(&keys, &offsets);
     let mut records = run.poll_until(|_| primary.streams() == 1);
     let mut written = 0;
-    // The slot is on the standby once it is known to be consistent there, for which it must move.
+    // The slot appears on the standby once it is known to be consistent there, which requires it to advance.
     until("the slot is synchronized", || {
         written += 1;
         primary.sql(&format!("INSERT INTO t VALUES ({written})"));
@@ -102,9 +102,9 @@ fn a_promoted_standby_goes_on_where_the_primary_ended() {
     run.stop();
 }
 
-/// A standby does not say which transactions its snapshots leave out, so that what a slot brings can't be held against them.
+/// A standby does not report which transactions its snapshots miss, so the slot's changes cannot be compared with them.
 #[test]
-fn a_first_snapshot_of_a_standby_leaves_no_change_out() {
+fn a_first_snapshot_of_a_standby_skips_no_change() {
     let (primary, standby) = pair();
     primary.sql("CREATE PUBLICATION dbz_publication FOR ALL TABLES");
     let mut making = standby.begin("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
@@ -122,7 +122,7 @@ fn a_first_snapshot_of_a_standby_leaves_no_change_out() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_slot_that_timed_out_is_told_with_the_setting() {
+fn a_slot_that_timed_out_is_reported_with_the_setting() {
     let server = Server::newer(&["idle_replication_slot_timeout=1s"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     let offsets = Offsets::default();

@@ -1,4 +1,4 @@
-//! What goes wrong around a source that runs: connections, statements, passwords, tables and publications.
+//! Faults around a running source: connections, statements, passwords, tables and publications.
 
 use crate::{
     capture::wait_for_slot,
@@ -31,7 +31,7 @@ fn failure(run: &mut SourceRun, records: &mut Vec<SourceRecord>) -> ConnectorErr
     }
 }
 
-/// Polls, over failures that may pass, until every one of `count` ids was seen.
+/// Polls, ignoring transient failures, until all `count` ids were seen.
 fn all(run: &mut SourceRun, records: &mut Vec<SourceRecord>, count: usize) {
     let since = Instant::now();
     let mut ids = BTreeSet::new();
@@ -49,7 +49,7 @@ fn all(run: &mut SourceRun, records: &mut Vec<SourceRecord>, count: usize) {
 }
 
 #[test]
-fn a_connection_that_falls_silent_or_breaks_in_a_snapshot_is_made_anew() {
+fn reconnects_when_a_snapshot_connection_falls_silent_or_breaks() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text); INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 20000) i");
     let proxy = Proxy::before(server.port());
@@ -72,7 +72,7 @@ fn a_connection_that_falls_silent_or_breaks_in_a_snapshot_is_made_anew() {
 
 #[test]
 #[ignore = "waits for a minute and a half; part of make test-long"]
-fn a_stream_that_falls_silent_is_made_anew() {
+fn reconnects_when_the_stream_falls_silent() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     let proxy = Proxy::before(server.port());
@@ -111,7 +111,7 @@ fn statement_time_outs_of_a_role_do_not_end_a_snapshot_and_a_cancelled_statement
     let mut records = run.poll().unwrap();
     let reading = "FROM pg_stat_activity WHERE query LIKE 'COPY%' AND wait_event = 'PgSleep'";
     server.wait_for(&format!("SELECT {reading}"));
-    // The next try ends, but takes longer than the role's time-out.
+    // The next attempt finishes, but takes longer than the role's timeout.
     server.sql(&format!("SELECT setval('seconds', 1); SELECT pg_cancel_backend(pid) {reading}"));
     let error = failure(&mut run, &mut records);
     assert_eq!(error.kind, ErrorKind::Retriable, "{error}");
@@ -121,7 +121,7 @@ fn statement_time_outs_of_a_role_do_not_end_a_snapshot_and_a_cancelled_statement
 }
 
 #[test]
-fn a_password_that_was_changed_fails_the_task_and_the_new_one_goes_on() {
+fn a_changed_password_fails_the_task_and_the_new_one_resumes_it() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE ROLE app LOGIN SUPERUSER REPLICATION PASSWORD 'first'");
     let hba = "host all app 127.0.0.1/32 scram-sha-256\nhost replication app 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n";
@@ -135,7 +135,7 @@ fn a_password_that_was_changed_fails_the_task_and_the_new_one_goes_on() {
     let mut records = run.take(1).unwrap();
     run.commit().unwrap();
     server.sql("ALTER ROLE app PASSWORD 'second'");
-    // Sessions that are there stay; the next one is refused.
+    // Existing sessions stay open, and the next one is rejected.
     server.sql("INSERT INTO t VALUES (2)");
     records.extend(run.take(1).unwrap());
     run.commit().unwrap();
@@ -157,7 +157,7 @@ fn a_password_that_was_changed_fails_the_task_and_the_new_one_goes_on() {
 }
 
 #[test]
-fn a_publication_that_is_dropped_fails_the_task_with_the_mend() {
+fn a_dropped_publication_fails_the_task_with_the_fix() {
     for server in [Server::start(), Server::newer(&[])] {
         server.sql("CREATE TABLE t (id int PRIMARY KEY)");
         let offsets = Offsets::default();
@@ -166,7 +166,7 @@ fn a_publication_that_is_dropped_fails_the_task_with_the_mend() {
         server.sql("INSERT INTO t VALUES (1)");
         let mut records = run.take(1).unwrap();
         run.commit().unwrap();
-        wait_for_look(&mut run);
+        wait_for_check(&mut run);
         server.sql("DROP PUBLICATION dbz_publication");
         server.sql("INSERT INTO t VALUES (2)");
         let error = failure(&mut run, &mut records);
@@ -179,20 +179,20 @@ fn a_publication_that_is_dropped_fails_the_task_with_the_mend() {
     }
 }
 
-/// Waits until the publication was looked at beside the stream: a look ends with what is told of the slot.
-fn wait_for_look(run: &mut SourceRun) {
+/// Waits until the monitor has checked the publication. A check ends with a report about the slot.
+fn wait_for_check(run: &mut SourceRun) {
     let is_active = |gauge: &Gauge| gauge.name == "postgres_slot_active" && gauge.value == 1;
-    run.poll_until(|run| run.context.progress().is_some_and(|told| told.gauges.iter().any(is_active)));
+    run.poll_until(|run| run.context.progress().is_some_and(|reported| reported.gauges.iter().any(is_active)));
 }
 
 #[test]
-fn a_table_that_is_not_published_any_more_fails_the_task_and_a_dropped_one_is_told() {
+fn an_unpublished_table_fails_the_task_and_a_dropped_one_is_reported() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY)");
     let keys = [NO_DATA, ("publication.autocreate.mode", "filtered"), ("table.include.list", "public.t,public.u")];
     let mut run = server.source(&keys, &Offsets::default());
     wait_for_slot(&server, &mut run);
-    wait_for_look(&mut run);
+    wait_for_check(&mut run);
     server.sql("DROP TABLE u");
     let mut records =
         run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("\"u\" was dropped")));
@@ -205,19 +205,19 @@ fn a_table_that_is_not_published_any_more_fails_the_task_and_a_dropped_one_is_to
     run.stop();
 }
 
-/// As tables are exchanged: the new one has the name, and the old one is kept under another.
+/// A table swap: the new table takes the name, and the old one is kept under another.
 #[test]
-fn a_table_that_is_renamed_out_of_what_is_captured_is_told_and_its_successor_comes() {
+fn a_table_renamed_out_of_the_filters_is_reported_and_its_successor_is_captured() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY)");
     let keys = [NO_DATA, ("publication.autocreate.mode", "filtered"), ("table.include.list", "public.t,public.u")];
     let mut run = server.source(&keys, &Offsets::default());
     wait_for_slot(&server, &mut run);
-    wait_for_look(&mut run);
+    wait_for_check(&mut run);
     server.sql("ALTER TABLE t RENAME TO t_old; CREATE TABLE t (id int PRIMARY KEY)");
-    let told = "captured table \"public\".\"t\" is \"public\".\"t_old\" now";
-    let has_come = |run: &SourceRun, text: &str| run.context.warnings().iter().any(|told| told.contains(text));
-    let mut records = run.poll_until(|run| has_come(run, told) && has_come(run, "public.t is new"));
+    let reported = "captured table \"public\".\"t\" is \"public\".\"t_old\" now";
+    let has_come = |run: &SourceRun, text: &str| run.context.warnings().iter().any(|reported| reported.contains(text));
+    let mut records = run.poll_until(|run| has_come(run, reported) && has_come(run, "public.t is new"));
     server.sql("INSERT INTO t_old VALUES (1); INSERT INTO t VALUES (2)");
     all(&mut run, &mut records, 1);
     assert_eq!(changes(&records), [json!(["c", {"id": 2}])]);

@@ -1,4 +1,4 @@
-//! What is missing is told, never passed over.
+//! Missing changes are reported, and never skipped silently.
 
 use crate::{
     capture::{store_commit, wait_for_slot},
@@ -12,7 +12,7 @@ const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_slot_that_is_gone_or_made_anew_fails_with_the_gap_and_the_mend() {
+fn a_missing_or_recreated_slot_fails_with_the_gap_and_the_fix() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     let offsets = Offsets::default();
@@ -36,14 +36,14 @@ fn a_slot_that_is_gone_or_made_anew_fails_with_the_gap_and_the_mend() {
     let error = run.take_error();
     assert!(error.message.contains("after the stored position"), "{error}");
     run.stop();
-    // The user says so: what is missing is left out, and told.
+    // With the user's consent, the gap is skipped and reported.
     let mut run = server.source(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")], &offsets);
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (3)");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 3}])]);
     assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")), "{:?}", run.context.warnings());
     run.stop();
-    // Or the tables are read anew.
+    // Alternatively, the tables are read again.
     server.drop_slot();
     let mut run = server.source(&[("snapshot.mode", "when_needed")], &offsets);
     let rows = changes(&run.take(3).unwrap());
@@ -70,7 +70,7 @@ fn another_server_behind_the_address_is_noticed() {
 }
 
 #[test]
-fn a_lost_slot_is_told_with_its_reason() {
+fn a_lost_slot_is_reported_with_its_reason() {
     let server =
         Server::with(&["max_slot_wal_keep_size=1MB", "min_wal_size=32MB", "max_wal_size=32MB", "wal_keep_size=0"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");
@@ -93,7 +93,7 @@ fn a_lost_slot_is_told_with_its_reason() {
     assert!(error.message.contains("max_slot_wal_keep_size"), "{error}");
     assert_eq!(error.kind, ErrorKind::Fatal);
     run.stop();
-    // What the error names as the mend goes on, with another slot.
+    // The fix that the error suggests works, with a new slot.
     let mut run = server.source(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")], &offsets);
     wait_for_slot(&server, &mut run);
     server.sql("INSERT INTO t VALUES (-1)");
@@ -102,32 +102,32 @@ fn a_lost_slot_is_told_with_its_reason() {
 }
 
 #[test]
-fn what_is_not_set_up_is_told_with_the_sql_to_run() {
+fn missing_setup_is_reported_with_the_sql_to_run() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE ROLE lowly LOGIN REPLICATION; GRANT SELECT ON t TO lowly");
     let offsets = Offsets::default();
-    let told = |keys: &[(&str, &str)]| {
+    let reported = |keys: &[(&str, &str)]| {
         let mut run = server.source(keys, &offsets);
         let error = run.take_error();
         run.stop();
         assert_eq!(error.kind, ErrorKind::Config, "{error}");
         error.message
     };
-    let text = told(&[("publication.autocreate.mode", "disabled")]);
+    let text = reported(&[("publication.autocreate.mode", "disabled")]);
     assert!(text.contains("CREATE PUBLICATION"), "{text}");
-    let text = told(&[("database.user", "lowly")]);
+    let text = reported(&[("database.user", "lowly")]);
     assert!(text.contains("filtered"), "{text}");
-    let text = told(&[("database.dbname", "nowhere")]);
+    let text = reported(&[("database.dbname", "nowhere")]);
     assert!(text.contains("nowhere"), "{text}");
-    let text = told(&[("table.include.list", "public.none"), ("publication.autocreate.mode", "filtered")]);
+    let text = reported(&[("table.include.list", "public.none"), ("publication.autocreate.mode", "filtered")]);
     assert!(text.contains("table.include.list"), "{text}");
-    let text = told(&[("database.sslmode", "require")]);
+    let text = reported(&[("database.sslmode", "require")]);
     assert!(text.contains("ssl=on"), "{text}");
 }
 
 #[test]
-fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
-    for (server, passes_over) in [(Server::start(), false), (Server::newer(&[]), true)] {
+fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
+    for (server, skips_publication) in [(Server::start(), false), (Server::newer(&[]), true)] {
         server.sql("CREATE TABLE t (id int PRIMARY KEY)");
         let offsets = Offsets::default();
         let mut run = server.source(&[NO_DATA], &offsets);
@@ -138,7 +138,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
         run.stop();
         server.sql("DROP PUBLICATION dbz_publication");
         server.sql("INSERT INTO t VALUES (2)");
-        let told = || {
+        let reported = || {
             let mut run = server.source(&[NO_DATA], &offsets);
             let error = run.take_error();
             run.stop();
@@ -147,12 +147,12 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
                 assert!(error.message.contains(words), "{error}");
             }
         };
-        told();
+        reported();
         assert_eq!(server.sql("SELECT count(*) FROM pg_publication"), "0", "a try that fails makes none");
         server.sql("CREATE PUBLICATION dbz_publication FOR ALL TABLES");
-        told();
-        told();
-        if passes_over {
+        reported();
+        reported();
+        if skips_publication {
             let mut run = server.source(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")], &offsets);
             wait_for_slot(&server, &mut run);
             server.sql("INSERT INTO t VALUES (3)");
@@ -160,7 +160,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
             assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")));
             run.commit().unwrap();
             run.stop();
-            // Another one, while the one before is there still, is the user's choice.
+            // Another publication is a deliberate choice if the previous one still exists.
             server.sql("CREATE PUBLICATION other FOR ALL TABLES");
             let mut run = server.source(&[NO_DATA, ("publication.name", "other")], &offsets);
             wait_for_slot(&server, &mut run);
@@ -182,7 +182,7 @@ fn a_publication_that_was_dropped_or_made_anew_meanwhile_is_a_gap() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn what_was_told_and_read_of_another_server_is_told_and_read_anew() {
+fn schemas_and_rows_of_another_server_are_announced_and_read_again() {
     let table = |columns: &str| {
         format!("CREATE TABLE t (id int PRIMARY KEY{columns}); INSERT INTO t (id) VALUES (1), (2), (3)")
     };
@@ -211,17 +211,17 @@ fn what_was_told_and_read_of_another_server_is_told_and_read_anew() {
     second.sql(&table(", v int"));
     assert_eq!(first.sql("SELECT 't'::regclass::oid"), second.sql("SELECT 't'::regclass::oid"));
     let mut run = second.source(&keys, &offsets);
-    let told = crate::ddl::all(&run.take(7).unwrap());
+    let reported = crate::ddl::all(&run.take(7).unwrap());
     let rows: Vec<_> = [1, 2, 3].map(|id| json!(["r", {"id": id, "v": null}])).into();
-    assert_eq!(told[0], json!(["CREATE", "\"d\".\"public\".\"t\"", []]));
+    assert_eq!(reported[0], json!(["CREATE", "\"d\".\"public\".\"t\"", []]));
     assert_eq!(
-        (&told[1..4], &told[4..]),
+        (&reported[1..4], &reported[4..]),
         (rows.as_slice(), rows.as_slice()),
         "the snapshot's, and the incremental one's"
     );
     second.sql("ALTER TABLE t RENAME COLUMN v TO w; INSERT INTO t VALUES (4, 4)");
-    let told = crate::ddl::all(&run.take(2).unwrap());
-    assert_eq!(told[0], json!(["ALTER", "\"d\".\"public\".\"t\"", ["COLUMN_RENAMED w v>w"]]));
+    let reported = crate::ddl::all(&run.take(2).unwrap());
+    assert_eq!(reported[0], json!(["ALTER", "\"d\".\"public\".\"t\"", ["COLUMN_RENAMED w v>w"]]));
     run.stop();
 }
 
@@ -251,7 +251,7 @@ fn a_table_that_was_taken_out_of_the_publication_meanwhile_is_a_gap_and_a_new_on
         assert!(!error.message.contains("new\""), "{error}");
         assert_eq!(server.sql("SELECT count(*) FROM pg_publication_tables"), "0", "a try that fails adds none");
     }
-    // The user says so: what is missing is left out, and told. The new table is added in silence, as ever.
+    // With the user's consent, the gap is skipped and reported. The new table is added silently, as usual.
     let trusting = ("offset.mismatch.strategy", "trust_slot");
     let mut run = server.source(&[NO_DATA, filtered, trusting], &offsets);
     wait_for_slot(&server, &mut run);
@@ -260,7 +260,7 @@ fn a_table_that_was_taken_out_of_the_publication_meanwhile_is_a_gap_and_a_new_on
     assert!(run.context.warnings().iter().any(|text| text.contains("are skipped")), "{:?}", run.context.warnings());
     run.commit().unwrap();
     run.stop();
-    // Or the tables are read anew.
+    // Alternatively, the tables are read again.
     server.sql("ALTER PUBLICATION dbz_publication DROP TABLE t; INSERT INTO t VALUES (5)");
     let mut run = server.source(&[("snapshot.mode", "when_needed"), filtered], &offsets);
     let read: Vec<_> = run.take(5).unwrap().iter().map(|record| text(&record.key)["id"].clone()).collect();

@@ -1,4 +1,4 @@
-//! What the change source reports for the connector's health.
+//! What the CDC source reports in the connector's health.
 
 use crate::{capture::wait_for_slot, json::changes, server::Server};
 use levada_connector_api::{Severity, testkit::Offsets};
@@ -7,10 +7,10 @@ use serde_json::json;
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 
 #[test]
-fn a_frozen_server_is_reported_until_it_answers() {
+fn a_frozen_server_is_reported_until_it_responds() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
-    // The default interval: the slot is looked at so rarely that the source sends queries of its own in between.
+    // With the default interval, the slot is checked so rarely that the source sends its own pings in between.
     let mut run = server.source(&[NO_DATA, ("status.update.interval.ms", "10000")], &Offsets::default());
     wait_for_slot(&server, &mut run);
     run.poll_until(|_| server.sql("SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT 1'") != "0");

@@ -3,7 +3,7 @@
 use levada_connector_api::{SourceRecord, Value};
 use serde_json::{Map, Value as Json, json};
 
-/// Bytes as hexadecimal digits behind `\x`.
+/// Bytes as hexadecimal digits after `\x`.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     // A plain loop: some tests have megabytes, and their build is not optimized.
@@ -15,7 +15,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// A value; bytes as hexadecimal digits behind `\x`.
+/// A value as JSON, with bytes as hexadecimal digits after `\x`.
 pub(crate) fn json(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,

@@ -22,7 +22,7 @@ fn streamed(server: &Server) -> i64 {
 }
 
 #[test]
-fn only_what_commits_is_delivered_in_order_of_the_commits() {
+fn delivers_only_committed_transactions_in_commit_order() {
     let server = Server::with(&["logical_decoding_work_mem=64kB"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");
     let spills = tempfile::tempdir().unwrap();
@@ -54,7 +54,7 @@ fn only_what_commits_is_delivered_in_order_of_the_commits() {
     assert_eq!(std::fs::read_dir(spills.path()).unwrap().count(), 0);
     run.commit().unwrap();
     run.stop();
-    // What the server counts is written down when the session ends.
+    // The server records its statistics when the session ends.
     let since = std::time::Instant::now();
     while streamed(&server) == 0 {
         assert!(since.elapsed() < std::time::Duration::from_secs(180), "nothing came in parts: the test shows nothing");
@@ -63,7 +63,7 @@ fn only_what_commits_is_delivered_in_order_of_the_commits() {
 }
 
 #[test]
-fn a_large_transaction_half_stored_goes_on_at_its_next_event() {
+fn a_half_stored_large_transaction_resumes_at_its_next_event() {
     for streaming in ["on", "off"] {
         let server = Server::with(&["logical_decoding_work_mem=64kB"]);
         server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");
@@ -90,7 +90,7 @@ fn a_large_transaction_half_stored_goes_on_at_its_next_event() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_transaction_half_stored_goes_on_though_another_committed_meanwhile() {
+fn a_half_stored_transaction_resumes_although_another_committed_meanwhile() {
     for streaming in ["on", "off"] {
         let server = Server::with(&["logical_decoding_work_mem=64kB"]);
         server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text); CREATE TABLE short (id int PRIMARY KEY)");
@@ -100,7 +100,7 @@ fn a_transaction_half_stored_goes_on_though_another_committed_meanwhile() {
         let mut run = server.source(&keys, &offsets);
         wait_for_slot(&server, &mut run);
         std::thread::scope(|scope| {
-            // Its rows lie in the log before the end of the short one, its own end behind that.
+            // Its rows precede the short transaction's commit in the WAL, and its own commit follows that.
             let long = scope.spawn(|| {
                 server.sql(
                     "INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 5000) i;
@@ -130,16 +130,16 @@ fn a_transaction_half_stored_goes_on_though_another_committed_meanwhile() {
     }
 }
 
-/// A row with a value above the limit, in the snapshot and in the stream: refused with all that finds it, or left out.
-fn refused_by_policy(bytes: usize, limit: usize) {
+/// A row with a value above the limit, in the snapshot and in the stream, is rejected with its location, or skipped.
+fn rejected_by_policy(bytes: usize, limit: usize) {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'small')");
     let large = |id: i32| {
         server.sql(&format!("INSERT INTO t VALUES ({id}, repeat('x', {bytes}))"));
     };
     large(2);
-    let most = limit.to_string();
-    let keys = [("max.value.bytes", most.as_str())];
+    let max = limit.to_string();
+    let keys = [("max.value.bytes", max.as_str())];
     let names = |error: &ConnectorError, id: i32| {
         assert_eq!(error.kind, ErrorKind::Data, "{error}");
         for words in [
@@ -179,14 +179,14 @@ fn refused_by_policy(bytes: usize, limit: usize) {
 }
 
 #[test]
-fn a_value_above_the_limit_is_refused_with_its_place() {
-    refused_by_policy(64_000_000, 1_000_000);
+fn a_value_above_the_limit_is_rejected_with_its_location() {
+    rejected_by_policy(64_000_000, 1_000_000);
 }
 
 #[test]
 #[ignore = "values of a gigabyte; part of make test-long"]
-fn a_value_as_large_as_the_server_can_send_is_refused_with_its_place() {
-    refused_by_policy(1_073_000_000, 67_108_864);
+fn a_value_as_large_as_the_server_can_send_is_rejected_with_its_location() {
+    rejected_by_policy(1_073_000_000, 67_108_864);
 }
 
 pub(crate) fn resident_megabytes() -> u64 {
@@ -195,11 +195,11 @@ pub(crate) fn resident_megabytes() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024
 }
 
-/// The name of the environment's mark of a process that runs one test.
+/// The environment variable that marks a process that runs a single test.
 const ALONE: &str = "LEVADA_TEST_ALONE";
 
-/// Whether this process runs one test; when it does not, the ignored test of this name has been run in one that does.
-/// Memory is a process's: the tests beside one have a share in it.
+/// Whether this process runs a single test. If not, runs the named ignored test in such a process first. Memory is
+/// measured for the whole process, so concurrent tests would distort it.
 pub(crate) fn alone(name: &str) -> bool {
     if std::env::var_os(ALONE).is_some() {
         return true;
@@ -225,15 +225,15 @@ fn half_a_gigabyte_in_one_transaction_takes_little_memory() {
     wait_for_slot(&server, &mut run);
     let before = resident_megabytes();
     server.sql("INSERT INTO t SELECT i, repeat(md5(i::text), 32) FROM generate_series(1, 500000) i");
-    let (mut seen, mut most) = (0, 0);
+    let (mut seen, mut max) = (0, 0);
     let since = std::time::Instant::now();
     while seen < 500_000 {
         seen += run.poll().unwrap().len();
         run.commit().unwrap();
-        most = most.max(resident_megabytes());
+        max = max.max(resident_megabytes());
         assert!(since.elapsed() < std::time::Duration::from_secs(600), "{seen} of 500000");
     }
-    println!("{before} MB before, {most} MB at most, {} s", since.elapsed().as_secs());
-    assert!(most < 150, "{before} MB before, {most} MB at most");
+    println!("{before} MB before, {max} MB at most, {} s", since.elapsed().as_secs());
+    assert!(max < 150, "{before} MB before, {max} MB at most");
     run.stop();
 }

@@ -1,4 +1,4 @@
-//! Tables that somebody has locked.
+//! Tables that another session has locked.
 
 use crate::{
     capture::wait_for_slot,
@@ -12,22 +12,22 @@ use levada_connector_api::{
 use serde_json::json;
 
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
-/// Who says nothing for so long is cut off.
-const HASTY: &str = "wal_sender_timeout=2s";
-/// Longer than that: what the server waits for counts.
+/// The server disconnects a client that is silent for this long.
+const SHORT_SENDER_TIMEOUT: &str = "wal_sender_timeout=2s";
+/// Longer than that timeout, so that the server's timeout has to drive the status updates.
 const USUAL: (&str, &str) = ("status.update.interval.ms", "10000");
 
-fn told(run: &SourceRun, words: &str) -> usize {
+fn reported(run: &SourceRun, words: &str) -> usize {
     run.context.warnings().iter().filter(|text| text.contains(words)).count()
 }
 
 const HOLDER: &str = "SELECT active_pid FROM pg_replication_slots";
 
-/// The text of a default waits for the table's lock, and nothing else that an announcement needs.
+/// Reading a default's expression waits for the table's lock. Nothing else that an announcement needs does.
 #[test]
-fn a_row_of_a_locked_table_comes_or_keeps_the_stream_waiting_and_the_server_hears_of_it() {
+fn a_row_of_a_locked_table_arrives_or_waits_while_status_updates_continue() {
     for (default, waits) in [("", false), ("DEFAULT 7", true)] {
-        let server = Server::with(&[HASTY]);
+        let server = Server::with(&[SHORT_SENDER_TIMEOUT]);
         server.sql(&format!("CREATE TABLE t (id int PRIMARY KEY, v int {default})"));
         let offsets = Offsets::default();
         let mut run = server.source(&[NO_DATA], &offsets);
@@ -43,7 +43,7 @@ fn a_row_of_a_locked_table_comes_or_keeps_the_stream_waiting_and_the_server_hear
         if waits {
             wait_for_slot(&server, &mut run);
             let pid = server.sql(HOLDER);
-            let records = run.poll_until(|run| told(run, "table public.t is locked by another session") == 1);
+            let records = run.poll_until(|run| reported(run, "table public.t is locked by another session") == 1);
             server.sql("SELECT pg_sleep(5)");
             assert_eq!((server.sql(HOLDER), records.len()), (pid, 0), "the server was not kept waiting");
             holder.commit();
@@ -57,8 +57,8 @@ fn a_row_of_a_locked_table_comes_or_keeps_the_stream_waiting_and_the_server_hear
 }
 
 #[test]
-fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
-    let server = Server::with(&[HASTY]);
+fn a_chunk_of_a_locked_table_is_deferred_and_the_stream_continues() {
+    let server = Server::with(&[SHORT_SENDER_TIMEOUT]);
     server
         .sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2); CREATE TABLE u (id int PRIMARY KEY)");
     let keys = [NO_DATA, ("snapshot.lock.timeout.ms", "300"), ("signal.poll.interval.ms", "50")];
@@ -68,8 +68,8 @@ fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
     let holder = server.transaction("LOCK TABLE t");
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: None });
-    let put_off = "the incremental snapshot of table public.t waits, and streaming continues";
-    let early = run.poll_until(|run| told(run, put_off) == 1);
+    let defer = "the incremental snapshot of table public.t waits, and streaming continues";
+    let early = run.poll_until(|run| reported(run, defer) == 1);
     server.sql("SELECT pg_sleep(4)");
     server.sql("INSERT INTO u VALUES (5)");
     assert_eq!((early.len(), changes(&run.take(1).unwrap())), (0, vec![json!(["c", {"id": 5}])]));
@@ -77,27 +77,27 @@ fn a_chunk_of_a_locked_table_is_put_off_and_the_stream_goes_on() {
     holder.commit();
     let read = run.take(2).unwrap();
     assert!(read.iter().all(|record| json(&record.value)["source"]["snapshot"] == "incremental"));
-    assert_eq!(told(&run, put_off), 1, "{:?}", run.context.warnings());
+    assert_eq!(reported(&run, defer), 1, "{:?}", run.context.warnings());
     run.stop();
 }
 
 #[test]
-fn a_snapshot_that_waits_for_a_lock_says_so() {
+fn a_snapshot_warns_while_it_waits_for_a_lock() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
-    // Making a slot would wait for the transaction that has the lock.
+    // Creating a slot would wait for the transaction that holds the lock.
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     let holder = server.transaction("LOCK TABLE t");
     let mut run = server.source(&[("snapshot.lock.timeout.ms", "500")], &Offsets::default());
-    let early = run.poll_until(|run| told(run, "table public.t is locked by another session (process ") == 1);
+    let early = run.poll_until(|run| reported(run, "table public.t is locked by another session (process ") == 1);
     holder.commit();
     assert_eq!((early.len(), changes(&run.take(1).unwrap())), (0, vec![json!(["r", {"id": 1}])]));
     run.stop();
 }
 
 #[test]
-fn a_heartbeat_whose_table_is_locked_is_given_up_soon_and_changes_go_on() {
-    let server = Server::with(&[HASTY]);
+fn a_heartbeat_on_a_locked_table_times_out_and_changes_continue() {
+    let server = Server::with(&[SHORT_SENDER_TIMEOUT]);
     server.sql("CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE o (id int PRIMARY KEY)");
     let beat = "INSERT INTO t DEFAULT VALUES";
     let keys = [
@@ -111,7 +111,7 @@ fn a_heartbeat_whose_table_is_locked_is_given_up_soon_and_changes_go_on() {
     wait_for_slot(&server, &mut run);
     let holder = server.transaction("LOCK TABLE t");
     let pid = server.sql(HOLDER);
-    run.poll_until(|run| told(run, "heartbeat.action.query failed") >= 2);
+    run.poll_until(|run| reported(run, "heartbeat.action.query failed") >= 2);
     server.sql("INSERT INTO o VALUES (1)");
     let mut changed = false;
     while !changed {

@@ -14,13 +14,13 @@ fn keys(tables: &'static str, new: &'static str) -> Vec<(&'static str, &'static 
     [&KEYS[..], &[("table.include.list", tables), ("snapshot.new.tables", new)]].concat()
 }
 
-/// The topics and operations of the next records, which are all of them.
+/// The topics and operations of the next records. No others may follow.
 fn all(run: &mut SourceRun, count: usize) -> Vec<(String, String)> {
     let records = run.take(count).unwrap();
     run.commit().unwrap();
     run.expect_nothing();
-    let told = |value: serde_json::Value| value["op"].as_str().unwrap().to_owned();
-    records.iter().map(|record| (record.topic.to_string(), told(json(&record.value)))).collect()
+    let reported = |value: serde_json::Value| value["op"].as_str().unwrap().to_owned();
+    records.iter().map(|record| (record.topic.to_string(), reported(json(&record.value)))).collect()
 }
 
 fn rows(table: &str, operation: &str, count: usize) -> Vec<(String, String)> {
@@ -51,7 +51,8 @@ fn a_longer_list_has_the_new_table_read_and_no_other() {
     assert_eq!(changes(&run.take(1).unwrap()), [serde_json::json!(["c", {"id": 100}])]);
     run.commit().unwrap();
     run.stop();
-    // Once: a further restart reads nothing. Off, neither a new table nor, on again, one that came meanwhile.
+    // A further restart reads nothing. While the key is off, a new table is not read, nor is it once the key is on
+    // again.
     for (list, new) in [("public.a,public.b", "incremental"), ("public.[abc]", "off"), ("public.[abc]", "incremental")]
     {
         let mut run = server.source(&keys(list, new), &offsets);

@@ -1,4 +1,4 @@
-//! Partitioned tables, and tables that are made while the task runs.
+//! Partitioned tables, and tables that are created while the task runs.
 
 use crate::{
     capture::wait_for_slot,
@@ -11,14 +11,14 @@ use serde_json::{Value as Json, json};
 
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 const FILTERED: (&str, &str) = ("publication.autocreate.mode", "filtered");
-const TOLD: (&str, &str) = ("include.schema.changes", "true");
+const SCHEMA_CHANGES: (&str, &str) = ("include.schema.changes", "true");
 const VIA_ROOT: (&str, &str) = ("publish.via.partition.root", "true");
 
 const ROOT: &str = "CREATE TABLE root (id int, v int, PRIMARY KEY (id)) PARTITION BY RANGE (id);
      CREATE TABLE one PARTITION OF root FOR VALUES FROM (0) TO (100);
      CREATE TABLE two PARTITION OF root FOR VALUES FROM (100) TO (200);";
 
-/// Polls until the publication has a table; nothing is handed out meanwhile.
+/// Polls until the publication has a table. No record may arrive meanwhile.
 fn published(server: &Server, run: &mut SourceRun, table: &str) {
     let query = format!("SELECT count(*) FROM pg_publication_tables WHERE tablename = '{table}'");
     let records = run.poll_until(|_| server.sql(&query) == "1");
@@ -41,7 +41,7 @@ fn without_the_root_each_partition_is_a_table_of_its_own_attached_or_detached() 
     // Its first row comes too: the root is what is published.
     server.sql("CREATE TABLE three PARTITION OF root FOR VALUES FROM (200) TO (300); INSERT INTO root VALUES (201, 1)");
     assert_eq!(tables(&mut run, 1), [json!(["p.public.three", 201])]);
-    // A row that moves is deleted here and new there.
+    // A row that moves is deleted from one partition and inserted into the other.
     server.sql("UPDATE root SET id = 102 WHERE id = 201");
     let moved = tables(&mut run, 3);
     assert_eq!(moved, [json!(["p.public.three", 201]), json!(["p.public.three", 201]), json!(["p.public.two", 102])]);
@@ -50,7 +50,7 @@ fn without_the_root_each_partition_is_a_table_of_its_own_attached_or_detached() 
     server.sql("ALTER TABLE root ATTACH PARTITION one FOR VALUES FROM (0) TO (100)");
     server.sql("INSERT INTO root VALUES (3, 1)");
     assert_eq!(tables(&mut run, 2), [json!(["p.public.one", 2]), json!(["p.public.one", 3])]);
-    // So is one that came later, which is listed by itself as well before long.
+    // So is a later partition, which is soon also listed individually.
     let listed = "SELECT count(*) FROM pg_publication_rel WHERE prrelid = 'three'::regclass";
     run.poll_until(|_| server.sql(listed) == "1");
     server.sql("ALTER TABLE root DETACH PARTITION three");
@@ -85,11 +85,11 @@ fn partitions_that_are_not_all_captured_are_published_one_by_one() {
 }
 
 #[test]
-fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_told_once() {
+fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_announced_once() {
     for publication in [FILTERED, ("publication.autocreate.mode", "all_tables")] {
         let server = Server::start();
         server.sql(ROOT);
-        let mut run = server.source(&[NO_DATA, publication, VIA_ROOT, TOLD], &Offsets::default());
+        let mut run = server.source(&[NO_DATA, publication, VIA_ROOT, SCHEMA_CHANGES], &Offsets::default());
         wait_for_slot(&server, &mut run);
         server.sql("INSERT INTO root VALUES (1, 1), (101, 1)");
         let root = "\"d\".\"public\".\"root\"";
@@ -99,7 +99,7 @@ fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_told_once() {
         assert!(records[1..].iter().all(|record| *record.topic == *"p.public.root"));
         // Attached with its columns in another order and a hole in their numbers.
         server.sql("CREATE TABLE other (gone int, v int, id int PRIMARY KEY); ALTER TABLE other DROP COLUMN gone");
-        // It is published for itself before, and then by its root: nothing is missing.
+        // It is first published individually, and then through its root, so nothing is missing.
         published(&server, &mut run, "other");
         run.poll_until(|run| run.context.progress().is_some());
         server.sql("ALTER TABLE root ATTACH PARTITION other FOR VALUES FROM (200) TO (300)");
@@ -130,7 +130,7 @@ fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_told_once() {
 }
 
 #[test]
-fn a_new_table_is_published_while_the_task_runs_or_the_sql_is_told() {
+fn a_new_table_is_published_while_the_task_runs_or_the_sql_is_reported() {
     let server = Server::start();
     server.sql(
         "CREATE ROLE lowly LOGIN REPLICATION; GRANT CREATE ON DATABASE d TO lowly; GRANT ALL ON SCHEMA public TO lowly;
@@ -143,14 +143,15 @@ fn a_new_table_is_published_while_the_task_runs_or_the_sql_is_told() {
     published(&server, &mut run, "later");
     server.sql("INSERT INTO later VALUES (5); INSERT INTO left_too VALUES (1)");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 5}])]);
-    let told = |run: &SourceRun, words: &str| run.context.warnings().iter().filter(|text| text.contains(words)).count();
-    assert_eq!(told(&run, "table public.later is new and was added"), 1);
-    // Somebody else's is told once.
+    let reported =
+        |run: &SourceRun, words: &str| run.context.warnings().iter().filter(|text| text.contains(words)).count();
+    assert_eq!(reported(&run, "table public.later is new and was added"), 1);
+    // A table of another owner is reported once.
     server.sql("CREATE TABLE foreign_one (id int PRIMARY KEY)");
-    run.poll_until(|run| told(run, "ADD TABLE \"public\".\"foreign_one\";") == 1);
+    run.poll_until(|run| reported(run, "ADD TABLE \"public\".\"foreign_one\";") == 1);
     server.sql("CREATE TABLE last (id int PRIMARY KEY); ALTER TABLE last OWNER TO lowly");
     published(&server, &mut run, "last");
-    assert_eq!(told(&run, "foreign_one"), 1, "{:?}", run.context.warnings());
+    assert_eq!(reported(&run, "foreign_one"), 1, "{:?}", run.context.warnings());
     let tables = || server.sql("SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables");
     assert_eq!(tables(), "last later mine");
     // Its owner has changed: it is tried again.

@@ -1,4 +1,4 @@
-//! A TCP proxy before a server, that can cut its connections or let them go on in silence.
+//! A TCP proxy in front of a server, which can cut its connections or silently drop their data.
 
 use std::{
     io::{Read, Write},
@@ -22,14 +22,14 @@ pub(crate) struct Proxy {
 
 struct State {
     mode: AtomicU8,
-    /// Bytes from the server that still pass before all is swallowed; negative is no limit.
+    /// The bytes from the server that still pass before all data is dropped; negative for no limit.
     left: AtomicI64,
-    /// Counts cuts: a connection of an earlier one ends.
+    /// The number of cuts. A connection from before the last cut ends.
     cuts: AtomicI64,
 }
 
 impl Proxy {
-    /// Before the server at `port`.
+    /// A proxy for the server at `port`.
     pub(crate) fn before(port: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = listener.local_addr().unwrap().port();
@@ -42,10 +42,10 @@ impl Proxy {
                 }
                 let Ok(server) = TcpStream::connect(("127.0.0.1", port)) else { continue };
                 let cuts = shared.cuts.load(Ordering::SeqCst);
-                for (from, to, answers) in [(&client, &server, false), (&server, &client, true)] {
+                for (from, to, is_from_server) in [(&client, &server, false), (&server, &client, true)] {
                     let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
                     let shared = Arc::clone(&shared);
-                    std::thread::spawn(move || shared.carry(&from, &to, answers, cuts));
+                    std::thread::spawn(move || shared.carry(&from, &to, is_from_server, cuts));
                 }
             }
         });
@@ -56,17 +56,17 @@ impl Proxy {
         self.port
     }
 
-    /// From now on nothing arrives, on either side, and nobody is told.
+    /// Silently drops all data in both directions from now on.
     pub(crate) fn swallow(&self) {
         self.state.mode.store(SWALLOWS, Ordering::SeqCst);
     }
 
-    /// The same, after so many bytes from the server.
+    /// The same, after `bytes` more bytes from the server.
     pub(crate) fn swallow_after(&self, bytes: i64) {
         self.state.left.store(bytes, Ordering::SeqCst);
     }
 
-    /// Everything passes again, on connections that are made from now on; those there are, are cut.
+    /// Cuts the existing connections. New connections work normally.
     pub(crate) fn cut(&self) {
         self.state.cuts.fetch_add(1, Ordering::SeqCst);
         self.state.left.store(-1, Ordering::SeqCst);
@@ -83,17 +83,17 @@ impl Drop for Proxy {
 }
 
 impl State {
-    fn carry(&self, mut from: &TcpStream, mut to: &TcpStream, answers: bool, cuts: i64) {
+    fn carry(&self, mut from: &TcpStream, mut to: &TcpStream, is_from_server: bool, cuts: i64) {
         let mut buffer = vec![0; 4096];
         from.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
         while self.cuts.load(Ordering::SeqCst) == cuts && self.mode.load(Ordering::SeqCst) != ENDED {
             match from.read(&mut buffer) {
-                // Nor is anybody told of an end: the server ends a session that does not answer.
+                // A close is not forwarded either, although the server ends a session that does not respond.
                 Ok(0) if self.mode.load(Ordering::SeqCst) == SWALLOWS => std::thread::sleep(Duration::from_millis(50)),
                 Ok(0) => break,
                 Ok(_) if self.mode.load(Ordering::SeqCst) == SWALLOWS => {}
                 Ok(count) => {
-                    if answers && self.left.load(Ordering::SeqCst) >= 0 {
+                    if is_from_server && self.left.load(Ordering::SeqCst) >= 0 {
                         let left = self.left.fetch_sub(count as i64, Ordering::SeqCst);
                         if left < count as i64 {
                             self.swallowing();

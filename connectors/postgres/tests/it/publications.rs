@@ -1,4 +1,4 @@
-//! Publications and slots that are there already, or that somebody else uses too.
+//! Publications and slots that already exist, or that are shared.
 
 use crate::{
     capture::wait_for_slot,
@@ -21,14 +21,14 @@ fn listed(server: &Server) -> String {
     server.sql("SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables")
 }
 
-/// Topic and operation of the next records, sorted, which are all of them.
+/// The sorted topics and operations of the next records. No others may follow.
 fn all(run: &mut SourceRun, count: usize) -> Vec<String> {
     let records = run.take(count).unwrap();
     run.expect_nothing();
-    let told = |record: &_| format!("{} {}", event(record)["topic"], event(record)["value"]["op"]).replace('"', "");
-    let mut told: Vec<_> = records.iter().map(told).collect();
-    told.sort();
-    told
+    let reported = |record: &_| format!("{} {}", event(record)["topic"], event(record)["value"]["op"]).replace('"', "");
+    let mut reported: Vec<_> = records.iter().map(reported).collect();
+    reported.sort();
+    reported
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn partitions_come_as_the_publication_says_and_none_of_their_rows_is_missing() {
     server.sql(ROOT);
     server.sql("CREATE PUBLICATION hand FOR TABLE par WITH (publish_via_partition_root = true); CREATE PUBLICATION off FOR TABLE par");
     let named = ("table.include.list", "public.par");
-    // The publication shows the partitioned table, and the key says nothing of it.
+    // The publication publishes the root table, although the key is not set.
     let keys = [DISABLED, named, ("publication.name", "hand")];
     let mut run = server.source(&keys, &Offsets::default());
     assert_eq!(all(&mut run, 7), ["p.public.par r"; 7]);
@@ -45,21 +45,21 @@ fn partitions_come_as_the_publication_says_and_none_of_their_rows_is_missing() {
     assert_eq!(all(&mut run, 1), ["p.public.par c"]);
     run.stop();
     server.drop_slot();
-    // It shows the partitions, which nobody has named: that fails with what to run.
+    // It publishes the partitions, which the filters do not name. That fails with the SQL to run.
     let via_root = ("publish.via.partition.root", "true");
     let keys = [DISABLED, named, ("publication.name", "off"), via_root];
     let mut run = server.source(&keys, &Offsets::default());
     let error = run.take_error();
     assert_eq!(error.kind, ErrorKind::Config, "{error}");
-    let mend = "ALTER PUBLICATION \"off\" SET (publish_via_partition_root = true)";
-    assert!(error.message.contains(mend), "{error}");
+    let fix = "ALTER PUBLICATION \"off\" SET (publish_via_partition_root = true)";
+    assert!(error.message.contains(fix), "{error}");
     run.stop();
-    // Under `filtered` the publication is altered, unless somebody else's tables are in it.
+    // With `filtered` the publication is altered, unless it has tables of others.
     server.sql("CREATE TABLE other (id int PRIMARY KEY); ALTER PUBLICATION off ADD TABLE other");
     let keys = [FILTERED, named, ("publication.name", "off"), via_root];
     let mut run = server.source(&keys, &Offsets::default());
     let error = run.take_error();
-    assert!(error.message.contains("public.other") && error.message.contains(mend), "{error}");
+    assert!(error.message.contains("public.other") && error.message.contains(fix), "{error}");
     run.stop();
     server.sql("ALTER PUBLICATION off DROP TABLE other");
     let mut run = server.source(&keys, &Offsets::default());
@@ -83,7 +83,7 @@ fn changes_from_before_the_publication_showed_the_partitioned_table_are_not_lost
     server.sql("INSERT INTO par VALUES (10, 1)");
     let keys = [FILTERED, ("table.include.list", "public.par"), ("publish.via.partition.root", "true")];
     let mut run = server.source(&keys, &offsets);
-    // What came while the task was stopped comes under the name that is captured now.
+    // Changes from while the task was stopped are sent under the name that is captured now.
     assert_eq!(all(&mut run, 1), ["p.public.par c"]);
     server.sql("INSERT INTO par VALUES (12, 2)");
     assert_eq!(all(&mut run, 1), ["p.public.par c"]);
@@ -110,28 +110,28 @@ fn two_connectors_share_a_publication_and_neither_takes_the_other_s_tables() {
 }
 
 #[test]
-fn a_slot_that_another_connector_reads_is_told_with_its_name() {
+fn a_slot_that_another_connector_reads_is_reported_with_its_name() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1)");
     let mut first = server.source(&[], &Offsets::default());
     assert_eq!(all(&mut first, 1), ["p.public.a r"]);
     wait_for_slot(&server, &mut first);
-    // The harness calls every connector "test", as which the first has logged in.
+    // The harness names every connector "test", so the first one has connected under that name.
     let found = server.validate(&[("name", "second")]);
     assert!(found.len() == 1 && found[0].0 == "slot.name", "{found:?}");
     assert!(found[0].1.contains("slot debezium") && found[0].1.contains("connector test"), "{found:?}");
     assert_eq!(server.validate(&[("name", "test")]), [], "its own configuration may be changed");
     first.stop();
     server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
-    // Another program has it: a task waits and then says so, without having read anything.
+    // Another program holds it. A task waits and then reports that, without reading anything.
     let port = server.port().to_string();
     let mut other = std::process::Command::new(client("pg_recvlogical"));
     other.args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-d", "d", "--slot=debezium", "--start", "-f", "-"]);
     let mut other = other.args(["-o", "proto_version=1", "-o", "publication_names=dbz_publication"]).spawn().unwrap();
     server
         .wait_for("SELECT FROM pg_stat_replication WHERE application_name = 'pg_recvlogical' AND state = 'streaming'");
-    let patience = [("slot.max.retries", "1"), ("slot.retry.delay.ms", "300")];
-    let mut second = server.source(&patience, &Offsets::default());
+    let sender_timeout = [("slot.max.retries", "1"), ("slot.retry.delay.ms", "300")];
+    let mut second = server.source(&sender_timeout, &Offsets::default());
     second.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains("pg_recvlogical")));
     let error = second.take_error();
     assert!(error.kind == ErrorKind::Config && error.message.contains("slot.name"), "{error}");
@@ -143,7 +143,7 @@ fn a_slot_that_another_connector_reads_is_told_with_its_name() {
 }
 
 #[test]
-fn a_new_table_that_its_users_could_not_write_to_any_more_is_left_out_and_reported() {
+fn a_new_table_without_replica_identity_is_skipped_and_reported() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY)");
     let keys = [FILTERED, ("snapshot.mode", "no_data"), ("replica.identity.autoset.values", "public.set:FULL")];
@@ -184,9 +184,9 @@ fn tables_that_the_publication_lacks_are_reported_until_somebody_adds_them() {
     let mut run = server.source(&[("snapshot.mode", "no_data")], &Offsets::default());
     run.poll_until(|run| !run.context.problems().is_empty());
     let problems = run.context.problems();
-    let mend = problems[0].text.split_once("run: ").unwrap().1;
-    assert_eq!(mend, "ALTER PUBLICATION \"dbz_publication\" ADD TABLE \"public\".\"b\";");
-    server.sql(mend);
+    let fix = problems[0].text.split_once("run: ").unwrap().1;
+    assert_eq!(fix, "ALTER PUBLICATION \"dbz_publication\" ADD TABLE \"public\".\"b\";");
+    server.sql(fix);
     run.poll_until(|run| run.context.problems().is_empty());
     server.sql("INSERT INTO b VALUES (1)");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 1}])]);

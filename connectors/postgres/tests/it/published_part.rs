@@ -3,7 +3,7 @@
 use crate::{capture::wait_for_slot, json::json, server::Server};
 use levada_connector_api::testkit::{Offsets, SourceRun};
 
-/// The rows of the next `count` records, which are all of them.
+/// The rows of the next `count` records. No others may follow.
 fn rows(run: &mut SourceRun, count: usize) -> Vec<String> {
     run.take(count).unwrap().iter().map(|record| json(&record.value)["after"].to_string()).collect()
 }

@@ -15,7 +15,7 @@ fn after(record: &levada_connector_api::SourceRecord) -> Json {
 }
 
 #[test]
-fn large_values_that_did_not_change_are_read_also_behind_a_changed_key() {
+fn unchanged_large_values_are_reselected_also_after_a_key_change() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (a text, b numeric, n int, big text, bytes bytea, j jsonb, PRIMARY KEY (a, b));
@@ -38,7 +38,7 @@ fn large_values_that_did_not_change_are_read_also_behind_a_changed_key() {
     let whole = after(&records[0]);
     for (index, record) in records[300..600].iter().enumerate() {
         let row = after(record);
-        // What happened since is in it: the table is read as it is now.
+        // Later changes are included, because the table is read in its current state.
         match index + 1 {
             7 | 9 => assert_eq!(row["big"], MARKER, "there is no such row any more"),
             8 => assert_eq!(row["big"], "short"),
@@ -53,7 +53,7 @@ fn large_values_that_did_not_change_are_read_also_behind_a_changed_key() {
 }
 
 #[test]
-fn nulls_masks_and_other_columns_are_as_the_keys_say() {
+fn nulls_masks_and_columns_follow_the_configuration() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int PRIMARY KEY, n int, m text, secret text, other text); ALTER TABLE t ALTER secret SET STORAGE EXTERNAL;
@@ -69,7 +69,7 @@ fn nulls_masks_and_other_columns_are_as_the_keys_say() {
     ];
     let mut run = server.source(&keys, &offsets);
     wait_for_slot(&server, &mut run);
-    // One transaction, so that the table has the last state when the first event is made.
+    // One transaction, so that the table has its final state when the first event is built.
     server
         .sql("INSERT INTO t VALUES (1, NULL, NULL, repeat('s', 9000), repeat('o', 9000)); UPDATE t SET n = 5, m = 'm'");
     let records = run.take(2).unwrap();
@@ -87,7 +87,7 @@ fn nulls_masks_and_other_columns_are_as_the_keys_say() {
 }
 
 #[test]
-fn the_event_s_key_finds_rows_of_tables_without_one_and_failures_are_handled_as_asked() {
+fn the_event_key_finds_rows_of_keyless_tables_and_failures_are_handled_as_configured() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int, n int, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL; CREATE UNIQUE INDEX ON t ((id + 0));
@@ -104,7 +104,7 @@ fn the_event_s_key_finds_rows_of_tables_without_one_and_failures_are_handled_as_
     let records = run.take(2).unwrap();
     assert_eq!(after(&records[0])["n"], 5);
     run.commit().unwrap();
-    // A table that is called otherwise by now: told, and the event comes as it is.
+    // The table was renamed meanwhile. That is reported, and the event is sent unchanged.
     server.sql("INSERT INTO t VALUES (2, NULL, 'x'); ALTER TABLE t RENAME TO u");
     assert_eq!(after(&run.take(1).unwrap()[0])["n"], json!(null));
     let warnings = run.context.warnings();
@@ -128,7 +128,7 @@ fn the_event_s_key_finds_rows_of_tables_without_one_and_failures_are_handled_as_
 }
 
 #[test]
-fn values_past_the_memory_of_a_batch_go_ahead_in_order() {
+fn values_beyond_the_batch_limit_are_delivered_early_in_order() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, n int, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL");
     server.sql("INSERT INTO t SELECT i, 0, repeat('x', 1000000 + i) FROM generate_series(1, 40) i");
@@ -136,11 +136,11 @@ fn values_past_the_memory_of_a_batch_go_ahead_in_order() {
     let mut run = server.source(&[NO_DATA, NAME, TYPE, ("max.queue.size.in.bytes", "8000000")], &offsets);
     wait_for_slot(&server, &mut run);
     server.sql("UPDATE t SET n = id");
-    let mut most = 0;
+    let mut max = 0;
     let mut records = Vec::new();
     while records.len() < 40 {
         let polled = run.poll().unwrap();
-        most = most.max(polled.len());
+        max = max.max(polled.len());
         records.extend(polled);
     }
     for (index, record) in records.iter().enumerate() {
@@ -148,12 +148,12 @@ fn values_past_the_memory_of_a_batch_go_ahead_in_order() {
         assert_eq!(row["id"], index + 1);
         assert_eq!(row["big"].as_str().unwrap().len(), 1_000_001 + index);
     }
-    assert!(most < 10, "{most} records of 1 MB at once");
+    assert!(max < 10, "{max} records of 1 MB at once");
     run.stop();
 }
 
 #[test]
-fn what_is_no_reselector_is_refused_by_validation() {
+fn validation_rejects_other_post_processors() {
     let server = Server::start();
     let config = server.config(&[NAME, ("again.type", "com.example.Other")]);
     let errors = PostgresSource::default().info().config_def.check(&config).unwrap_err();

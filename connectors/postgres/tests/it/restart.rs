@@ -9,7 +9,7 @@ use levada_connector_api::{ConnectorError, ErrorKind, testkit::Offsets};
 use serde_json::json;
 use std::time::Duration;
 
-/// Whether a final error is one that the worker's restart policy tries again.
+/// Whether the worker's restart policy retries a final error.
 pub(crate) fn is_passing(error: &ConnectorError) -> bool {
     let cause = error.source.as_ref().and_then(|cause| cause.downcast_ref::<ConnectorError>());
     cause.is_some_and(|cause| cause.kind == ErrorKind::Retriable)
@@ -17,7 +17,7 @@ pub(crate) fn is_passing(error: &ConnectorError) -> bool {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_transaction_half_committed_goes_on_at_its_next_event() {
+fn a_half_committed_transaction_resumes_at_its_next_event() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     let offsets = Offsets::default();
@@ -40,7 +40,7 @@ fn a_transaction_half_committed_goes_on_at_its_next_event() {
 }
 
 #[test]
-fn what_waited_for_long_comes_whole_and_the_newest_follows_it() {
+fn a_backlog_arrives_completely_and_new_changes_follow_it() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id serial PRIMARY KEY, v text)");
     let offsets = Offsets::default();
@@ -52,7 +52,7 @@ fn what_waited_for_long_comes_whole_and_the_newest_follows_it() {
         server.sql(&format!("INSERT INTO t (v) SELECT repeat('x', 300) FROM generate_series(1, {count})"));
     };
     (0..30).for_each(|_| write(1_000));
-    // A second is what far behind is.
+    // A lag of one second counts as a backlog.
     std::thread::sleep(Duration::from_millis(1_200));
     let mut run = server.source(&keys, &offsets);
     let (mut records, mut cut) = (Vec::new(), false);
@@ -90,7 +90,7 @@ fn a_server_that_dies_is_waited_for() {
     server.sql("INSERT INTO t VALUES (2)");
     let mut records = Vec::new();
     while records.is_empty() {
-        // While the dead server's slot is released a try may still fail.
+        // An attempt may still fail while the dead server's slot is released.
         records = run.poll().unwrap_or_default();
     }
     assert_eq!(changes(&records), [json!(["c", {"id": 2}])], "and the first row does not come again");
@@ -99,7 +99,7 @@ fn a_server_that_dies_is_waited_for() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn tries_that_are_used_up_leave_the_rest_to_the_restart_policy() {
+fn exhausted_retries_defer_to_the_restart_policy() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
     let mut run = server.source(&[("snapshot.mode", "no_data"), ("errors.max.retries", "1")], &Offsets::default());

@@ -13,15 +13,15 @@ fn openssl(directory: &std::path::Path, arguments: &[&str]) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// A server that only takes TLS with a password, under a certificate for 127.0.0.1 of an authority of its own.
+/// A server that requires TLS and a password, with a certificate for 127.0.0.1 from its own CA.
 fn secured(method: &str) -> (Server, String, String) {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
     server.sql(&format!("SET password_encryption = '{method}'; CREATE ROLE capture LOGIN SUPERUSER PASSWORD 'pä\"ss'"));
     let data = server.data();
-    let authority = ["-x509", "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=ca"];
+    let ca = ["-x509", "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=ca"];
     let request = ["req", "-newkey", "rsa:2048", "-nodes", "-days", "30"];
-    openssl(&data, &[&request[..], &authority[..]].concat());
+    openssl(&data, &[&request[..], &ca[..]].concat());
     openssl(&data, &[&request[..4], &["-keyout", "server.key", "-out", "server.csr", "-subj", "/CN=db"]].concat());
     fs::write(data.join("ext"), "subjectAltName=IP:127.0.0.1\n").unwrap();
     openssl(
@@ -50,7 +50,7 @@ fn secured(method: &str) -> (Server, String, String) {
             chown(data.join(file), Some(uid), Some(gid)).unwrap();
         }
     }
-    // Those who read what happens here come without TLS, by the name of the superuser.
+    // The test's own sessions connect as the superuser, without TLS.
     fs::write(
         data.join("pg_hba.conf"),
         format!("hostnossl all postgres 127.0.0.1/32 trust\nhostssl all capture 127.0.0.1/32 {method}\nhostssl replication capture 127.0.0.1/32 {method}\n"),
@@ -61,12 +61,12 @@ fn secured(method: &str) -> (Server, String, String) {
     server.launch();
     let own = data.join("ca.crt").to_str().unwrap().to_owned();
     let foreign_dir = tempfile::tempdir().unwrap().keep();
-    openssl(&foreign_dir, &[&request[..], &authority[..]].concat());
+    openssl(&foreign_dir, &[&request[..], &ca[..]].concat());
     (server, own, foreign_dir.join("ca.crt").to_str().unwrap().to_owned())
 }
 
 #[test]
-fn every_mode_does_what_libpq_s_does() {
+fn every_sslmode_behaves_as_in_libpq() {
     let (server, own, foreign) = secured("scram-sha-256");
     let offsets = Offsets::default();
     let works = |keys: &[(&str, &str)]| {
@@ -96,7 +96,7 @@ fn every_mode_does_what_libpq_s_does() {
     assert_eq!(error.kind, ErrorKind::Config, "{error}");
     let error = works(&[("database.password", "wrong")]).unwrap_err();
     assert!(error.message.contains("password") && !error.message.contains("wrong"), "{error}");
-    // The first host of a list that answers.
+    // The first responding host of a list is used.
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     works(&[("database.hostname", &format!("{free},127.0.0.1"))]).unwrap();
 }

@@ -1,4 +1,4 @@
-//! A PostgreSQL server of a test's own: in a temporary directory, on a free port of the loopback, ended with the test.
+//! A PostgreSQL server for one test, in a temporary directory and on a free loopback port. It stops with the test.
 
 #[path = "programs.rs"]
 pub(crate) mod programs;
@@ -20,7 +20,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Time behind which something hangs.
+/// The time after which a test counts as hung.
 const HANG: Duration = Duration::from_secs(180);
 
 /// A running server.
@@ -48,12 +48,12 @@ fn children(parent: Pid) -> Vec<Pid> {
     listed.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)).collect()
 }
 
-/// Whether a process has ended, even if nobody has collected it.
+/// Whether a process has exited, even if it was not reaped yet.
 fn has_ended(pid: Pid) -> bool {
     !std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
-/// The user that the server runs as when the tests run as root, which it refuses to run as.
+/// The user that the server runs as if the tests run as root, which PostgreSQL does not allow.
 pub(crate) fn other_user() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
@@ -85,22 +85,22 @@ fn free_port() -> u16 {
 }
 
 impl Server {
-    /// Makes and starts one with a database `d`.
+    /// Creates and starts a server with a database `d`.
     pub(crate) fn start() -> Self {
         Self::with(&[])
     }
 
-    /// With settings beyond what logical replication needs.
+    /// Starts a server with settings in addition to those for logical replication.
     pub(crate) fn with(settings: &[&str]) -> Self {
         Self::of(programs(), settings)
     }
 
-    /// Of the newer version, whatever the others are of.
+    /// Starts a server of the newer version, whichever version the other tests use.
     pub(crate) fn newer(settings: &[&str]) -> Self {
         Self::of(newer_programs(), settings)
     }
 
-    /// With a system identifier of its own, which the others share.
+    /// Starts a server with its own system identifier. All other servers share one.
     pub(crate) fn distinct() -> Self {
         let (home, programs) = (home(), programs());
         template::make(&programs, &home.path().join("data"));
@@ -123,7 +123,7 @@ impl Server {
         server
     }
 
-    /// A copy of a server that has stopped in order, to be set up as its standby before it is launched.
+    /// A copy of a cleanly stopped server, to be configured as its standby before it is launched.
     pub(crate) fn copy_of(other: &Self) -> Self {
         assert!(other.child.is_none(), "a copy of files that change is none");
         let home = home();
@@ -141,7 +141,7 @@ impl Server {
         until("the server's port is free", || self.try_launch());
     }
 
-    /// Starts the program and waits until it takes sessions. Says no if the port is taken.
+    /// Starts the server, and waits until it accepts sessions. Returns false if the port is taken.
     fn try_launch(&mut self) -> bool {
         let log = std::fs::File::create(self.home.path().join("log")).unwrap();
         let mut start = command(&self.programs, "postgres");
@@ -197,7 +197,7 @@ impl Server {
         psql.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
-    /// Runs SQL of database `d`, a transaction for each text, and does not wait for its end.
+    /// Runs each string as a transaction in database `d`, and does not wait for the result.
     pub(crate) fn begin_all(&self, transactions: impl Iterator<Item = String>) -> Child {
         let port = self.port.to_string();
         let mut psql = Command::new(client("psql"));
@@ -208,11 +208,11 @@ impl Server {
 
     /// Runs SQL in a new session; several statements are one transaction.
     pub(crate) fn psql(&self, database: &str, sql: &str) -> String {
-        let answer = Session::open(self.port, database).and_then(|mut session| session.run(sql));
-        answer.unwrap_or_else(|error| panic!("{sql}: {error}"))
+        let response = Session::open(self.port, database).and_then(|mut session| session.run(sql));
+        response.unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
-    /// Has all of its processes stand still, or go on.
+    /// Suspends or resumes all of its processes.
     pub(crate) fn freeze(&self, still: bool) {
         let Some(child) = &self.child else { return };
         let main = Pid::from_child(child);
@@ -226,10 +226,10 @@ impl Server {
     pub(crate) fn sql(&self, sql: &str) -> String {
         let kept = self.idle.lock().unwrap().pop();
         let mut session = kept.unwrap_or_else(|| Session::open(self.port, "d").unwrap());
-        let answer = session.run(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        let response = session.run(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
         session.run("DISCARD ALL").unwrap_or_else(|error| panic!("behind {sql}: {error}"));
         self.idle.lock().unwrap().push(session);
-        answer
+        response
     }
 
     /// Waits until a query has a row.
@@ -237,14 +237,15 @@ impl Server {
         until(query, || self.sql(&format!("SELECT EXISTS ({query})")) == "t");
     }
 
-    /// Has the server read its settings and `pg_hba.conf` again, and waits until it has.
+    /// Reloads the server's settings and `pg_hba.conf`, and waits until that is done.
     pub(crate) fn reload(&self) {
         let before = self.sql("SELECT pg_conf_load_time()");
         self.sql("SELECT pg_reload_conf()");
         until("the settings are read", || self.sql("SELECT pg_conf_load_time()") != before);
     }
 
-    /// Has commits wait for a standby that does not exist, or go on. The stream shows a commit that waits, and queries do not.
+    /// Makes commits wait for a standby that does not exist, or releases them. A waiting commit is streamed, but is not
+    /// visible to queries.
     pub(crate) fn hold_commits(&self, holds: bool) {
         self.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", if holds { "nobody" } else { "" }));
         self.reload();
@@ -252,12 +253,12 @@ impl Server {
         self.psql("d", "CHECKPOINT");
     }
 
-    /// The number of slots that stream. A slot is active before that, while it is made, and misses what is written then.
+    /// The number of streaming slots. A slot is already active while it is created, but misses the writes of that time.
     pub(crate) fn streams(&self) -> usize {
         self.streams_since(0.0)
     }
 
-    /// As [`Self::streams`], of the sessions that began so many seconds after 1970 or later.
+    /// Like [`Self::streams`], for the sessions that began at or after this many seconds since 1970.
     pub(crate) fn streams_since(&self, seconds: f64) -> usize {
         let streaming = format!(
             "SELECT count(*) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
@@ -292,7 +293,7 @@ impl Server {
         }
     }
 
-    /// Ends it in order, within a bounded time.
+    /// Shuts it down gracefully, within a bounded time.
     pub(crate) fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         self.idle.get_mut().unwrap().clear();

@@ -13,18 +13,19 @@ const PROTOCOL: [u8; 4] = [0, 3, 0, 0];
 pub(crate) struct Session(BufReader<TcpStream>);
 
 impl Session {
-    /// Logs in to the server at `port`, which must ask for no password.
+    /// Connects to the server at `port`, which must not require a password.
     pub(crate) fn open(port: u16, database: &str) -> Result<Self, String> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())?;
         let mut session = Self(BufReader::new(stream));
-        let login = format!("user\0postgres\0database\0{database}\0application_name\0test\0\0");
-        session.ask(b"", &[&PROTOCOL, login.as_bytes()].concat())?;
+        let startup = format!("user\0postgres\0database\0{database}\0application_name\0test\0\0");
+        session.request(b"", &[&PROTOCOL, startup.as_bytes()].concat())?;
         Ok(session)
     }
 
-    /// Runs SQL. Gives a line for each row, with `|` between the columns and nothing for a null, or the server's error.
+    /// Runs SQL. Returns a line for each row, with `|` between the columns and nothing for a null, or the server's
+    /// error.
     pub(crate) fn run(&mut self, sql: &str) -> Result<String, String> {
-        self.ask(b"Q", &[sql.as_bytes(), b"\0"].concat())
+        self.request(b"Q", &[sql.as_bytes(), b"\0"].concat())
     }
 
     /// Commits the open transaction and ends the session.
@@ -32,17 +33,17 @@ impl Session {
         self.run("COMMIT").unwrap();
     }
 
-    fn ask(&mut self, kind: &[u8], body: &[u8]) -> Result<String, String> {
+    fn request(&mut self, kind: &[u8], body: &[u8]) -> Result<String, String> {
         self.send(kind, body).map_err(|error| error.to_string())?;
-        let (mut rows, mut refusal) = (Vec::new(), None);
+        let (mut rows, mut rejection) = (Vec::new(), None);
         loop {
             match self.receive() {
-                Ok((b'Z', _)) => return refusal.map_or_else(|| Ok(rows.join("\n").trim_end().to_owned()), Err),
+                Ok((b'Z', _)) => return rejection.map_or_else(|| Ok(rows.join("\n").trim_end().to_owned()), Err),
                 Ok((b'D', row)) => rows.push(line(&row)),
-                Ok((b'E', fields)) => refusal = Some(String::from_utf8_lossy(&fields).replace('\0', " ")),
+                Ok((b'E', fields)) => rejection = Some(String::from_utf8_lossy(&fields).replace('\0', " ")),
                 Ok((b'R', request)) if request != [0; 4] => return Err("the server asks for a password".to_owned()),
                 Ok(_) => {}
-                Err(error) => return Err(refusal.unwrap_or_else(|| error.to_string())),
+                Err(error) => return Err(rejection.unwrap_or_else(|| error.to_string())),
             }
         }
     }
@@ -69,7 +70,7 @@ impl Drop for Session {
     }
 }
 
-/// A row has the number of its columns, and then each value behind its length, which is -1 for a null.
+/// A row has its column count, and then each value prefixed with its length, which is -1 for a null.
 fn line(row: &[u8]) -> String {
     let (mut rest, mut values) = (&row[2..], Vec::new());
     while let Some((length, behind)) = rest.split_first_chunk() {

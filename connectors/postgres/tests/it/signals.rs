@@ -28,7 +28,7 @@ fn is_read(record: &SourceRecord) -> bool {
     json(&record.value)["op"] == "r"
 }
 
-/// What a sink would have.
+/// Applies records to `state`, as a sink would.
 pub(crate) fn apply(state: &mut BTreeMap<i64, i64>, records: &[SourceRecord]) {
     for record in records.iter().filter(|record| record.topic.as_ref() == "p.public.t") {
         let (id, value) = (json(&record.key)["id"].as_i64().unwrap(), json(&record.value));
@@ -41,7 +41,7 @@ pub(crate) fn apply(state: &mut BTreeMap<i64, i64>, records: &[SourceRecord]) {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn a_table_is_read_anew_while_it_changes_and_over_a_restart() {
+fn a_table_is_read_again_while_it_changes_and_across_a_restart() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int)"));
     server.sql("INSERT INTO t SELECT i, 0 FROM generate_series(1, 3000) i");
@@ -106,7 +106,7 @@ fn a_table_is_read_anew_while_it_changes_and_over_a_restart() {
 }
 
 #[test]
-fn signals_filter_pause_go_on_and_stop() {
+fn signals_filter_pause_resume_and_stop() {
     let server = Server::start();
     server.sql(&format!(
         "{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE pair (a text, b int, PRIMARY KEY (a, b))"
@@ -145,9 +145,10 @@ fn signals_filter_pause_go_on_and_stop() {
     let records = run.take(1).unwrap();
     assert_eq!(json(&records[0].value)["op"], "c");
     run.expect_nothing();
-    let told = |run: &SourceRun| run.context.progress().filter(|told| told.phase == "incremental snapshot, paused");
-    run.poll_until(|run| told(run).is_some());
-    let tables = told(&run).unwrap().tables.unwrap();
+    let reported =
+        |run: &SourceRun| run.context.progress().filter(|reported| reported.phase == "incremental snapshot, paused");
+    run.poll_until(|run| reported(run).is_some());
+    let tables = reported(&run).unwrap().tables.unwrap();
     assert_eq!((tables.done, tables.total), (0, Some(1)));
     signal("5", "resume-snapshot", "");
     assert_eq!(run.take(1001).unwrap().iter().filter(|record| is_read(record)).count(), 1001);
@@ -167,7 +168,7 @@ fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE SEQUENCE gate"));
     server.sql("INSERT INTO t SELECT i, 0 FROM generate_series(1, 5) i");
-    // The reading of the chunk stands still until the gate opens.
+    // The read of the chunk blocks until the gate opens.
     server.sql(
         "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql VOLATILE AS $$ BEGIN
            -- A sequence is the same for every snapshot.
@@ -199,7 +200,7 @@ fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
     run.stop();
 }
 
-/// A commit waits for a standby behind its record in the log: the stream shows it, and no other session sees it.
+/// A commit waits for a standby after its WAL record is written: the stream has it, but no other session sees it.
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
 fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
@@ -260,7 +261,7 @@ fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
     store_commit(&mut run, &offsets);
     run.stop();
     let mut run = server.source(&keys, &offsets);
-    // By the worker: a row of the signal table would be a newer transaction.
+    // Signal through the worker, because a row of the signal table would be a newer transaction.
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: None });
     // A chunk's transaction has ended, in one way or the other.
@@ -321,7 +322,7 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
     assert_eq!(run.context.signal_topic(), Some(topic(&[])));
     let execute = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     let signal = |text: &str, next| TaskSignal { id: "s".to_owned(), text: text.to_owned(), next };
-    // By REST, and by a record of the topic; the first only tells where the topic begins.
+    // Through REST, and through a record of the topic. The first signal only conveys the topic's start offset.
     run.context.signal(signal("", Some((0, 5))));
     run.context.signal(signal(execute, None));
     assert!(run.take(2).unwrap().iter().all(is_read));
@@ -335,7 +336,7 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
     std::fs::write(&file, format!("{line}\n\n")).unwrap();
     assert!(run.take(2).unwrap().iter().all(is_read));
     run.poll_until(|_| home.path().read_dir().unwrap().count() == 0);
-    // What was renamed before a crash.
+    // A file that was renamed before a crash.
     std::fs::write(home.path().join("signals.txt.p.taken"), line).unwrap();
     assert!(run.take(2).unwrap().iter().all(is_read));
     let partition = serde_json::json!({"server": "p"}).as_object().unwrap().clone();
@@ -352,7 +353,7 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
 
 #[test]
 #[ignore = "repeats the machine's incremental::what_cannot_be_read_is_left_out on a server; part of make test-long"]
-fn what_can_t_be_read_is_told_and_the_stream_goes_on() {
+fn unreadable_tables_are_reported_and_the_stream_continues() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE pair (a int PRIMARY KEY)"));
     server.sql("INSERT INTO t VALUES (1, 0); INSERT INTO pair VALUES (7)");
@@ -372,7 +373,7 @@ fn what_can_t_be_read_is_told_and_the_stream_goes_on() {
 }
 
 #[test]
-fn a_signal_that_was_taken_by_a_reading_that_fails_is_followed_by_the_next() {
+fn a_signal_taken_by_a_failed_reader_is_executed_by_the_next() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)");
     let keys = [
@@ -384,7 +385,7 @@ fn a_signal_that_was_taken_by_a_reading_that_fails_is_followed_by_the_next() {
     let offsets = Offsets::default();
     let mut run = server.source(&keys, &offsets);
     wait_for_slot(&server, &mut run);
-    // The tables that a signal means are looked up: that fails as long as there are too many.
+    // Looking up the signal's tables fails as long as there are too many.
     server.sql("CREATE TABLE u (id int PRIMARY KEY)");
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}"#;
     run.context.signal(TaskSignal { id: "s".to_owned(), text: text.to_owned(), next: Some((0, 3)) });
@@ -396,7 +397,7 @@ fn a_signal_that_was_taken_by_a_reading_that_fails_is_followed_by_the_next() {
     run.commit().unwrap();
     let partition = serde_json::json!({"server": "p"}).as_object().unwrap().clone();
     assert_eq!(offsets.get(&partition).unwrap()["levada_signals"], serde_json::json!([[0, 3]]));
-    // What was followed is not followed again.
+    // An executed signal is not executed again.
     server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'levada%'");
     let error = run.take_error();
     assert_eq!(error.kind, levada_connector_api::ErrorKind::Retriable, "{error}");
@@ -406,7 +407,7 @@ fn a_signal_that_was_taken_by_a_reading_that_fails_is_followed_by_the_next() {
 }
 
 #[test]
-fn the_slot_is_dropped_on_a_stop_in_the_midst_of_a_chunk() {
+fn the_slot_is_dropped_on_a_stop_during_a_chunk() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)"));
     let mut run = server.source(&[&KEYS[..], &[("slot.drop.on.stop", "true")]].concat(), &Offsets::default());
@@ -447,7 +448,7 @@ fn conditions_are_found_by_patterns_in_any_case_and_in_their_older_form() {
         assert_eq!(json(&records[0].key)["id"], 9, "{condition}");
         run.expect_nothing();
     }
-    // One that fits nothing would leave the table without its condition.
+    // A condition that matches no table would leave the table unfiltered.
     ask(&run, r#""additional-conditions": [{"data-collection": "public.tt", "filter": "id > 8"}]"#);
     run.poll_until(|run| run.context.warnings().iter().any(|text| text.contains("public.tt matches none")));
     run.expect_nothing();

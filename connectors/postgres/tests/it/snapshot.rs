@@ -1,4 +1,4 @@
-//! Tables read whole.
+//! Tables that are read in full.
 
 use crate::{
     json::{changes, json},
@@ -13,7 +13,7 @@ fn partition() -> levada_connector_api::OffsetMap {
 }
 
 #[test]
-fn a_snapshot_comes_first_and_the_stream_goes_on_behind_it() {
+fn a_snapshot_comes_first_and_the_stream_follows_it() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a SELECT i, E'x\\t\\\\' || i FROM generate_series(1, 3) i;
@@ -62,7 +62,7 @@ fn a_snapshot_comes_first_and_the_stream_goes_on_behind_it() {
 
 #[test]
 #[ignore = "repeats a case of the machine on a server; part of make test-long"]
-fn an_interrupted_snapshot_goes_on_and_the_last_events_are_the_table() {
+fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.
     server.sql(
@@ -133,7 +133,7 @@ fn tables_are_read_side_by_side_as_of_one_moment() {
     }
     let offsets = Offsets::default();
     let mut run = server.source(&[("snapshot.max.threads", "3"), ("max.batch.size", "100")], &offsets);
-    // Without room in the queue no table is read to its end: others are seen before.
+    // While the queue is full, no table can finish, so the other sessions are still visible.
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'COPY%'";
     let mut records = run.poll_until(|_| server.sql(sessions) == "3");
     server.sql("UPDATE a SET v = 1; UPDATE b SET v = 1; UPDATE c SET v = 1; UPDATE d SET v = 1");
@@ -177,7 +177,7 @@ fn overrides_and_lists_choose_what_is_read() {
     run.stop();
     let slots = "SELECT count(*) FROM pg_replication_slots";
     assert_eq!(server.sql(slots), "0", "nobody would advance it");
-    // One that is somebody else's, or of an earlier version, is told.
+    // A slot of another user, or from an earlier version, is reported.
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     let mut run = server.source(&keys, &offsets);
     run.poll_until(|run| {

@@ -1,7 +1,8 @@
-//! A directory of a new server with its database `d`, made once for each version and copied for each test: initdb costs
-//! more than most tests do.
+//! The data directory of a new server with its database `d`. It is created once for each version and copied for each
+//! test, because initdb takes longer than most tests.
 //!
-//! Copies have one system identifier. A test of two servers that must be told apart makes one anew with [`make`].
+//! All copies share one system identifier. A test that must distinguish two servers creates a new directory with
+//! [`make`].
 
 use super::{command, other_user};
 use std::{
@@ -15,19 +16,19 @@ use std::{
 
 const OPTIONS: [&str; 8] = ["-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust"];
 
-/// What is run in each: databases that no test uses are files that every test would copy. A test that makes another
-/// database names `TEMPLATE postgres`.
+/// The statements that prepare a template. Unused databases are dropped, because every test would copy their files. A
+/// test that creates another database uses `TEMPLATE postgres`.
 const STATEMENTS: [&str; 6] = [
     "CREATE DATABASE d STRATEGY = file_copy",
     "UPDATE pg_database SET datistemplate = false",
     "DROP DATABASE template0",
     "DROP DATABASE template1",
     "VACUUM",
-    // The log goes on in a file that is almost all zeros, which `copy` leaves out.
+    // The WAL continues in a file that is almost all zeros, which `copy` skips.
     "SELECT pg_switch_wal()",
 ];
 
-/// Makes a directory by initdb, with the server's user as its owner.
+/// Creates a data directory with initdb, owned by the server's user.
 pub(super) fn make(programs: &Path, data: &Path) {
     let made = command(programs, "initdb").arg("-D").arg(data).args(OPTIONS).stdout(Stdio::null()).output().unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
@@ -46,7 +47,7 @@ pub(super) fn make(programs: &Path, data: &Path) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// Copies the version's template, which is made first where there is none.
+/// Copies the version's template, and creates that first if necessary.
 pub(super) fn copy_to(programs: &Path, data: &Path) {
     let wanted = cached_key(programs);
     let place = directory();
@@ -56,14 +57,14 @@ pub(super) fn copy_to(programs: &Path, data: &Path) {
     let lock = File::create(place.with_extension("lock")).unwrap();
     loop {
         lock.lock_shared().unwrap();
-        if is_made(&place, &wanted) {
+        if is_created(&place, &wanted) {
             copy(&place.join("data"), data);
             return;
         }
         lock.unlock().unwrap();
         lock.lock().unwrap();
-        if !is_made(&place, &wanted) {
-            remake(programs, &place, &wanted);
+        if !is_created(&place, &wanted) {
+            recreate_slot(programs, &place, &wanted);
         }
         lock.unlock().unwrap();
     }
@@ -75,11 +76,11 @@ fn cached_key(programs: &Path) -> String {
     KEYS.lock().unwrap().entry(programs.to_owned()).or_insert_with(|| key(programs)).clone()
 }
 
-/// Whatever else makes a template another one, as text.
+/// Everything else that distinguishes one template from another, as a string.
 fn key(programs: &Path) -> String {
-    let told = Command::new(programs.join("postgres")).arg("--version").output().unwrap();
-    let told = String::from_utf8(told.stdout).unwrap();
-    format!("{}\n{:?}\n{OPTIONS:?}\n{STATEMENTS:?}\n", told.trim_end(), other_user())
+    let reported = Command::new(programs.join("postgres")).arg("--version").output().unwrap();
+    let reported = String::from_utf8(reported.stdout).unwrap();
+    format!("{}\n{:?}\n{OPTIONS:?}\n{STATEMENTS:?}\n", reported.trim_end(), other_user())
 }
 
 /// The major version, of `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`.
@@ -94,12 +95,12 @@ fn directory() -> PathBuf {
     above.find(|path| path.join("Cargo.lock").exists()).expect("the workspace").join("target/test-tools")
 }
 
-fn is_made(place: &Path, wanted: &str) -> bool {
+fn is_created(place: &Path, wanted: &str) -> bool {
     fs::read_to_string(place.join("key")).is_ok_and(|key| key == wanted)
 }
 
-/// Makes it where the server's user can, and moves it to its place when it is whole.
-fn remake(programs: &Path, place: &Path, key: &str) {
+/// Creates the template where the server's user can write, and moves it into place when it is complete.
+fn recreate_slot(programs: &Path, place: &Path, key: &str) {
     let home = super::home();
     make(programs, &home.path().join("data"));
     let part = tempfile::tempdir_in(place.parent().unwrap()).unwrap();
@@ -111,7 +112,7 @@ fn remake(programs: &Path, place: &Path, key: &str) {
     fs::rename(part.keep(), place).unwrap();
 }
 
-/// Owners and modes too, which the server looks at. Zeros become holes.
+/// Also copies owners and modes, which the server checks. Zeros become holes.
 pub(super) fn copy(from: &Path, to: &Path) {
     let done = Command::new("cp").args(["-a", "--sparse=always"]).arg(from).arg(to).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

@@ -3,7 +3,7 @@
 use crate::server::programs::CHOICE;
 use std::process::Command;
 
-/// What `make test` shows on the newer version too.
+/// The tests that `make test` also runs on the newer version.
 const CHOSEN: [&str; 7] = [
     "capture::",
     "locked::a_row_of",
@@ -20,9 +20,9 @@ fn run_on_newer(filters: &[&str]) {
     let mut run = Command::new(this);
     run.args(filters).args(["--skip", "versions::", "--test-threads", "2"]).env(CHOICE, "newer");
     let done = run.output().unwrap();
-    let told = String::from_utf8_lossy(&done.stdout);
-    assert!(done.status.success(), "{told}{}", String::from_utf8_lossy(&done.stderr));
-    assert!(!told.contains("test result: ok. 0 passed"), "no test was run: {told}");
+    let reported = String::from_utf8_lossy(&done.stdout);
+    assert!(done.status.success(), "{reported}{}", String::from_utf8_lossy(&done.stderr));
+    assert!(!reported.contains("test result: ok. 0 passed"), "no test was run: {reported}");
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl Server {
     /// Starts the source.
     pub(crate) fn source(&self, further: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
         LAST_START.set(SystemTime::now());
-        // Without the validation before it, which asks the server: what a task meets at its start is tried here.
+        // Skip validation, which contacts the server, to test what a task encounters at its start.
         SourceRun::start_task(PostgresSource::default().task(), self.config(further), offsets).unwrap()
     }
 

@@ -1,4 +1,4 @@
-//! The two kinds of file that a reader uses: that of signals, and those of large transactions.
+//! The files that a reader uses: the signal file, and the spill files of large transactions.
 
 mod signals;
 mod spill;

@@ -1,5 +1,5 @@
-//! The file of signals. It is renamed aside first and read at the next look, so that a line whose writer had the file open
-//! when it was renamed is read too. It is removed once its lines are followed: after a crash it is found and read again.
+//! The signal file. One poll renames it and the next poll reads it, so that lines from a writer that still had it open
+//! are not lost. It is removed once its signals are executed; after a crash it is read again.
 
 use crate::error::{Error, Result};
 use levada_connector_api::TaskSignal;
@@ -9,10 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes that are read at a time; lines behind wait for the next look.
+/// The maximum number of bytes that one poll reads. Further lines wait for the next poll.
 const FILE_BYTES: usize = 1 << 20;
 
-/// Where signals are written to, and where they are read.
+/// The path that signals are written to, and the path that it is renamed to.
 #[derive(Debug)]
 pub(crate) struct SignalFile {
     path: PathBuf,
@@ -21,24 +21,24 @@ pub(crate) struct SignalFile {
     fetched: Option<SignalLines>,
 }
 
-/// Lines to follow.
+/// Lines with signals to execute.
 #[derive(Debug, PartialEq, Eq)]
 struct SignalLines {
-    /// The lines; those without anything are left out.
+    /// The lines that are not blank.
     lines: Vec<String>,
-    /// Bytes that they took.
+    /// Their length in the file.
     bytes: u64,
 }
 
 impl SignalFile {
-    /// `prefix` tells connectors apart that share a file: a signal is followed by the one that renames it first.
+    /// `prefix` distinguishes connectors that share a file. The one that renames it first executes its signals.
     pub(crate) fn new(path: &str, prefix: &str) -> Self {
         Self { path: path.into(), aside: format!("{path}.{prefix}.taken").into(), fetched: None }
     }
 
-    /// The signals that wait; `None` if there is nothing to remove. A file that can't be read is a reason to `warn`.
+    /// The pending signals; `None` if there is nothing to remove. Calls `warn` if the file cannot be read.
     pub(crate) fn fetch(&mut self, warn: impl FnOnce(&str)) -> Option<Vec<TaskSignal>> {
-        self.fetched = self.look().unwrap_or_else(|error| {
+        self.fetched = self.poll().unwrap_or_else(|error| {
             warn(&format!("signal.file={} can't be moved aside and read: {error}", self.path.display()));
             None
         });
@@ -59,8 +59,8 @@ impl SignalFile {
         })
     }
 
-    /// The lines of the file that was renamed at the look before; renames the next one when there is none.
-    fn look(&self) -> io::Result<Option<SignalLines>> {
+    /// Returns the lines of the file that the previous poll renamed. If there is none, renames the next file.
+    fn poll(&self) -> io::Result<Option<SignalLines>> {
         match File::open(&self.aside) {
             Ok(file) => return lines(file).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -73,13 +73,13 @@ impl SignalFile {
         };
         match moved {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            // A file that is mounted by itself, as containers do, has no other name; only copying is left.
+            // A bind-mounted file, as in containers, cannot be renamed, so it is copied.
             Err(error) if error.kind() == ErrorKind::ResourceBusy => self.copy().map(|()| None),
             moved => moved.map(|()| None),
         }
     }
 
-    /// The lines are followed: they go, and what is behind them stays for the next look.
+    /// Removes the executed lines. Any lines after them stay for the next poll.
     fn done(&self, read: &SignalLines) -> io::Result<()> {
         let mut file = File::open(&self.aside)?;
         if file.metadata()?.len() <= read.bytes {
@@ -95,7 +95,7 @@ impl SignalFile {
         file.set_len(0)
     }
 
-    /// Makes the rest of `file` what is read next, whole or not at all.
+    /// Atomically replaces the renamed file with the rest of `file`.
     fn replace(&self, file: &mut File) -> io::Result<()> {
         let new = temporary_name(&self.aside);
         io::copy(file, &mut File::create(&new)?)?;
@@ -145,11 +145,11 @@ mod tests {
             file
         }
 
-        /// Everything that looks give until there is nothing more.
+        /// Polls until there are no more lines, and returns all of them.
         fn all(&self) -> Vec<String> {
             let mut lines = Vec::new();
             for _ in 0..20 {
-                if let Some(read) = self.file.look().unwrap() {
+                if let Some(read) = self.file.poll().unwrap() {
                     lines.extend(read.lines.clone());
                     self.file.done(&read).unwrap();
                 }
@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_line_written_in_the_midst_of_it_is_not_lost() {
+    fn a_line_written_during_the_rename_is_not_lost() {
         let home = home();
-        assert_eq!(home.file.look().unwrap(), None, "no file");
+        assert_eq!(home.file.poll().unwrap(), None, "no file");
         let mut writer = home.append("one\n\n");
-        assert_eq!(home.file.look().unwrap(), None, "it is renamed first");
+        assert_eq!(home.file.poll().unwrap(), None, "it is renamed first");
         writer.write_all(b"two\n").unwrap();
         drop(home.append("three\n"));
-        let read = home.file.look().unwrap().unwrap();
+        let read = home.file.poll().unwrap().unwrap();
         assert_eq!(read.lines, ["one", "two"]);
         home.file.done(&read).unwrap();
         assert_eq!(home.all(), ["three"]);
@@ -174,25 +174,25 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_is_read() {
+    fn reads_the_file_left_by_a_crash() {
         let home = home();
         drop(home.append("one\n"));
-        assert_eq!(home.file.look().unwrap(), None);
+        assert_eq!(home.file.poll().unwrap(), None);
         drop(home.append("two\n"));
         let again = SignalFile { path: home.file.path.clone(), aside: home.file.aside.clone(), fetched: None };
-        assert_eq!(again.look().unwrap().unwrap().lines, ["one"]);
-        assert_eq!(again.look().unwrap().unwrap().lines, ["one"], "it stays until it is followed");
+        assert_eq!(again.poll().unwrap().unwrap().lines, ["one"]);
+        assert_eq!(again.poll().unwrap().unwrap().lines, ["one"], "it stays until it is followed");
         assert_eq!(home.all(), ["one", "two"]);
     }
 
     #[test]
     fn many_lines_come_in_pieces_of_whole_lines() {
         let home = home();
-        let wanted: Vec<_> = (0..30_000).map(|n| format!("{n} ä{}", "ö".repeat(40))).collect();
-        drop(home.append(&wanted.join("\n")));
-        assert_eq!(home.file.look().unwrap(), None);
-        assert!(home.file.look().unwrap().unwrap().lines.len() < wanted.len());
-        assert!(home.all() == wanted);
+        let expected: Vec<_> = (0..30_000).map(|n| format!("{n} ä{}", "ö".repeat(40))).collect();
+        drop(home.append(&expected.join("\n")));
+        assert_eq!(home.file.poll().unwrap(), None);
+        assert!(home.file.poll().unwrap().unwrap().lines.len() < expected.len());
+        assert!(home.all() == expected);
     }
 
     #[test]

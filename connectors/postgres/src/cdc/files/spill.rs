@@ -1,6 +1,6 @@
-//! The files of large transactions that have not ended.
+//! The spill files of large uncommitted transactions.
 //!
-//! A file has no name from the moment it is open, so that a crash leaves nothing behind.
+//! A file is unlinked as soon as it is open, so that a crash leaves nothing behind.
 
 use crate::{
     cdc::machine::SpillCommand,
@@ -18,7 +18,7 @@ use std::{
 /// SQLSTATE of a full disk. A reader that fails with it is started again.
 const DISK_FULL: &str = "53100";
 
-/// The files, by the numbers of their transactions.
+/// The spill files by transaction id.
 #[derive(Debug)]
 pub(crate) struct SpillFiles {
     directory: PathBuf,
@@ -26,7 +26,7 @@ pub(crate) struct SpillFiles {
 }
 
 impl SpillFiles {
-    /// With files in `directory`, or else in the data directory.
+    /// Creates the files in `directory`, or else in the data directory.
     pub(crate) fn new(directory: Option<&str>) -> Self {
         let directory = directory.filter(|path| !path.trim().is_empty());
         Self {
@@ -35,8 +35,8 @@ impl SpillFiles {
         }
     }
 
-    /// Carries out a command. Gives the block that it has read, if any.
-    pub(crate) fn carry_out(&mut self, command: SpillCommand) -> Result<Option<Bytes>> {
+    /// Executes a command. Returns the block that it has read, if any.
+    pub(crate) fn execute(&mut self, command: SpillCommand) -> Result<Option<Bytes>> {
         match command {
             SpillCommand::Append { xid, block } => {
                 self.append(xid, &block).map_err(|cause| self.failed("kept", &cause))?;
@@ -84,13 +84,13 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let mut files = SpillFiles::new(home.path().to_str());
         for (xid, block) in [(1, "one"), (2, "other"), (1, "two")] {
-            files.carry_out(SpillCommand::Append { xid, block: block.into() }).unwrap();
+            files.execute(SpillCommand::Append { xid, block: block.into() }).unwrap();
         }
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
         let second = || SpillCommand::Read { xid: 1, at: 3, length: 3 };
-        assert_eq!(files.carry_out(second()).unwrap().unwrap(), "two");
-        files.carry_out(SpillCommand::Remove(1)).unwrap();
-        assert!(files.carry_out(second()).is_err());
+        assert_eq!(files.execute(second()).unwrap().unwrap(), "two");
+        files.execute(SpillCommand::Remove(1)).unwrap();
+        assert!(files.execute(second()).is_err());
     }
 
     #[test]
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn the_error_of_a_missing_directory_names_the_key() {
         let command = SpillCommand::Append { xid: 1, block: vec![0] };
-        let error = SpillFiles::new(Some("/nowhere")).carry_out(command).unwrap_err();
+        let error = SpillFiles::new(Some("/nowhere")).execute(command).unwrap_err();
         assert!(error.to_string().contains("transaction.spill.directory"), "{error}");
     }
 }

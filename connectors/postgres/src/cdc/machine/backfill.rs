@@ -1,10 +1,10 @@
 //! Reads tables between two transactions of the stream: in chunks for an incremental snapshot, whole for a blocking one.
 //!
-//! Both take the same steps. A database snapshot is taken. If it lacks a commit that consumers may know of, the reading is put off
-//! and the stream goes on. Otherwise the rows are read.
+//! Both take the same steps. A database snapshot is taken. If it misses a commit that consumers may have seen, the read
+//! is deferred and the stream continues. Otherwise the rows are read.
 //!
-//! During a blocking snapshot the position in the log stays where it is, in the offsets too. What commits meanwhile is streamed
-//! behind the rows, so each row's last event is its last state.
+//! During a blocking snapshot the WAL position does not move, and neither does the one in the offsets. Concurrent
+//! commits are streamed after the rows, so each row's last event is its final state.
 
 use super::{
     capture::Capture,
@@ -17,52 +17,52 @@ use super::{
 use crate::{
     error::{Error, Result},
     event::Moment,
-    signal::Asked,
+    signal::TableRequest,
 };
 use levada_connector_api::ErrorKind;
 use std::time::Duration;
 
-/// Time between two questions how far the server is, and between two tries while a commit is pending.
+/// The interval between requests for the server's position, and between attempts while a commit is pending.
 const RETRY: Duration = Duration::from_millis(50);
-/// Time between two tries of a table that another session has locked.
+/// The interval between attempts to read a table that another session has locked.
 const LOCKED_RETRY: Duration = Duration::from_secs(1);
-/// Longest wait for a lock that was waited for in vain before. The stream stands still meanwhile.
+/// The lock timeout after an earlier wait for the same lock has timed out. The stream stalls during the wait.
 const LOCKED_TIMEOUT: Duration = Duration::from_millis(100);
 /// SQLSTATE of a lock that was not granted in time.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 
-/// The reading that waits for its database snapshot to be judged.
+/// The read whose database snapshot has yet to be checked.
 #[derive(Debug)]
 enum Attempt {
     Chunk,
-    /// A blocking snapshot at this place of the log.
+    /// A blocking snapshot at this WAL position.
     Whole(Moment),
 }
 
-/// When tables are read, and the chunk that waits for the stream.
+/// Schedules the table reads, and holds the chunk that waits for the stream.
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
     /// The chunk that waits for the stream.
     pub held: Option<HeldChunk>,
     attempt: Option<Attempt>,
-    /// Before this time no chunk is tried, and the server is not asked again for the held one.
+    /// Before this time no chunk is attempted, and the server's position is not requested again for the held one.
     chunk_at: Option<Duration>,
     /// Before this time the blocking snapshot is not tried again.
     whole_at: Option<Duration>,
-    /// Since when a pending commit keeps the reading waiting.
+    /// Since when a pending commit has been delaying the read.
     waiting_since: Option<Duration>,
     warned: bool,
-    /// The request whose condition was checked, and its table's rows by the statistics.
-    checked: Option<(Asked, u64)>,
+    /// The request whose condition was checked, and its table's estimated row count.
+    checked: Option<(TableRequest, u64)>,
 }
 
 impl Backfill {
-    /// When something is due, whether or not a message comes.
+    /// When the next action is due, even if no message arrives.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.chunk_at.into_iter().chain(self.whole_at).min()
     }
 
-    /// Tries the blocking snapshot at the place `moment`, unless it was put off a moment ago.
+    /// Attempts the blocking snapshot at `moment`, unless it was just deferred.
     pub(crate) fn try_whole(&mut self, moment: Moment, now: Now) -> Option<Command> {
         if self.whole_at.is_some_and(|at| at > now.elapsed) {
             return None;
@@ -78,9 +78,9 @@ impl Backfill {
         }
         self.chunk_at = None;
         if self.held.is_some() {
-            // An idle server says by itself how far it is, but seldom.
+            // An idle server also reports its position unprompted, but rarely.
             self.chunk_at = Some(now.elapsed + RETRY);
-            return Some(Command::AskPosition);
+            return Some(Command::RequestPosition);
         }
         let tables = &mut capture.ledger.tables;
         if !between || !tables.is_incremental_running() {
@@ -89,7 +89,7 @@ impl Backfill {
         if tables.chunked().is_none() {
             tables.end_incremental();
             capture.output.inform("the incremental snapshot is complete".to_owned());
-            // Otherwise the stored offset would show a running snapshot until the log moves.
+            // Otherwise the stored offset would show a running snapshot until the WAL advances.
             return Some(Command::Checkpoint);
         }
         let mut lock_timeout = capture.config.snapshot.lock_timeout;
@@ -100,39 +100,42 @@ impl Backfill {
         Some(Command::Query(Query::BeginChunk { lock_timeout }))
     }
 
-    /// Judges the attempt's snapshot. `commits` has those that the snapshot does not see.
+    /// Checks the attempt's snapshot. `commits` has the commits that it does not see.
     pub(crate) fn snapshot_taken(&mut self, capture: &mut Capture, commits: &PendingCommits, now: Now) -> Vec<Command> {
         let (inherited, since) = commits.inherited();
         if self.attempt.is_some() && !commits.any_streamed() && !inherited.is_empty() {
             return vec![Command::Query(Query::CountUncommitted { xids: inherited.to_vec(), since: since.to_owned() })];
         }
-        self.judged(capture, !commits.any_streamed(), now)
+        self.snapshot_evaluated(capture, !commits.any_streamed(), now)
     }
 
-    /// Reads, if the attempt's snapshot `is_current`: it sees every commit that consumers may know of. Otherwise puts the reading off.
-    pub(crate) fn judged(&mut self, capture: &mut Capture, is_current: bool, now: Now) -> Vec<Command> {
+    /// Starts the read if the attempt's snapshot `is_current`, meaning that it sees every commit that consumers may
+    /// have seen. Otherwise defers the read.
+    pub(crate) fn snapshot_evaluated(&mut self, capture: &mut Capture, is_current: bool, now: Now) -> Vec<Command> {
         let Some(attempt) = self.attempt.take() else { return Vec::new() };
         if !is_current {
-            return self.put_off(capture, &attempt, now);
+            return self.defer(capture, &attempt, now);
         }
         self.waiting_since = None;
         let tables = &mut capture.ledger.tables;
         match attempt {
             Attempt::Whole(moment) => {
-                // The held chunk would come behind newer rows. It is read again.
+                // The held chunk would be emitted after newer rows, so it is read again.
                 (self.held, self.chunk_at) = (None, None);
-                tables.put_off(Obstacle::BlockingSnapshot);
+                tables.defer(Obstacle::BlockingSnapshot);
                 vec![Command::Deliver, Command::Query(Query::ReadWhole(moment))]
             }
             Attempt::Chunk => {
-                let Some((asked, cursor)) = tables.chunked() else { return vec![Command::Query(Query::AbandonChunk)] };
-                let is_first = self.checked.as_ref().is_none_or(|(checked, _)| checked != asked);
-                vec![Command::Query(Query::ReadChunk(ChunkRequest { asked: asked.clone(), cursor, is_first }))]
+                let Some((requested, cursor)) = tables.chunked() else {
+                    return vec![Command::Query(Query::AbandonChunk)];
+                };
+                let is_first = self.checked.as_ref().is_none_or(|(checked, _)| checked != requested);
+                vec![Command::Query(Query::ReadChunk(ChunkRequest { requested: requested.clone(), cursor, is_first }))]
             }
         }
     }
 
-    fn put_off(&mut self, capture: &mut Capture, attempt: &Attempt, now: Now) -> Vec<Command> {
+    fn defer(&mut self, capture: &mut Capture, attempt: &Attempt, now: Now) -> Vec<Command> {
         let since = *self.waiting_since.get_or_insert(now.elapsed);
         if !self.warned && now.elapsed > since + LONG_WAIT {
             self.warned = true;
@@ -149,12 +152,12 @@ impl Backfill {
             self.whole_at = Some(now.elapsed + RETRY);
             return Vec::new();
         }
-        capture.ledger.tables.put_off(Obstacle::PendingCommit);
+        capture.ledger.tables.defer(Obstacle::PendingCommit);
         self.chunk_at = Some(now.elapsed + RETRY);
         vec![Command::Query(Query::AbandonChunk)]
     }
 
-    /// Takes what came of a chunk. When its table has ended, the next table is tried at once.
+    /// Handles the result of a chunk. If its table is finished, the next table is attempted at once.
     pub(crate) fn chunk_read(
         &mut self,
         capture: &mut Capture,
@@ -165,14 +168,14 @@ impl Backfill {
         let state = match read {
             Ok(ChunkOutcome::Rows(rows)) => self.hold(capture, *rows)?,
             Ok(ChunkOutcome::Empty) => TableState::Streamed,
-            Ok(ChunkOutcome::Gone) => TableState::LeftOut,
+            Ok(ChunkOutcome::Gone) => TableState::Skipped,
             Ok(ChunkOutcome::Unordered) => {
                 capture.output.warn(format!(
                     "table {table} is skipped by the incremental snapshot: its event key is not a unique, non-null \
                      index covered by its replica identity, so its rows can't be read in order; a snapshot of type \
                      blocking reads them"
                 ));
-                TableState::LeftOut
+                TableState::Skipped
             }
             Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
                 if capture.ledger.tables.obstacle() != Some(Obstacle::Lock) {
@@ -181,17 +184,17 @@ impl Backfill {
                          holds a lock on the table (pg_locks has it); the chunk is retried until that ends"
                     ));
                 }
-                capture.ledger.tables.put_off(Obstacle::Lock);
+                capture.ledger.tables.defer(Obstacle::Lock);
                 self.chunk_at = Some(now.elapsed + LOCKED_RETRY);
                 return Ok(vec![Command::Query(Query::AbandonChunk)]);
             }
-            // A filter that is no SQL, or a table that may not be read: another try would fail too.
+            // The filter is not valid SQL, or the role may not read the table. A retry would fail too.
             Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
                 capture.output.warn(format!(
                     "the incremental snapshot of table {table} is aborted: {error}. Request it again once that is fixed"
                 ));
                 commands.push(Command::Query(Query::AbandonChunk));
-                TableState::LeftOut
+                TableState::Skipped
             }
             Err(error) => return Err(error),
         };
@@ -200,18 +203,18 @@ impl Backfill {
         Ok(commands)
     }
 
-    /// Holds the rows back, and gives the state that their table is in then.
+    /// Holds the rows back, and returns the new state of their table.
     fn hold(&mut self, capture: &mut Capture, rows: ChunkRows) -> Result<TableState> {
-        let Some((asked, cursor)) = capture.ledger.tables.chunked() else { return Ok(TableState::LeftOut) };
+        let Some((requested, cursor)) = capture.ledger.tables.chunked() else { return Ok(TableState::Skipped) };
         if let Some(estimate) = rows.estimate {
-            self.checked = Some((asked.clone(), estimate));
+            self.checked = Some((requested.clone(), estimate));
         }
         let cursor = KeyCursor { greatest: Some(rows.greatest.clone()), ..cursor };
         self.held = HeldChunk::decode(rows, &mut capture.output)?;
         Ok(if self.held.is_some() { TableState::ReadInChunks(cursor) } else { TableState::Streamed })
     }
 
-    /// The stream has shown everything up to `lsn`. A chunk that waited for that becomes events.
+    /// Called when the stream has reached `lsn`. Emits the held chunk if it waited for that.
     pub(crate) fn stream_reached(&mut self, capture: &mut Capture, lsn: u64, time: WallTime) {
         let Some(chunk) = self.held.take_if(|chunk| chunk.is_reached(lsn)) else { return };
         self.chunk_at = None;
@@ -228,7 +231,7 @@ impl Backfill {
     }
 }
 
-/// Ends the blocking snapshot. One that the server refuses for good is given up, so that the stream goes on.
+/// Ends the blocking snapshot. One that fails permanently is abandoned, so that the stream continues.
 pub(crate) fn whole_read(capture: &mut Capture, read: Result<()>) -> Result<Vec<Command>> {
     match read {
         Err(error @ (Error::Server { .. } | Error::Setup(_))) if error.kind() != ErrorKind::Retriable => {
@@ -241,5 +244,5 @@ pub(crate) fn whole_read(capture: &mut Capture, read: Result<()>) -> Result<Vec<
 }
 
 fn chunked_name(tables: &Tables) -> String {
-    tables.waiting(Method::InChunks).next().map(|asked| asked.table.clone()).unwrap_or_default()
+    tables.waiting(Method::InChunks).next().map(|requested| requested.table.clone()).unwrap_or_default()
 }

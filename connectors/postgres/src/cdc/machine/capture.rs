@@ -1,4 +1,4 @@
-//! The state that lasts as long as a reader does. The start sets it up, the snapshot and the stream work on its parts.
+//! The state that lives as long as a reader. The start initializes it, and the snapshot and the stream use its parts.
 
 use super::{
     incomplete::IncompleteRows,
@@ -17,14 +17,15 @@ use crate::{
     naming::Naming,
     offset::Position,
     pattern::Choice,
-    signal::Asked,
+    signal::TableRequest,
     table::{Builder, Table},
 };
 use levada_connector_api::Config;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Tables that may wait for their chunks in a first snapshot: every offset lists them, and an offset is one record of a topic.
-const MOST_CHUNKED_TABLES: usize = 1000;
+/// The maximum number of tables that may wait for chunks in an initial snapshot. Every offset lists them, and an offset
+/// must fit one record.
+const MAX_CHUNKED_TABLES: usize = 1000;
 
 /// The parts of the state. Each has its own module.
 pub(crate) struct Capture {
@@ -36,14 +37,14 @@ pub(crate) struct Capture {
     pub output: Output,
     /// How tables are decoded.
     pub planner: Planner,
-    /// The shapes of tables that were announced to consumers.
-    pub shapes: TableSchemas,
+    /// The table schemas that were announced to consumers.
+    pub table_schemas: TableSchemas,
     /// Rows of the batch that lack values.
     pub incomplete: IncompleteRows,
 }
 
 impl Capture {
-    /// The state of a reader that knows nothing yet. `raw` has the keys that are patterns.
+    /// The initial state of a reader. `raw` is needed for the keys that are patterns.
     pub(crate) fn new(config: &SourceConfig, raw: &Config, task: usize, run_id: &str) -> Self {
         let naming = Naming::new(&config.capture, &config.events);
         let schemas = SharedSchemas::new(&naming, config.types.binary);
@@ -71,14 +72,14 @@ impl Capture {
         Self {
             config: config.clone(),
             ledger: Ledger::default(),
-            shapes: TableSchemas::new(config, &naming, &schemas),
+            table_schemas: TableSchemas::new(config, &naming, &schemas),
             output: Output::new(config, Emitter::new(options, schemas, &naming)),
             planner: Planner::new(config, raw, builder),
             incomplete: IncompleteRows::new(Reselect::of(raw)),
         }
     }
 
-    /// Takes the ledger to go on with, and prepares its tables for the `course`.
+    /// Takes the ledger to resume from, and prepares its tables for the plan `course`.
     pub(crate) fn start(&mut self, ledger: Ledger, course: &StartPlan, captured: &[(u32, TableId)]) {
         self.ledger = ledger;
         self.planner.note_topics(captured);
@@ -89,7 +90,7 @@ impl Capture {
             // A snapshot reads the new tables with all others.
             let (reads_all, included) = (matches!(course, StartPlan::Snapshot { .. }), config.includes());
             let wanted = |name: &str| !reads_all && config.signal_table.as_deref() != Some(name) && included(name);
-            let new = tables.ask_new(captured, wanted);
+            let new = tables.request_new(captured, wanted);
             if !new.is_empty() {
                 self.output.inform(format!("new tables are read: {}", new.join(", ")));
             }
@@ -97,8 +98,8 @@ impl Capture {
         if matches!(course, StartPlan::Snapshot { keep_progress: false, .. }) {
             tables.start_over();
         }
-        // Changes are left out only for a snapshot that delivers their rows. One that is given up does not, and one that is
-        // replaced may have been read from another server.
+        // Changes are skipped only if a snapshot delivers their rows. An abandoned snapshot does not, and a replaced
+        // one may have been read from another server.
         let is_covered = match course {
             StartPlan::Snapshot { keep_progress, .. } => *keep_progress,
             _ => !self.ledger.is_in_snapshot(),
@@ -108,12 +109,12 @@ impl Capture {
         }
     }
 
-    /// The numbers of the tables of a first snapshot that does not keep the stream waiting (`snapshot.while.streaming`). `None`,
-    /// with a warning, when there are too many for that.
+    /// The table OIDs for an initial snapshot that runs alongside the stream (`snapshot.while.streaming`). Warns and
+    /// returns `None` if there are too many tables.
     pub(crate) fn tables_while_streaming(&mut self, captured: &[(u32, TableId)]) -> Option<Vec<u32>> {
-        if captured.len() > MOST_CHUNKED_TABLES {
+        if captured.len() > MAX_CHUNKED_TABLES {
             self.output.warn(format!(
-                "snapshot.while.streaming has no effect on more than {MOST_CHUNKED_TABLES} tables, and {} are captured: the \
+                "snapshot.while.streaming has no effect on more than {MAX_CHUNKED_TABLES} tables, and {} are captured: the \
                  stream begins after the snapshot",
                 captured.len()
             ));
@@ -124,29 +125,31 @@ impl Capture {
         Some(captured.iter().filter(|(_, id)| meant(id)).map(|(oid, _)| *oid).collect())
     }
 
-    /// Begins such a snapshot at the ledger's position. Says whether any table has to be read whole before the stream begins.
+    /// Starts such a snapshot at the ledger's position. Returns whether any table has to be read in full before the
+    /// stream starts.
     pub(crate) fn begin_while_streaming(&mut self, mut tables: Vec<(TableInfo, Table)>) -> bool {
         self.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
         let (mut in_chunks, mut whole) = (Vec::new(), Vec::new());
         for (info, table) in tables {
             let list = if self.planner.reads_in_chunks(&info, &table) { &mut in_chunks } else { &mut whole };
-            list.push(Asked { table: info.id.to_string(), filter: None });
+            list.push(TableRequest { table: info.id.to_string(), filter: None });
         }
         self.ledger.leave_snapshot();
-        self.ledger.tables.ask_while_streaming(in_chunks, whole);
+        self.ledger.tables.request_while_streaming(in_chunks, whole);
         self.ledger.tables.has_named_whole()
     }
 
-    /// Takes the batch out while no stream runs or the stream stands still. `published` has the numbers of the published tables.
+    /// Takes the batch while the stream is not running or is paused. `published` has the OIDs of the published tables.
     pub(crate) fn take_rows(&mut self, due: Due, published: Option<Arc<BTreeSet<u32>>>) -> Option<Delivery> {
         self.take_delivery((due == Due::Checkpoint).then(|| self.ledger.position(None, published)))
     }
 
-    /// Takes the batch out, with the position that is true behind it, if any. `None` when there is nothing to deliver.
+    /// Takes the batch, with the position after it, if any. `None` if there is nothing to deliver.
     pub(super) fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
         let batch = std::mem::take(&mut self.output.batch);
-        let (offset, shapes) = (position.map(|position| position.to_offset()), self.shapes.take_unstored());
-        let is_empty = batch.records.is_empty() && offset.is_none() && shapes.is_empty();
-        (!is_empty).then_some(Delivery { records: batch.records, shapes, offset, bytes: batch.bytes })
+        let (offset, table_schemas) =
+            (position.map(|position| position.to_offset()), self.table_schemas.take_unstored());
+        let is_empty = batch.records.is_empty() && offset.is_none() && table_schemas.is_empty();
+        (!is_empty).then_some(Delivery { records: batch.records, table_schemas, offset, bytes: batch.bytes })
     }
 }

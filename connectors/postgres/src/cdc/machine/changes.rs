@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub(super) enum Change<'a> {
     /// A new row.
     Insert(Tuple<'a>),
-    /// A row before, if the server sends that, and after.
+    /// The old row, if the server sends it, and the new row.
     Update(Option<OldRow<'a>>, Tuple<'a>),
     /// A deleted row.
     Delete(OldRow<'a>),
@@ -49,7 +49,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Puts the events into the batch, and takes the changed rows out of the `held` chunk. `owner` is the message's memory.
+    /// Adds the events to the batch, and removes the changed rows from the `held` chunk. `owner` is the message's
+    /// buffer.
     pub(crate) fn emit(
         self,
         capture: &mut Capture,
@@ -98,7 +99,7 @@ impl<'a> Change<'a> {
             }
         };
         batch.grow(owner.len());
-        // `skipped.operations` may have left the event out.
+        // `skipped.operations` may have dropped the event.
         if let Some(row) = incomplete.filter(|_| batch.records.len() > records) {
             capture.incomplete.add(row, batch.records.len() - 1);
         }

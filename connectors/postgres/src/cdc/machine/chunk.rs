@@ -1,14 +1,14 @@
-//! One chunk of an incremental snapshot, from its reading until the stream has caught up with it.
+//! One chunk of an incremental snapshot, from its read until the stream has caught up with it.
 //!
-//! A chunk is held back until the stream has reached the place where the log ended after the chunk was read. By then every change
-//! that the chunk shows has been streamed. A row that changes in the stream meanwhile leaves the chunk, because its change is at
-//! least as new. Nothing is written to the database for this.
+//! A chunk is held back until the stream reaches the position at which the WAL ended after the read. By then, every
+//! change that the chunk reflects has been streamed. A row that changes in the stream meanwhile is removed from the
+//! chunk, because its change is at least as new. This needs no writes to the database.
 
 use super::{now::WallTime, output::Output, tables::KeyCursor};
 use crate::{
     error::Result,
     event::{Moment, SnapshotMark},
-    signal::Asked,
+    signal::TableRequest,
     table::{DecodedRow, Table, line_field},
 };
 use levada_connector_api::{Bytes, Value};
@@ -18,14 +18,15 @@ use std::collections::HashMap;
 #[derive(Debug)]
 pub(crate) struct ChunkRequest {
     /// The table, and the condition on its rows.
-    pub asked: Asked,
-    /// The rows behind this place are read.
+    pub requested: TableRequest,
+    /// The rows after this cursor are read.
     pub cursor: KeyCursor,
-    /// Whether the shell has to check the condition and estimate the table's rows: it has not done so for this request yet.
+    /// Whether this is the request's first chunk, so that the shell has to check the condition and estimate the row
+    /// count.
     pub is_first: bool,
 }
 
-/// What the shell has found.
+/// The result of reading a chunk.
 #[derive(Debug)]
 pub(crate) enum ChunkOutcome {
     /// The next rows; there are none at the table's end.
@@ -34,7 +35,7 @@ pub(crate) enum ChunkOutcome {
     Empty,
     /// The table was dropped, or is not captured any more.
     Gone,
-    /// The table has no key that puts its rows in an order.
+    /// The table has no key that orders its rows.
     Unordered,
 }
 
@@ -43,15 +44,15 @@ pub(crate) enum ChunkOutcome {
 pub(crate) struct ChunkRows {
     /// How the lines are decoded.
     pub table: Table,
-    /// The columns by which the lines are in order.
+    /// The columns that order the lines.
     pub key: Vec<String>,
     /// Lines of COPY.
     pub lines: Vec<Bytes>,
     /// The key up to which the table is read.
     pub greatest: Vec<String>,
-    /// The table's rows by the statistics, if the request asked for them.
+    /// The table's estimated row count, if it was requested.
     pub estimate: Option<u64>,
-    /// Where the log ended after the reading.
+    /// The end of the WAL after the read.
     pub log_end: u64,
 }
 
@@ -62,12 +63,12 @@ pub(super) struct HeldChunk {
     table: Table,
     /// Rows in order, with the length of their lines. A row that has changed is `None`.
     rows: Vec<Option<(DecodedRow, usize)>>,
-    /// The place of each key in `rows`.
+    /// The index of each key in `rows`.
     places: HashMap<String, usize>,
     last_key: Vec<String>,
 }
 
-/// What tells a key from others: its values alone, because its schema may change while the chunk waits.
+/// Identifies a key by its values alone, because its schema may change while the chunk is held.
 fn identity(key: &Value) -> String {
     match key {
         Value::Struct(key) => format!("{:?}", key.values),
@@ -95,7 +96,7 @@ impl HeldChunk {
         Ok(Some(Self { log_end, table, rows, places, last_key }))
     }
 
-    /// The stream has shown a change of this row.
+    /// Removes a row that has changed in the stream.
     pub(crate) fn drop_row(&mut self, table: &Table, row: &DecodedRow) {
         if self.table.id == table.id
             && let Some(place) = self.places.get(&identity(&table.key_of(row)))
@@ -105,19 +106,19 @@ impl HeldChunk {
         }
     }
 
-    /// The stream has shown a truncation of this table.
+    /// Removes all rows if this table was truncated in the stream.
     pub(crate) fn drop_all(&mut self, table: &Table) {
         if self.table.id == table.id {
             self.rows.clear();
         }
     }
 
-    /// Whether a stream that has shown everything up to `lsn` has caught up with the chunk.
+    /// Whether a stream at `lsn` has caught up with the chunk.
     pub(crate) fn is_reached(&self, lsn: u64) -> bool {
         self.log_end <= lsn
     }
 
-    /// Puts the rows that are left into the batch, as of the stream's position `lsn`, and moves the cursor behind the chunk.
+    /// Adds the remaining rows to the batch at the stream's position `lsn`, and moves the cursor past the chunk.
     pub(crate) fn emit(self, cursor: &mut KeyCursor, output: &mut Output, lsn: u64, time: WallTime) {
         let moment = Moment {
             micros: time.micros(),

@@ -19,10 +19,10 @@ use crate::{
 use levada_connector_api::{Bytes, TaskSignal};
 use std::time::Duration;
 
-/// A way by which signals come, other than the signal table.
+/// A source of signals other than the signal table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Channel {
-    /// The worker: its REST interface, and the topic of signals.
+    /// The worker: its REST interface and the signal topic.
     Worker,
     /// The file that `signal.file` names.
     File,
@@ -35,30 +35,31 @@ pub(crate) enum Command {
     Deliver,
     /// Hand an offset to the task, even without records.
     Checkpoint,
-    /// Hand these records to the task. They go ahead of their batch, which has grown too large, and have no offset.
+    /// Hand these records to the task early and without an offset, because their batch has grown too large.
     DeliverAhead(Box<Delivery>),
-    /// Let this time pass.
+    /// Wait for this long.
     Sleep(Duration),
-    /// Look whether the task stops or the server waits: the machine is busy with a large transaction, and takes no frames.
+    /// Check for a stop and send any due status update. The machine is replaying a large transaction, and takes no
+    /// frames.
     Yield,
-    /// Send the server the status that it has asked for.
+    /// Send the status update that the server has requested.
     Reply,
-    /// Ask the server how far it has sent its log. The answer is a keepalive in the stream.
-    AskPosition,
-    /// Fetch the signals of a channel: [`Response::Signals`], or no answer when there are none.
+    /// Request the server's send position. The response is a keepalive in the stream.
+    RequestPosition,
+    /// Fetch the signals of a channel: [`Response::Signals`], or no response if there are none.
     FetchSignals(Channel),
-    /// Remove the fetched signals from their channel: an offset has what they asked for.
+    /// Remove the fetched signals from their channel, because an offset now records their effect.
     ForgetSignals(Channel),
-    /// Use the file of a large transaction.
+    /// Access the spill file of a large transaction.
     Spill(SpillCommand),
     /// Use an SQL session.
     Query(Query),
 }
 
-/// A command that needs an SQL session. It may take long, because somebody may have locked a table.
+/// A command that needs an SQL session. It may block on a locked table.
 #[derive(Debug)]
 pub(crate) enum Query {
-    /// Find the partitioned tables above this table: [`Response::Parents`].
+    /// Find the partitioned ancestors of this table: [`Response::Parents`].
     Parents(u32),
     /// Look this table up in the catalog, and load the types that the planner lacks for it: [`Response::Described`].
     Describe(Relation),
@@ -66,19 +67,19 @@ pub(crate) enum Query {
     Captured,
     /// Read the slot's xmin: [`Response::Xmin`].
     Xmin,
-    /// Ask which transactions a query sees now: [`Response::Snapshot`].
+    /// Query which transactions are visible now: [`Response::Snapshot`].
     Snapshot,
     /// Count those of these transactions that can't have committed before the time `since` of the server's clock:
     /// [`Response::Uncommitted`].
     CountUncommitted {
-        /// Numbers of the transactions.
+        /// The transaction ids.
         xids: Vec<u32>,
         /// When the stream began.
         since: String,
     },
     /// Begin the transaction of a chunk: [`Response::Snapshot`].
     BeginChunk {
-        /// Longest wait for a lock; zero is no limit.
+        /// The lock timeout; zero for none.
         lock_timeout: Duration,
     },
     /// Read a chunk in that transaction, and commit it: [`Response::Chunk`].
@@ -87,20 +88,20 @@ pub(crate) enum Query {
     AbandonChunk,
     /// Read values that events of the batch lack: [`Response::Reselected`].
     Reselect(ReselectRequest),
-    /// Read the tables of a blocking snapshot with a `Snapshot`, at this place of the log: [`Response::ReadWhole`].
+    /// Read the tables of a blocking snapshot with a `Snapshot`, at this WAL position: [`Response::ReadWhole`].
     ReadWhole(Moment),
-    /// Run `heartbeat.action.query`: [`Response::HeartbeatFailed`], or no answer when it worked.
+    /// Run `heartbeat.action.query`: [`Response::HeartbeatFailed`], or no response on success.
     Heartbeat(String),
 }
 
-/// What came of a command.
+/// The result of a command.
 #[derive(Debug)]
 pub(crate) enum Response {
-    /// The tables above a partition, the nearest first.
+    /// The ancestors of a partition, nearest first.
     Parents(Vec<TableId>),
     /// The table as the catalog has it now, unless it was dropped.
     Described(Option<TableInfo>),
-    /// Number and name of every captured table.
+    /// The OID and name of every captured table.
     Captured(Vec<(u32, TableId)>),
     /// The slot's xmin.
     Xmin(Option<i64>),

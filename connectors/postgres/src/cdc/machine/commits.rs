@@ -1,22 +1,23 @@
-//! Commits that the stream has shown and that queries do not see yet.
+//! Tracks commits that were streamed but are not yet visible to queries.
 //!
-//! A commit is in the log before other sessions see it: its process may sleep between the two, or wait for a synchronous standby.
-//! Rows that are read in that time are older than events that were sent, so reading has to wait. Once one snapshot sees a
-//! transaction, all later ones do, and the transaction is forgotten. At most as many stay as the server has sessions.
+//! A commit is in the WAL before other sessions see it: its backend may be descheduled in between, or wait for a
+//! synchronous standby. Rows that are read in that time are older than events that were already sent, so reads have to
+//! wait. Once one snapshot sees a transaction, all later ones do, and the transaction is forgotten. At most one remains
+//! for each session of the server.
 
 use std::time::Duration;
 
-/// Commits after which a snapshot is taken only to forget them.
+/// The number of commits at which a snapshot is taken just to forget them.
 const MANY: usize = 8192;
-/// Time after which the operator is told that something waits for a commit.
+/// How long a wait for a commit may last before the operator is warned.
 pub(crate) const LONG_WAIT: Duration = Duration::from_secs(10);
 
 /// Which transactions a query sees, as `pg_current_snapshot` shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DatabaseSnapshot {
-    /// No transaction from this number on had ended.
+    /// The snapshot's xmax: no transaction from this id on had ended.
     next: u64,
-    /// Transactions before it that had not ended.
+    /// The transactions below it that were still running.
     running: Vec<u64>,
 }
 
@@ -29,27 +30,27 @@ impl DatabaseSnapshot {
         Some(Self { next, running: running.map(|number| number.parse().ok()).collect::<Option<_>>()? })
     }
 
-    /// Whether it sees a transaction that has committed. The stream has only 32 bits of the number.
+    /// Whether it sees a committed transaction. The stream has only the low 32 bits of the id.
     pub(crate) fn sees(&self, xid: u32) -> bool {
         let ahead = xid.wrapping_sub(self.next as u32).cast_signed();
         ahead < 0 && !self.running.iter().any(|running| *running as u32 == xid)
     }
 }
 
-/// Transactions that consumers may know of, and that no snapshot has seen yet.
+/// Transactions that consumers may have seen, but that no snapshot has seen yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingCommits {
-    /// This stream has shown their commit.
+    /// Transactions whose commit this stream has delivered.
     streamed: Vec<u32>,
-    /// They had not ended when this stream began, so the stream before it may have shown their commit.
+    /// Transactions that were running when this stream started. The previous stream may have delivered their commit.
     inherited: Vec<u32>,
     /// When this stream began, by the server's clock.
     since: String,
 }
 
 impl PendingCommits {
-    /// For a stream that begins at the server's time `since`. `in_sessions` are the transactions that sessions had just after the
-    /// `snapshot`: a snapshot does not list those that are newer than every transaction that has ended.
+    /// For a stream that starts at the server's time `since`. `in_sessions` has the transactions of all sessions just
+    /// after `snapshot`, because a snapshot does not list those that are newer than the last completed one.
     pub(crate) fn new(snapshot: &DatabaseSnapshot, in_sessions: &[u32], since: &str) -> Self {
         let listed = snapshot.running.iter().map(|xid| *xid as u32);
         let mut inherited: Vec<_> = listed.chain(in_sessions.iter().copied()).collect();
@@ -58,7 +59,7 @@ impl PendingCommits {
         Self { streamed: Vec::new(), inherited, since: since.to_owned() }
     }
 
-    /// The stream has shown a commit.
+    /// Records a streamed commit.
     pub(crate) fn add(&mut self, xid: u32) {
         self.inherited.retain(|inherited| *inherited != xid);
         self.streamed.push(xid);
@@ -75,12 +76,12 @@ impl PendingCommits {
         self.inherited.retain(|xid| !snapshot.sees(*xid));
     }
 
-    /// Whether this stream has shown a commit that the last snapshot did not see.
+    /// Whether this stream has delivered a commit that the last snapshot did not see.
     pub(crate) fn any_streamed(&self) -> bool {
         !self.streamed.is_empty()
     }
 
-    /// The transactions that an earlier stream may have shown, and when this stream began.
+    /// The transactions that an earlier stream may have delivered, and this stream's start time.
     pub(crate) fn inherited(&self) -> (&[u32], &str) {
         (&self.inherited, &self.since)
     }
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_sees_what_had_ended_before_it() {
+    fn a_snapshot_sees_transactions_that_ended_before_it() {
         let seen: Vec<_> = (739..747).filter(|xid| snapshot("740:745:740,743").sees(*xid)).collect();
         assert_eq!(seen, [739, 741, 742, 744]);
         assert_eq!(snapshot("5:5:"), DatabaseSnapshot { next: 5, running: Vec::new() });
@@ -105,15 +106,15 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_compared_around_their_end() {
-        // One epoch on: 2^32 + 10.
+    fn xids_are_compared_across_wraparound() {
+        // In the next epoch: 2^32 + 10.
         let snapshot = snapshot("4294967295:4294967306:4294967295");
         assert!(snapshot.sees(4_294_967_290) && snapshot.sees(9));
         assert!(!snapshot.sees(4_294_967_295) && !snapshot.sees(10) && !snapshot.sees(11));
     }
 
     #[test]
-    fn what_is_seen_once_is_forgotten() {
+    fn forgets_commits_once_they_are_visible() {
         let mut commits = PendingCommits::new(&snapshot("5:10:5,7"), &[7], "");
         (0..MANY as u32 - 1).for_each(|index| commits.add(100 + index));
         assert!(!commits.is_full());

@@ -1,4 +1,5 @@
-//! What the server is told, and when: how far the log was received and stored. Also notices a server that has fallen silent.
+//! Schedules the status updates that report the received and the stored position to the server. Also detects a silent
+//! server.
 
 use crate::{
     config::{FlushMode, StreamingConfig},
@@ -6,72 +7,71 @@ use crate::{
 };
 use std::{io, time::Duration};
 
-/// Longest silence towards the server, whatever the reader waits for.
-const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
-/// Liveness of the server after which each acknowledgement asks it for a sign of life.
-const ASK_AFTER: Duration = Duration::from_secs(15);
-/// Liveness of the server after which the connection counts as broken.
+/// The maximum interval between status updates, even while the reader is blocked.
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
+/// After the server has been silent for this long, each status update requests a reply.
+const REQUEST_REPLY_AFTER: Duration = Duration::from_secs(15);
+/// After the server has been silent for this long, the connection counts as broken.
 const BROKEN_AFTER: Duration = Duration::from_secs(90);
 
-/// The command to send a status to the server.
+/// A status update for the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Acknowledgement {
     /// End of what was received.
     pub received: u64,
-    /// The server may forget the log before this position.
+    /// The server may discard the WAL before this position.
     pub stored: u64,
-    /// Whether the server has to answer.
-    pub ask: bool,
+    /// Whether the server has to reply.
+    pub request_reply: bool,
 }
 
-/// The two directions of the replication session's signs of life. Times are those of `Now::elapsed`.
+/// The liveness of the replication session in both directions. Times are those of `Now::elapsed`.
 #[derive(Debug)]
 pub(crate) struct Feedback {
-    /// Whether the server is told what is stored. Otherwise the user moves the slot.
+    /// Whether the stored position is confirmed to the server. Otherwise the user advances the slot.
     acknowledges: bool,
     interval: Duration,
     received: u64,
     acknowledged: u64,
     sent_at: Duration,
-    heard_at: Duration,
+    last_received_at: Duration,
 }
 
 impl Feedback {
     /// For a stream that begins now at `from`. The server ends a session that is silent for `server_timeout`, unless that is zero.
     pub(crate) fn new(config: &StreamingConfig, server_timeout: Duration, from: u64, now: Duration) -> Self {
-        let longest =
-            if server_timeout.is_zero() { LONGEST_INTERVAL } else { LONGEST_INTERVAL.min(server_timeout / 3) };
+        let longest = if server_timeout.is_zero() { MAX_INTERVAL } else { MAX_INTERVAL.min(server_timeout / 3) };
         Self {
             acknowledges: config.flush_mode != FlushMode::Manual && config.flush_lsn_source,
             interval: config.status_interval.min(longest).max(Duration::from_millis(100)),
             received: from,
             acknowledged: 0,
             sent_at: now,
-            heard_at: now,
+            last_received_at: now,
         }
     }
 
-    /// A frame with this position came.
+    /// Records the position of a received frame.
     pub(crate) fn received(&mut self, lsn: u64) {
         self.received = self.received.max(lsn);
     }
 
-    /// Bytes came from the server.
-    pub(crate) fn heard(&mut self, now: Duration) {
-        self.heard_at = now;
+    /// Records that the server has sent data.
+    pub(crate) fn bytes_received(&mut self, now: Duration) {
+        self.last_received_at = now;
     }
 
-    /// The reader did not listen for this long, so that time is not the server's silence.
+    /// Discounts time in which the reader was not reading, which is not silence of the server.
     pub(crate) fn was_busy(&mut self, time: Duration) {
-        self.heard_at += time;
+        self.last_received_at += time;
     }
 
-    /// When the server has to hear of the reader at the latest.
+    /// When the next status update is due.
     pub(crate) fn deadline(&self) -> Duration {
         self.sent_at + self.interval
     }
 
-    /// Whether more is `stored` than the server knows, or the deadline has come.
+    /// Whether `stored` is ahead of the last update, or the deadline has passed.
     pub(crate) fn is_due(&self, stored: u64, now: Duration) -> bool {
         (self.acknowledges && stored > self.acknowledged) || now >= self.deadline()
     }
@@ -80,12 +80,16 @@ impl Feedback {
     pub(crate) fn acknowledge(&mut self, stored: u64, now: Duration) -> Acknowledgement {
         let stored = if self.acknowledges { stored } else { 0 };
         (self.acknowledged, self.sent_at) = (self.acknowledged.max(stored), now);
-        Acknowledgement { received: self.received, stored, ask: now > self.heard_at + ASK_AFTER }
+        Acknowledgement {
+            received: self.received,
+            stored,
+            request_reply: now > self.last_received_at + REQUEST_REPLY_AFTER,
+        }
     }
 
     /// Fails when the server has been silent for too long.
     pub(crate) fn check_silence(&self, now: Duration) -> Result<()> {
-        if now > self.heard_at + BROKEN_AFTER {
+        if now > self.last_received_at + BROKEN_AFTER {
             return Err(Error::Broken(io::Error::new(io::ErrorKind::TimedOut, "the server has stopped responding")));
         }
         Ok(())

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-/// Bytes without a captured row behind which frames are copied.
+/// After this many bytes without a captured row, frames are copied.
 const APART: usize = 8 * 1024;
 
 /// Bytes of frames since the last captured row.
@@ -14,7 +14,7 @@ const APART: usize = 8 * 1024;
 pub(super) struct FrameCopier(usize);
 
 impl FrameCopier {
-    /// A frame's message, in memory of its own where captured rows are rare.
+    /// A frame's message. It is copied to its own allocation while captured rows are rare.
     pub(crate) fn detach(&self, message: Bytes) -> Bytes {
         if self.0 > APART { Bytes::copy_from_slice(&message) } else { message }
     }

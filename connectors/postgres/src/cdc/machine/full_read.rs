@@ -1,11 +1,12 @@
 //! Tables that are read in full, by the initial snapshot or a blocking one. Several tables may be read at a time.
 //!
-//! A table is read in ranges of pages, and an offset follows each range, so that an interrupted read goes on behind the last one.
-//! The second try sees a later state of the table than the first. The stream brings every change since the first try began, so
-//! each row's last event is still its last state. A row that has moved into pages that were read already is read again.
+//! A table is read in page ranges, and an offset follows each range, so that an interrupted read resumes after the last
+//! one. The second attempt sees a later state of the table than the first. The stream delivers every change since the
+//! first attempt began, so each row's last event is still its final state. A row that has moved into pages that were
+//! already read is read again.
 //!
-//! Each row is held back until the next one comes, because the last row of a table and the last of all have marks. An offset that
-//! stands for a row waits with that row.
+//! Each row is held back until the next one arrives, because the last row of a table and the last row of the snapshot
+//! are marked. An offset that covers a row waits with that row.
 
 use super::{
     capture::Capture,
@@ -26,10 +27,10 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// Pages of a range: 64 MiB.
 const RANGE_PAGES: u64 = 8192;
-/// The server reads ranges of pages fast since this version.
+/// The first server version that scans page ranges efficiently.
 const RANGE_VERSION: u32 = 140_000;
-/// Shortest time between two offsets at the end of a table. Each offset lists all tables that are read, so one behind every small
-/// table would cost the square of their number.
+/// The minimum interval between offsets at the end of a table. Each offset lists all finished tables, so an offset
+/// after every small table would have quadratic cost.
 const OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A table to be read, and which of its rows.
@@ -39,11 +40,11 @@ pub(crate) struct TablePlan {
     pub info: TableInfo,
     /// How its rows are decoded.
     pub table: Table,
-    /// A signal's filter: a condition on the rows, or a query in the table's place.
+    /// A signal's filter: a condition on the rows, or a query that replaces the table.
     pub filter: Option<String>,
-    /// The query that is read in the table's place: the signal's, or that of the configuration.
+    /// The query that replaces the table, from the signal or the configuration.
     pub query: Option<String>,
-    /// Its rows by the statistics; 0 until the server is asked.
+    /// Its estimated row count; 0 until the server is queried.
     pub estimate: u64,
 }
 
@@ -71,9 +72,9 @@ fn is_query(filter: &str) -> bool {
 pub(crate) enum Range {
     /// The rows before a page that transactions from `xmin` on have written.
     Moved {
-        /// First page that the earlier try has not read.
+        /// The first page that the earlier attempt did not read.
         before_page: u64,
-        /// The oldest transaction whose end that try did not see.
+        /// The oldest transaction whose end that attempt did not see.
         xmin: u64,
     },
     /// The rows of these pages.
@@ -108,7 +109,7 @@ pub(crate) struct TableRead {
 }
 
 impl TableRead {
-    /// What to read next; `None` when the table is read.
+    /// What to read next; `None` if the table is finished.
     pub(crate) fn range(&self) -> Option<Range> {
         self.range
     }
@@ -129,7 +130,7 @@ pub(crate) struct FullRead {
     version: u32,
     /// Whether a row was put into the batch.
     has_rows: bool,
-    /// The table that ended last, and its last row, which may be the last of all.
+    /// The last finished table and its last row, which may be the last row of the snapshot.
     ended: Option<(String, HeldRow)>,
     /// Whether an offset has to follow that row.
     owes_offset: bool,
@@ -149,7 +150,7 @@ impl FullRead {
         self.waiting.iter().map(|plan| plan.estimate).collect()
     }
 
-    /// Begins the next table, behind the pages that an earlier try has read if they still hold the same rows.
+    /// Starts the next table. It resumes after the pages of an earlier attempt, unless the table was rewritten.
     pub(crate) fn next_table(&mut self, capture: &mut Capture, time: WallTime) -> Option<TableRead> {
         let plan = Arc::new(self.waiting.pop_front()?);
         let (name, file) = (plan.info.id.to_string(), plan.info.file);
@@ -173,7 +174,7 @@ impl FullRead {
         Some(read)
     }
 
-    /// Takes a line of COPY.
+    /// Handles a line of COPY output.
     pub(crate) fn row(
         &mut self,
         capture: &mut Capture,
@@ -200,7 +201,7 @@ impl FullRead {
         Ok(due.or_else(|| capture.output.is_full().then_some(Due::Rows)))
     }
 
-    /// The range is read.
+    /// Finishes a range.
     pub(crate) fn end_range(&mut self, capture: &mut Capture, read: &mut TableRead, now: Now) -> Option<Due> {
         match read.range.take()? {
             Range::Moved { .. } => {
@@ -233,7 +234,7 @@ impl FullRead {
         }
     }
 
-    /// All tables are read: the row that is held back is the last.
+    /// Finishes the read. The held row is the last of the snapshot.
     pub(super) fn end(self, capture: &mut Capture) {
         if let Some((name, mut held)) = self.ended {
             Emitter::mark(&mut held.record, SnapshotMark::Last);
@@ -242,7 +243,7 @@ impl FullRead {
         }
     }
 
-    /// Another row has come, so the row that ended a table was not the last of all.
+    /// Emits the last row of the previous table, because another row has arrived.
     fn release_ended(&mut self, capture: &mut Capture) -> Option<Due> {
         let (name, held) = self.ended.take()?;
         self.push(capture, held, true);

@@ -1,52 +1,52 @@
-//! Decides whether the slot and the server still have every change behind a stored position.
+//! Decides whether the slot and the server still have every change after a stored position.
 
 use crate::{catalog::SlotState, config::MismatchStrategy, lsn::Lsn, offset::Position};
 use std::fmt::Write;
 
-/// What the server says of itself.
+/// The server's identity and state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServerFacts {
-    /// Its identity, made when it was set up.
+    /// Its system identifier, which initdb assigns.
     pub system: String,
     /// Its timeline.
     pub timeline: i64,
-    /// End of its log.
+    /// The end of its WAL.
     pub end: Lsn,
-    /// Where the timeline of the stored position ended, when it is another one.
+    /// Where the stored position's timeline ended, if the server is on another one.
     pub switched: Option<Lsn>,
-    /// Name of the publication, when it was made after the stored position.
+    /// The publication's name, if it was recreated after the stored position.
     pub republished: Option<String>,
-    /// Captured tables, for SQL, that it showed at the stored position and shows no more.
+    /// The quoted names of captured tables that were published at the stored position and no longer are.
     pub unpublished: Vec<String>,
 }
 
-/// What is to be done about a stored position.
+/// How to proceed from a stored position.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum GapDecision {
     /// Nothing is missing.
     Continue,
-    /// The user said that what lies between is to be left out: go on at this position, or at a new slot.
-    LeaveOut(Option<Lsn>, String),
-    /// Something is missing. `remake` says whether the slot is of no use.
+    /// The user accepts the gap. Resume at this position, or at a new slot.
+    Skip(Option<Lsn>, String),
+    /// Changes are missing.
     Gap {
-        /// What, and how it is mended.
+        /// What is missing, and the fix.
         text: String,
         /// Whether a new slot is needed.
-        remake: bool,
-        /// Whether the position is of another server: nobody can say what is missing.
+        recreate_slot: bool,
+        /// Whether the position belongs to another server, so that the extent of the gap is unknown.
         foreign: bool,
     },
 }
 
-/// Compares a stored position with what is there. `now_micros` tells how long ago it was.
-pub(crate) fn judge(
+/// Compares a stored position with the server and its slot. `now_micros` gives the position's age.
+pub(crate) fn evaluate(
     slot_name: &str,
     position: &Position,
     slot: Option<&SlotState>,
     server: &ServerFacts,
     strategy: MismatchStrategy,
     now_micros: i64,
-) -> Verdict {
+) -> GapDecision {
     let stored = Lsn(position.resume().from);
     if let Some(system) = position.system.as_deref().filter(|system| *system != server.system) {
         let text = format!(
@@ -55,7 +55,7 @@ pub(crate) fn judge(
              snapshot",
             server.system
         );
-        return Verdict::Gap { text, remake: false, foreign: true };
+        return GapDecision::Gap { text, recreate_slot: false, foreign: true };
     }
     if stored > server.end {
         let text = format!(
@@ -63,7 +63,7 @@ pub(crate) fn judge(
              changes. Reset the connector's offsets for a new snapshot",
             server.end
         );
-        return Verdict::Gap { text, remake: true, foreign: false };
+        return GapDecision::Gap { text, recreate_slot: true, foreign: false };
     }
     if let Some(switched) = server.switched.filter(|switched| *switched < stored) {
         let text = format!(
@@ -72,14 +72,14 @@ pub(crate) fn judge(
              connector's offsets for a new snapshot",
             server.timeline
         );
-        return Verdict::Gap { text, remake: true, foreign: false };
+        return GapDecision::Gap { text, recreate_slot: true, foreign: false };
     }
     let trust = matches!(strategy, MismatchStrategy::TrustSlot | MismatchStrategy::TrustGreaterLsn);
     let missing =
         |what: String, until: Lsn| format!("{what}: {}", lost(stored, until, position.log.micros, now_micros));
-    let mend = "Set snapshot.mode=when_needed to take a new snapshot, or offset.mismatch.strategy=trust_slot to \
+    let fix = "Set snapshot.mode=when_needed to take a new snapshot, or offset.mismatch.strategy=trust_slot to \
                 continue without these changes";
-    let (text, remake, at) = match slot {
+    let (text, recreate_slot, at) = match slot {
         None => (missing(format!("replication slot {slot_name} is gone"), server.end), true, None),
         Some(slot) if slot.wal_status == "lost" || slot.invalid.is_some() || slot.confirmed.is_none() => {
             let why = reason(slot.invalid.as_deref());
@@ -89,7 +89,7 @@ pub(crate) fn judge(
             Some(confirmed) if confirmed > stored => {
                 let what =
                     format!("replication slot {slot_name} begins at {confirmed}, after the stored position {stored}");
-                // Before PostgreSQL 18 a slot can't be read where its publication was not there.
+                // Before PostgreSQL 18, a slot cannot be read at a position at which its publication did not exist.
                 (missing(what, confirmed), server.republished.is_some(), Some(confirmed))
             }
             _ => match (&server.republished, server.unpublished.as_slice()) {
@@ -98,18 +98,18 @@ pub(crate) fn judge(
                         format!("publication {name} was dropped or recreated since the stored position {stored}");
                     (missing(what, server.end), true, Some(stored))
                 }
-                (None, []) => return Verdict::Continue,
+                (None, []) => return GapDecision::Continue,
                 (None, tables) => (missing(taken_out(tables, stored), server.end), false, Some(stored)),
             },
         },
     };
     if trust {
-        return Verdict::LeaveOut(at, text);
+        return GapDecision::Skip(at, text);
     }
-    Verdict::Gap { text: format!("{text}. {mend}"), remake, foreign: false }
+    GapDecision::Gap { text: format!("{text}. {fix}"), recreate_slot, foreign: false }
 }
 
-/// What of `tables` is missing.
+/// Describes the gap of `tables`, which were removed from the publication.
 fn taken_out(tables: &[String], stored: Lsn) -> String {
     let mut named = tables.get(..5).unwrap_or(tables).join(", ");
     if tables.len() > 5 {
@@ -121,7 +121,7 @@ fn taken_out(tables: &[String], stored: Lsn) -> String {
     )
 }
 
-/// Why a slot can't be used any more, by PostgreSQL's word for it where there is one, with the setting to look at.
+/// Explains PostgreSQL's invalidation reason of a slot, if any, and names the relevant setting.
 fn reason(invalid: Option<&str>) -> String {
     match invalid {
         None | Some("wal_removed") => "its log was removed, see max_slot_wal_keep_size".to_owned(),
@@ -144,7 +144,7 @@ fn lost(from: Lsn, to: Lsn, micros: i64, now_micros: i64) -> String {
     text
 }
 
-/// Where a timeline ended, by the server's history file.
+/// Finds the end of a timeline in the server's history file.
 pub(crate) fn end_of_timeline(history: &str, timeline: i64) -> Option<Lsn> {
     history.lines().find_map(|line| {
         let mut words = line.split_whitespace();
@@ -162,13 +162,13 @@ mod tests {
         Position { log: LogPosition { lsn, ..LogPosition::default() }, ..Position::default() }
     }
 
-    fn verdict(
+    fn decision(
         position: &Position,
         slot: Option<&SlotState>,
         switched: Option<u64>,
         strategy: MismatchStrategy,
-    ) -> Verdict {
-        judge("s", position, slot, &server(switched), strategy, 9_000_000)
+    ) -> GapDecision {
+        evaluate("s", position, slot, &server(switched), strategy, 9_000_000)
     }
 
     fn server(switched: Option<u64>) -> ServerFacts {
@@ -177,15 +177,20 @@ mod tests {
     }
 
     #[test]
-    fn a_publication_made_anew_is_a_gap_that_needs_a_new_slot() {
+    fn a_recreated_publication_is_a_gap_that_needs_a_new_slot() {
         let at = stored_at(500);
         let server = ServerFacts { republished: Some("pub".to_owned()), ..server(None) };
-        let judged = |confirmed, strategy| judge("s", &at, Some(&SlotState::at(confirmed)), &server, strategy, 0);
+        let snapshot_evaluated =
+            |confirmed, strategy| evaluate("s", &at, Some(&SlotState::at(confirmed)), &server, strategy, 0);
         for confirmed in [400, 600] {
-            let Verdict::Gap { text, remake, .. } = judged(confirmed, MismatchStrategy::NoValidation) else { panic!() };
-            assert!(remake && text.contains("when_needed"), "{text}");
+            let GapDecision::Gap { text, recreate_slot, .. } =
+                snapshot_evaluated(confirmed, MismatchStrategy::NoValidation)
+            else {
+                panic!()
+            };
+            assert!(recreate_slot && text.contains("when_needed"), "{text}");
         }
-        let Verdict::LeaveOut(place, text) = judged(400, MismatchStrategy::TrustSlot) else { panic!() };
+        let GapDecision::Skip(place, text) = snapshot_evaluated(400, MismatchStrategy::TrustSlot) else { panic!() };
         assert_eq!(place, Some(Lsn(500)));
         assert!(text.contains("publication pub was dropped or recreated") && text.contains("500 bytes"), "{text}");
     }
@@ -195,10 +200,15 @@ mod tests {
         let at = stored_at(500);
         let tables: Vec<_> = (1..=7).map(|number| format!("t{number}")).collect();
         let server = ServerFacts { unpublished: tables, ..server(None) };
-        let judged = |strategy| judge("s", &at, Some(&SlotState::at(400)), &server, strategy, 0);
-        let Verdict::Gap { text, remake, .. } = judged(MismatchStrategy::NoValidation) else { panic!() };
-        assert!(!remake && text.contains("t1, t2, t3, t4, t5 and 2 more") && text.contains("when_needed"), "{text}");
-        assert!(matches!(judged(MismatchStrategy::TrustSlot), Verdict::LeaveOut(Some(Lsn(500)), _)));
+        let snapshot_evaluated = |strategy| evaluate("s", &at, Some(&SlotState::at(400)), &server, strategy, 0);
+        let GapDecision::Gap { text, recreate_slot, .. } = snapshot_evaluated(MismatchStrategy::NoValidation) else {
+            panic!()
+        };
+        assert!(
+            !recreate_slot && text.contains("t1, t2, t3, t4, t5 and 2 more") && text.contains("when_needed"),
+            "{text}"
+        );
+        assert!(matches!(snapshot_evaluated(MismatchStrategy::TrustSlot), GapDecision::Skip(Some(Lsn(500)), _)));
     }
 
     #[test]
@@ -209,31 +219,31 @@ mod tests {
             system: Some("1".to_owned()),
             ..Position::default()
         };
-        assert_eq!(verdict(&at(500), Some(&SlotState::at(400)), None, strict), Verdict::Continue);
-        assert_eq!(verdict(&at(500), Some(&SlotState::at(500)), Some(600), strict), Verdict::Continue);
-        let is_gap = |verdict: Verdict, words: &[&str]| match verdict {
-            Verdict::Gap { text, .. } => words.iter().for_each(|word| assert!(text.contains(word), "{text}")),
+        assert_eq!(decision(&at(500), Some(&SlotState::at(400)), None, strict), GapDecision::Continue);
+        assert_eq!(decision(&at(500), Some(&SlotState::at(500)), Some(600), strict), GapDecision::Continue);
+        let is_gap = |decision: GapDecision, words: &[&str]| match decision {
+            GapDecision::Gap { text, .. } => words.iter().for_each(|word| assert!(text.contains(word), "{text}")),
             other => panic!("{other:?}"),
         };
-        is_gap(verdict(&at(500), None, None, strict), &["is gone", "500 bytes", "7 seconds", "when_needed"]);
-        is_gap(verdict(&at(500), Some(&SlotState::at(600)), None, strict), &["0/258", "100 bytes"]);
-        is_gap(verdict(&at(500), Some(&SlotState::at(400)), Some(450), strict), &["timeline 2"]);
-        is_gap(verdict(&at(2000), Some(&SlotState::at(400)), None, strict), &["ends at"]);
+        is_gap(decision(&at(500), None, None, strict), &["is gone", "500 bytes", "7 seconds", "when_needed"]);
+        is_gap(decision(&at(500), Some(&SlotState::at(600)), None, strict), &["0/258", "100 bytes"]);
+        is_gap(decision(&at(500), Some(&SlotState::at(400)), Some(450), strict), &["timeline 2"]);
+        is_gap(decision(&at(2000), Some(&SlotState::at(400)), None, strict), &["ends at"]);
         let lost = SlotState { wal_status: "lost".to_owned(), confirmed: None, ..SlotState::at(0) };
-        is_gap(verdict(&at(500), Some(&lost), None, strict), &["max_slot_wal_keep_size"]);
+        is_gap(decision(&at(500), Some(&lost), None, strict), &["max_slot_wal_keep_size"]);
         let other = Position { system: Some("2".to_owned()), ..at(500) };
-        let foreign = verdict(&other, Some(&SlotState::at(400)), None, strict);
-        assert!(matches!(foreign, Verdict::Gap { foreign: true, .. }));
+        let foreign = decision(&other, Some(&SlotState::at(400)), None, strict);
+        assert!(matches!(foreign, GapDecision::Gap { foreign: true, .. }));
         is_gap(foreign, &["another server"]);
     }
 
     #[test]
-    fn only_an_explicit_strategy_leaves_changes_out() {
+    fn only_an_explicit_strategy_skips_changes() {
         let at = stored_at(500);
-        let trusting = verdict(&at, Some(&SlotState::at(600)), None, MismatchStrategy::TrustSlot);
-        assert!(matches!(trusting, Verdict::LeaveOut(Some(Lsn(600)), _)));
-        assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustGreaterLsn), Verdict::LeaveOut(None, _)));
-        assert!(matches!(verdict(&at, None, None, MismatchStrategy::TrustOffset), Verdict::Gap { .. }));
+        let trusting = decision(&at, Some(&SlotState::at(600)), None, MismatchStrategy::TrustSlot);
+        assert!(matches!(trusting, GapDecision::Skip(Some(Lsn(600)), _)));
+        assert!(matches!(decision(&at, None, None, MismatchStrategy::TrustGreaterLsn), GapDecision::Skip(None, _)));
+        assert!(matches!(decision(&at, None, None, MismatchStrategy::TrustOffset), GapDecision::Gap { .. }));
     }
 
     #[test]

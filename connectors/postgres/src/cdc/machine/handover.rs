@@ -1,4 +1,4 @@
-//! The task's side of the queue: turns deliveries into the runtime's batches, and knows where the next reader goes on.
+//! The task's side of the queue: turns deliveries into the runtime's batches, and tracks where the next reader resumes.
 
 use super::{output::Delivery, table_schemas::StoredSchemas};
 use crate::{
@@ -15,11 +15,11 @@ use std::sync::Arc;
 /// Where a reader begins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restart {
-    /// Behind this position; `None` if nothing is stored yet.
+    /// The position to resume after; `None` if nothing is stored yet.
     pub position: Option<Position>,
-    /// The shapes that this run of the task has handed over. The stored ones may be older.
-    pub shapes: StoredSchemas,
-    /// Whether this run of the task has got past its first snapshot, so that what is done at a start is not done again.
+    /// The table schemas that this run of the task has handed over. The stored ones may be older.
+    pub table_schemas: StoredSchemas,
+    /// Whether this run of the task is past its initial snapshot, so that the start-up actions are not repeated.
     pub again: bool,
 }
 
@@ -29,9 +29,9 @@ pub(crate) struct Handover {
     prefix: String,
     partition: Arc<SourcePartition>,
     restart: Restart,
-    /// Checkpoints of shapes, which wait for the next position. An exactly-once worker may commit at any checkpoint, and rows
-    /// that no position covers would be sent again.
-    shapes: Vec<Checkpoint>,
+    /// Checkpoints of table schemas, which wait for the next position. An exactly-once worker may commit at any
+    /// checkpoint, and rows that no position covers would be resent.
+    table_schemas: Vec<Checkpoint>,
     /// Readers that have failed since the last progress.
     failures: i32,
     max_retries: i32,
@@ -45,43 +45,43 @@ impl Handover {
             partition: Arc::new(offset::partition(&prefix)),
             prefix,
             restart: Restart { position: stored, ..Restart::default() },
-            shapes: Vec::new(),
+            table_schemas: Vec::new(),
             failures: 0,
             max_retries: config.streaming.max_retries,
         }
     }
 
-    /// Where the next reader begins: behind the last offset that was handed over.
+    /// Where the next reader starts: after the last offset that was handed over.
     pub(crate) fn restart(&self) -> &Restart {
         &self.restart
     }
 
-    /// The runtime's batch of a delivery.
+    /// Converts a delivery to the runtime's batch.
     pub(crate) fn accept(&mut self, delivery: Delivery) -> Result<SourceBatch> {
         let mut checkpoints = Vec::new();
         let after = delivery.records.len();
         if after > 0 {
             self.failures = 0;
         }
-        for (oid, offset) in delivery.shapes {
+        for (oid, offset) in delivery.table_schemas {
             let partition = Arc::new(table_schema::partition(&self.prefix, oid));
-            self.restart.shapes.insert(oid, offset.clone());
-            self.shapes.push(Checkpoint { after, partition, offset, reach: Reach::All });
+            self.restart.table_schemas.insert(oid, offset.clone());
+            self.table_schemas.push(Checkpoint { after, partition, offset, reach: Reach::All });
         }
         if let Some(offset) = delivery.offset {
             let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;
-            // A snapshot's first offset comes before any row is read, so its offsets are no progress.
+            // A snapshot's first offset precedes all rows, so snapshot offsets do not count as progress.
             if !position.in_snapshot() {
                 (self.failures, self.restart.again) = (0, true);
             }
             self.restart.position = Some(position);
-            checkpoints.extend(self.shapes.drain(..).map(|shape| Checkpoint { after, ..shape }));
+            checkpoints.extend(self.table_schemas.drain(..).map(|table_schema| Checkpoint { after, ..table_schema }));
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }
         Ok(SourceBatch { records: delivery.records, checkpoints })
     }
 
-    /// The position up to which the server may forget its log once this offset is committed. A snapshot's offset has none.
+    /// The position up to which the server may discard WAL once this offset is committed. A snapshot's offset has none.
     pub(crate) fn releases(&self, partition: &SourcePartition, offset: &SourceOffset) -> Option<u64> {
         if *partition != *self.partition {
             return None;
@@ -92,14 +92,14 @@ impl Handover {
 
     /// The runtime's error for a reader that has failed.
     pub(crate) fn failed(&mut self, error: Error) -> ConnectorError {
-        // A pause for a changed table lasts as long as the user likes.
+        // A pause for a schema change has no time limit.
         let is_pause = matches!(error, Error::SchemaChange { .. });
         let error = ConnectorError::from(error);
         if error.kind == ErrorKind::Retriable && !is_pause {
             self.failures += 1;
-            let most = self.max_retries;
-            if most >= 0 && self.failures > most {
-                let text = format!("reading failed {} times (errors.max.retries={most}): {error}", self.failures);
+            let max = self.max_retries;
+            if max >= 0 && self.failures > max {
+                let text = format!("reading failed {} times (errors.max.retries={max}): {error}", self.failures);
                 return ConnectorError::retries_used_up(text, error);
             }
         }

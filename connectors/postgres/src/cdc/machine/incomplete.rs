@@ -1,5 +1,5 @@
-//! Finds the rows whose events lack values: large ones that did not change, and nulls, as Debezium's
-//! `ReselectColumnsPostProcessor` has it. These values are read from the tables just before the batch is delivered.
+//! Finds the rows whose events lack values (unchanged large values and nulls), like Debezium's
+//! `ReselectColumnsPostProcessor`. These values are read from the tables just before the batch is delivered.
 
 use super::output::{Delivery, Output};
 use crate::{
@@ -14,18 +14,18 @@ use std::sync::Arc;
 
 /// Rows that one query reads.
 const QUERY_ROWS: usize = 256;
-/// Bytes of values that one query reads, and that make a batch go ahead without an offset.
+/// The maximum bytes of values that one query reads. A batch of this size is delivered early, without an offset.
 const QUERY_BYTES: usize = 4 << 20;
 
 /// A row that lacks values.
 #[derive(Debug)]
 pub(crate) struct IncompleteRow {
-    /// Place of its record in the batch.
+    /// The index of its record in the batch.
     record: usize,
     table: Arc<Table>,
     /// The fields of the row's value that have to be read.
     fields: Vec<usize>,
-    /// Texts of the key's columns.
+    /// The key's columns as text.
     key: Vec<String>,
 }
 
@@ -40,16 +40,16 @@ pub(crate) struct ReselectRequest {
     pub by_event_key: bool,
     /// The key of each row.
     pub keys: Vec<Vec<String>>,
-    /// Bytes behind which no further row is kept.
-    pub most_bytes: usize,
+    /// The byte limit, after which further rows are not kept.
+    pub max_bytes: usize,
 }
 
-/// The rows that the table has of a request.
+/// The rows that the table returned for a request.
 #[derive(Debug, Default)]
 pub(crate) struct Reselected {
-    /// Lines of COPY: a key's place in the request, and the fields.
+    /// Lines of COPY output: the key's index in the request, and the fields.
     pub lines: Vec<Bytes>,
-    /// The places of the rows that there was no room for.
+    /// The indexes of the rows that exceeded the byte limit.
     pub unread: Vec<usize>,
 }
 
@@ -57,19 +57,18 @@ pub(crate) struct Reselected {
 pub(crate) struct IncompleteRows {
     /// Which values are read; `None` if none are.
     config: Option<Reselect>,
-    /// The rows that no request has, in the order of their records.
+    /// The rows that are not requested yet, in the order of their records.
     rows: Vec<IncompleteRow>,
-    /// The rows of the request that is not answered yet.
-    asked: Vec<IncompleteRow>,
+    /// The rows of the request that is in flight.
+    in_flight: Vec<IncompleteRow>,
 }
 
 impl IncompleteRows {
-    /// None yet.
     pub(crate) fn new(config: Option<Reselect>) -> Self {
-        Self { config, rows: Vec::new(), asked: Vec::new() }
+        Self { config, rows: Vec::new(), in_flight: Vec::new() }
     }
 
-    /// What a row lacks. Ask before its event is made.
+    /// Finds the values that a row lacks. Call this before its event is built.
     pub(crate) fn check(&self, table: &Arc<Table>, mut cells: Tuple<'_>, row: &DecodedRow) -> Option<IncompleteRow> {
         let config = self.config.as_ref()?;
         let wanted = |field: &usize| {
@@ -94,30 +93,35 @@ impl IncompleteRows {
         Some(IncompleteRow { record: 0, table: Arc::clone(table), fields, key })
     }
 
-    /// Notes a row whose event is at this place of the batch.
+    /// Registers a row whose event has this index in the batch.
     pub(crate) fn add(&mut self, row: IncompleteRow, record: usize) {
         self.rows.push(IncompleteRow { record, ..row });
     }
 
-    /// Asks for the first incomplete row, and for further ones of its table. `None` when the batch is complete.
+    /// Requests the first incomplete row, and further rows of its table. `None` if the batch is complete.
     pub(crate) fn next_request(&mut self) -> Option<ReselectRequest> {
         let (table, by_event_key) = (Arc::clone(&self.rows.first()?.table), self.config.as_ref()?.event_key);
         let near = ..self.rows.len().min(QUERY_ROWS);
-        self.asked = self.rows.extract_if(near, |row| Arc::ptr_eq(&row.table, &table)).collect();
-        let keys = self.asked.iter().map(|row| row.key.clone()).collect();
-        Some(ReselectRequest { table, fields: fields_of(&self.asked), by_event_key, keys, most_bytes: QUERY_BYTES })
+        self.in_flight = self.rows.extract_if(near, |row| Arc::ptr_eq(&row.table, &table)).collect();
+        let keys = self.in_flight.iter().map(|row| row.key.clone()).collect();
+        Some(ReselectRequest { table, fields: fields_of(&self.in_flight), by_event_key, keys, max_bytes: QUERY_BYTES })
     }
 
-    /// Puts the answer's values into the batch. If the batch has grown too large, gives its complete part, which has no offset.
-    pub(crate) fn answer(&mut self, answer: Result<Reselected>, output: &mut Output) -> Result<Option<Delivery>> {
-        let asked = std::mem::take(&mut self.asked);
-        match answer.and_then(|read| fill_in(&asked, &read.lines, &mut output.batch).map(|()| read.unread)) {
+    /// Puts the response's values into the batch. If the batch has grown too large, returns its complete part, which
+    /// has no offset.
+    pub(crate) fn handle_response(
+        &mut self,
+        response: Result<Reselected>,
+        output: &mut Output,
+    ) -> Result<Option<Delivery>> {
+        let in_flight = std::mem::take(&mut self.in_flight);
+        match response.and_then(|read| fill_in(&in_flight, &read.lines, &mut output.batch).map(|()| read.unread)) {
             Ok(unread) => {
-                let unread = asked.into_iter().enumerate().filter(|(place, _)| unread.contains(place));
+                let unread = in_flight.into_iter().enumerate().filter(|(place, _)| unread.contains(place));
                 self.rows.extend(unread.map(|(_, row)| row));
                 self.rows.sort_by_key(|row| row.record);
             }
-            // Another try may find the server, so no value is given up for that.
+            // A retry may succeed, so the values are not abandoned.
             Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
             Err(error) if self.config.as_ref().is_some_and(|config| config.fail) => return Err(error),
             Err(error) => output.warn(error.to_string()),
@@ -133,7 +137,7 @@ impl IncompleteRows {
         }
         let rest = batch.records.split_off(count);
         let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
-        Some(Delivery { records, shapes: Vec::new(), offset: None, bytes })
+        Some(Delivery { records, table_schemas: Vec::new(), offset: None, bytes })
     }
 }
 
@@ -145,13 +149,13 @@ fn fields_of(rows: &[IncompleteRow]) -> Vec<usize> {
     fields
 }
 
-/// Puts the values of the `lines` into the records of the `asked` rows.
-fn fill_in(asked: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<()> {
-    let Some(IncompleteRow { table, .. }) = asked.first() else { return Ok(()) };
-    let (fields, misfit) = (fields_of(asked), || Error::Protocol("a row that was not requested".to_owned()));
+/// Puts the values of `lines` into the records of the rows in `in_flight`.
+fn fill_in(in_flight: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<()> {
+    let Some(IncompleteRow { table, .. }) = in_flight.first() else { return Ok(()) };
+    let (fields, misfit) = (fields_of(in_flight), || Error::Protocol("a row that was not requested".to_owned()));
     for line in lines {
         let (place, values) = table.decode_fields(line, &fields).map_err(|error| Error::Data(error.to_string()))?;
-        let row = asked.get(place).ok_or_else(misfit)?;
+        let row = in_flight.get(place).ok_or_else(misfit)?;
         batch.grow(line.len());
         let record = batch.records.get_mut(row.record).ok_or_else(misfit)?;
         for (field, value) in fields.iter().zip(values).filter(|(field, _)| row.fields.contains(field)) {
@@ -173,7 +177,7 @@ fn set_after(record: &mut SourceRecord, field: usize, value: Value) {
     }
 }
 
-/// Takes a field off the header that lists the fields without a value.
+/// Removes a field from the header that lists the fields without a value.
 fn mark_as_sent(headers: &mut Headers, name: &str) {
     if !headers.iter().any(|header| header.key == *UNSENT) {
         return;

@@ -1,4 +1,4 @@
-//! Everything that a restart needs to know. Each offset is made here, by [`Ledger::position`].
+//! Everything that a restart needs to know. [`Ledger::position`] builds every offset.
 
 use super::{now::WallTime, tables::Tables};
 use crate::{
@@ -12,16 +12,16 @@ use std::{
     sync::Arc,
 };
 
-/// The position in the log, and the state of each table.
+/// The WAL position, and the state of each table.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// How far the log is processed.
+    /// How far the WAL is processed.
     pub log: LogPosition,
     /// Which rows still have to be read.
     pub tables: Tables,
-    /// The changes to come that the first snapshot has already.
+    /// The upcoming changes that the initial snapshot already contains.
     pub covered: Option<Covered>,
-    /// Offset of the next record in each partition of the topic of signals.
+    /// The next offset in each partition of the signal topic.
     pub signals: BTreeMap<i32, i64>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
     snapshot: Option<bool>,
@@ -32,7 +32,7 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Goes on from a stored position, on this server and with this publication.
+    /// Resumes from a stored position, on this server and with this publication.
     pub(crate) fn restore(stored: Position, server: Origin, publication: Option<u32>) -> Self {
         Self {
             tables: Tables::restore(&stored),
@@ -46,7 +46,7 @@ impl Ledger {
         }
     }
 
-    /// The position to store, with the count of the open transaction's events and the numbers of the published tables.
+    /// The position to store, with the event count of the open transaction and the OIDs of the published tables.
     pub(crate) fn position(
         &self,
         transaction: Option<TransactionCount>,
@@ -74,9 +74,10 @@ impl Ledger {
         self.stored_count = None;
     }
 
-    /// Begins the first snapshot at `start`, or goes on with an interrupted one at its own position. Gives the moment of its rows.
+    /// Starts the initial snapshot at `start`, or resumes an interrupted one at its own position. Returns the moment of
+    /// its rows.
     pub(crate) fn begin_snapshot(&mut self, start: Lsn, tx_id: Option<i64>, time: WallTime) -> Moment {
-        if self.tables.ask_all() {
+        if self.tables.request_all() {
             self.jump_to(start, time);
         }
         (self.log.tx_id, self.snapshot) = (tx_id, Some(false));
@@ -102,20 +103,20 @@ impl Ledger {
         (self.snapshot, self.log.micros) = (Some(true), time.micros());
     }
 
-    /// Makes the offsets from here on those of a stream, which say nothing of a first snapshot.
+    /// Removes the initial snapshot's state from all further offsets.
     pub(crate) fn leave_snapshot(&mut self) {
         self.snapshot = None;
     }
 
-    /// Where the stream goes on.
+    /// Where the stream resumes.
     pub(crate) fn resume(&self) -> Resume {
         self.log.resume(true)
     }
 
-    /// Begins the stream at [`Self::resume`]. Gives the stored count of the transaction that was open.
+    /// Starts the stream at [`Self::resume`]. Returns the stored event count of the transaction that was open.
     pub(crate) fn begin_stream(&mut self) -> Option<TransactionCount> {
         self.leave_snapshot();
-        // With a commit in it, an offset tells an open transaction from those before it.
+        // An offset needs a commit position to distinguish an open transaction from earlier ones.
         self.log.commit = Some(self.resume().from);
         self.stored_count.take()
     }

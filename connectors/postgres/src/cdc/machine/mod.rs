@@ -1,22 +1,23 @@
-//! The decisions of the change source, without a socket, a file, a clock or `async`. `cargo xtask tidy` keeps it so.
+//! The decisions of the CDC source, without sockets, files, clocks or `async`. `cargo xtask tidy` enforces that.
 //!
-//! The shell gives the machine a message, an answer or the time. The machine changes its state, puts events into a batch, and
-//! says by a command what the shell has to do next. A reader passes [`Start`], perhaps a [`Snapshot`], and then stays in [`Stream`].
+//! The shell gives the machine a message, a response or the time. The machine updates its state, adds events to a
+//! batch, and returns a command for the shell. A reader goes through [`Start`], possibly a [`Snapshot`], and then stays
+//! in [`Stream`].
 //!
 //! | Type | Its job |
 //! |---|---|
-//! | [`Capture`] | the state that lasts from the start over the snapshot to the stream |
-//! | [`ledger::Ledger`] | the position in the log and the state of each table; makes every offset |
-//! | [`Start`] | the steps before the stream: whether changes are missing, and what `snapshot.mode` asks for |
-//! | [`Snapshot`] | the steps of a first or a blocking snapshot |
-//! | [`FullRead`] | turns tables that are read whole into events |
+//! | [`Capture`] | the state that the start, the snapshot and the stream share |
+//! | [`ledger::Ledger`] | the WAL position and the state of each table; builds every offset |
+//! | [`Start`] | the steps before the stream: whether changes are missing, and what `snapshot.mode` requires |
+//! | [`Snapshot`] | the steps of an initial or a blocking snapshot |
+//! | [`FullRead`] | turns tables that are read in full into events |
 //! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
-//! | [`Feedback`] | what the server is told, and when |
-//! | [`Handover`] | turns deliveries into the runtime's batches, and knows where a failed reader goes on |
+//! | [`Feedback`] | schedules the status updates to the server |
+//! | [`Handover`] | turns deliveries into the runtime's batches, and tracks where the next reader resumes |
 //!
-//! What holds at every step, and what the simulation in `tests` checks:
-//! - An offset never stands for an event that was not delivered before it (invariant 7).
-//! - The server is never told to forget a change behind the stored offset.
+//! These invariants hold at every step, and the simulation in `tests` checks them:
+//! - An offset never covers an event that was not delivered before it (invariant 7).
+//! - The server is never allowed to discard a change after the stored offset.
 //! - After any number of restarts, the last event of each row is the row's last state.
 
 mod backfill;

@@ -1,8 +1,8 @@
-//! Time as the machine gets it. The shell reads the clocks; a test makes the values up.
+//! The time as an input of the machine. The shell reads the clocks, and tests supply their own values.
 
 use std::time::Duration;
 
-/// Nanoseconds since 1970 by this machine's clock. It goes into events and offsets, and decides nothing.
+/// Nanoseconds since 1970 on the local clock. It appears in events and offsets, but affects no decision.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WallTime(pub i64);
 
@@ -13,7 +13,7 @@ impl WallTime {
     }
 }
 
-/// The present by both clocks.
+/// The current time on both clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Now {
     /// Time since the reader started. It never goes back, and all deadlines are measured by it.

@@ -1,8 +1,9 @@
-//! Leaves out the changes that the first snapshot has already. A slot that is older than the snapshot brings such changes.
+//! Skips the changes that the initial snapshot already contains. A slot that is older than the snapshot delivers such
+//! changes.
 //!
-//! Deletions are not left out. A consumer may have the row from an earlier snapshot, or from a try of this one that a crash ended,
-//! and no later snapshot says that the row is gone. After a deletion, all changes of the same key come, so that the last event is
-//! the row's last state. If the key is not known, all further changes of the table come.
+//! Deletes are not skipped. A consumer may have the row from an earlier snapshot, or from a crashed attempt of this
+//! one, and no later snapshot says that the row is gone. After a delete, all changes of the same key are sent, so that
+//! the last event is the row's final state. If the key is unknown, all further changes of the table are sent.
 
 use super::{changes::Change, commits::DatabaseSnapshot};
 use crate::{
@@ -12,8 +13,8 @@ use crate::{
 };
 use std::collections::HashSet;
 
-/// Bytes of keys that are remembered (invariant 9).
-const MOST_BYTES: usize = 16 << 20;
+/// The maximum bytes of remembered keys (invariant 9).
+const MAX_KEY_BYTES: usize = 16 << 20;
 
 /// The changes that both the snapshot and the stream have.
 #[derive(Debug, Default)]
@@ -21,15 +22,15 @@ pub(super) struct Overlap {
     covered: Option<(Covered, DatabaseSnapshot)>,
     /// Whether the snapshot saw the open transaction.
     saw_transaction: bool,
-    /// Tables and keys whose changes all come.
+    /// Tables and keys whose changes are never skipped.
     excepted_keys: HashSet<(u32, Vec<u8>)>,
     bytes: usize,
-    /// Tables whose changes all come.
+    /// Tables whose changes are never skipped.
     excepted_tables: HashSet<u32>,
 }
 
 impl Overlap {
-    /// For a stream that begins at a position with these changes to come.
+    /// For a stream whose upcoming changes are `covered` by the snapshot.
     pub(super) fn new(covered: Option<&Covered>) -> Self {
         let covered = covered.and_then(|covered| Some((covered.clone(), DatabaseSnapshot::parse(&covered.snapshot)?)));
         Self { covered, ..Self::default() }
@@ -41,8 +42,8 @@ impl Overlap {
         self.saw_transaction = self.covered.as_ref().is_some_and(saw);
     }
 
-    /// Whether a change is left out.
-    pub(crate) fn leaves_out(&mut self, oid: u32, table: &Table, change: &Change<'_>) -> bool {
+    /// Whether a change is skipped.
+    pub(crate) fn skips(&mut self, oid: u32, table: &Table, change: &Change<'_>) -> bool {
         let covers = || self.covered.as_ref().is_some_and(|(covered, _)| covered.tables.contains(&oid));
         if !self.saw_transaction || !covers() || self.excepted_tables.contains(&oid) {
             return false;
@@ -69,14 +70,14 @@ impl Overlap {
         }
     }
 
-    /// Whether a change that the snapshot has was sent all the same.
+    /// Whether a change was sent although the snapshot contains it.
     pub(crate) fn has_exceptions(&self) -> bool {
         !self.excepted_keys.is_empty() || !self.excepted_tables.is_empty()
     }
 
     fn except(&mut self, oid: u32, key: Option<Vec<u8>>) {
         match key {
-            Some(key) if self.bytes < MOST_BYTES => {
+            Some(key) if self.bytes < MAX_KEY_BYTES => {
                 self.bytes += key.len() + 64;
                 self.excepted_keys.insert((oid, key));
             }

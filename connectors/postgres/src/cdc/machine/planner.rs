@@ -1,4 +1,4 @@
-//! Works out how the rows of a table are decoded and read, from what the catalog says of the table and its types.
+//! Plans how the rows of a table are decoded and read, from the catalog's description of the table and its types.
 
 use crate::{
     catalog::{TableId, TableInfo},
@@ -17,17 +17,17 @@ use std::{collections::HashMap, sync::Arc};
 pub(crate) enum Reload {
     /// All types: a column has one that is not known.
     Types,
-    /// The labels of enumerations: a type may have got new ones.
+    /// The labels of enum types, which may have new ones.
     Labels,
 }
 
-/// Makes the plans of tables.
+/// Builds the plans of tables.
 pub(crate) struct Planner {
     /// The database's types. The shell loads them.
     pub types: TypeRegistry,
     /// Whether the publication has stored generated columns.
     pub publishes_generated: bool,
-    /// Whether the publication shows a partitioned table in the place of its partitions.
+    /// Whether the publication publishes partitioned tables instead of their partitions.
     pub publishes_roots: bool,
     builder: Builder,
     /// The queries of `snapshot.select.statement.overrides`, by table.
@@ -62,7 +62,7 @@ impl Planner {
         self.filters().table(&relation.schema, &relation.name)
     }
 
-    /// The query that the configuration has in the place of a table.
+    /// The configured query that replaces a table.
     pub(crate) fn override_of(&self, table: &TableId) -> Option<&str> {
         self.overrides.get(&table.to_string()).map(String::as_str)
     }
@@ -94,7 +94,7 @@ impl Planner {
         relation
     }
 
-    /// Whether the key of a table's events puts its rows in an order, which chunks need.
+    /// Whether the event key of a table orders its rows, which chunks require.
     pub(crate) fn has_order(&self, info: &TableInfo, table: &Table) -> bool {
         let key = self.key_of(info);
         info.is_ordered_by(key)
@@ -102,19 +102,20 @@ impl Planner {
             && table.key_schema().is_some()
     }
 
-    /// Whether a first snapshot may read a table in chunks: it has an order, and no query is read in its place.
+    /// Whether an initial snapshot may read a table in chunks: its rows are ordered, and no query replaces it.
     pub(crate) fn reads_in_chunks(&self, info: &TableInfo, table: &Table) -> bool {
         self.has_order(info, table) && self.override_of(&info.id).is_none()
     }
 
-    /// Notes the topics of the tables that are captured at the start. The start's checks warn of those that share one.
+    /// Records the topics of the tables that are captured at the start. The start-up checks warn about shared topics.
     pub(crate) fn note_topics(&mut self, captured: &[(u32, TableId)]) {
         for (_, id) in captured {
             self.topics.entry(self.builder.topic(id)).or_default().push(id.clone());
         }
     }
 
-    /// Notes the topic of an announced table. Gives a warning if the table is new and shares its topic with another.
+    /// Records the topic of an announced table. Returns a warning if the table is new and shares its topic with
+    /// another.
     pub(crate) fn note_topic(&mut self, table: &Table) -> Option<String> {
         let sharing = self.topics.entry(Arc::clone(&table.topic)).or_default();
         if sharing.contains(&table.id) {

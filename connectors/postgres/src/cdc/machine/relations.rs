@@ -3,9 +3,10 @@
 //! 1. A partition that is not captured itself may belong to a captured table: [`Query::Parents`].
 //! 2. A commit is streamed before queries see it, and until then the catalog lacks what the commit has changed, such as an added
 //!    column's default. So snapshots are taken until one sees the open transaction: [`Query::Snapshot`].
-//! 3. The catalog says what the announcement does not: [`Query::Describe`].
+//! 3. The catalog supplies what the announcement lacks: [`Query::Describe`].
 //!
-//! An enumeration gets new labels without an announcement. A row with an unknown label waits while steps 2 and 3 are repeated.
+//! An enum type gets new labels without an announcement. A row with an unknown label waits while steps 2 and 3 are
+//! repeated.
 
 use super::{
     capture::Capture,
@@ -34,7 +35,7 @@ pub(super) struct WaitingRow {
     pub message: Bytes,
 }
 
-/// A table on its way through the steps.
+/// A table that is being looked up.
 #[derive(Debug)]
 struct Lookup {
     relation: Relation,
@@ -45,12 +46,12 @@ struct Lookup {
     row: Option<WaitingRow>,
 }
 
-/// The announced tables, by their numbers.
+/// The announced tables by OID.
 #[derive(Debug, Default)]
 pub(super) struct Relations {
     /// `None` for a table that is not captured.
     tables: HashMap<u32, Option<Arc<Table>>>,
-    /// The announcements of tables that have columns of enumerations.
+    /// The announcements of tables that have enum columns.
     with_labels: HashMap<u32, Relation>,
     lookup: Option<Lookup>,
 }
@@ -62,30 +63,30 @@ impl Relations {
         table.ok_or_else(|| Error::Protocol("a row of a table that it did not announce".to_owned()))
     }
 
-    /// Whether a table is on its way through the steps.
+    /// Whether a table is being looked up.
     pub(crate) fn is_looking_up(&self) -> bool {
         self.lookup.is_some()
     }
 
-    /// The server announces a table within transaction `xid`.
+    /// Handles the announcement of a table within transaction `xid`.
     pub(crate) fn announce(&mut self, capture: &Capture, relation: Relation, xid: Option<u32>) -> Option<Command> {
         let (oid, is_captured) = (relation.oid, capture.planner.captures(&relation));
         self.lookup = Some(Lookup { relation, xid, since: None, row: None });
         if !is_captured && capture.planner.publishes_roots {
-            // Rows from before the publication showed the partitioned table still come under the partition's name.
+            // Rows from before the publication switched to the root table still carry the partition's name.
             return Some(Command::Query(Query::Parents(oid)));
         }
         self.named(is_captured)
     }
 
-    /// A row of transaction `xid` has a label that its table's plan lacks.
+    /// Handles a row of transaction `xid` with a label that its table's plan lacks.
     pub(crate) fn relabel(&mut self, oid: u32, xid: Option<u32>, row: WaitingRow) -> Option<Command> {
         let relation = self.with_labels.get(&oid)?.clone();
         self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
         self.named(true)
     }
 
-    /// Step 1 is answered.
+    /// Handles the response of step 1.
     pub(crate) fn parents_listed(&mut self, capture: &Capture, parents: Vec<TableId>) -> Option<Command> {
         let captured = parents.into_iter().find(|id| capture.planner.filters().table(&id.schema, &id.name));
         let is_captured = captured.is_some();
@@ -95,7 +96,7 @@ impl Relations {
         self.named(is_captured)
     }
 
-    /// The table has its final name.
+    /// Continues once the table's final name is known.
     fn named(&mut self, is_captured: bool) -> Option<Command> {
         if !is_captured {
             self.tables.insert(self.lookup.take()?.relation.oid, None);
@@ -109,7 +110,7 @@ impl Relations {
         })
     }
 
-    /// Step 2 is answered. A commit that a synchronous standby holds back is not waited for without end.
+    /// Handles the response of step 2. The wait for a commit that a synchronous standby holds back is limited.
     pub(crate) fn snapshot_taken(
         &mut self,
         capture: &mut Capture,
@@ -131,7 +132,7 @@ impl Relations {
         vec![Command::Query(Query::Describe(lookup.relation.clone()))]
     }
 
-    /// Step 3 is answered, and the table has its plan. Gives the row that waited for it.
+    /// Handles the response of step 3, and plans the table. Returns the row that waited for it.
     pub(crate) fn described(&mut self, capture: &mut Capture, info: Option<TableInfo>) -> Result<Option<WaitingRow>> {
         let Some(Lookup { relation, row, .. }) = self.lookup.take() else { return Ok(None) };
         let (oid, mut table) = (relation.oid, capture.planner.table(&relation, info.as_ref()));
@@ -146,7 +147,7 @@ impl Relations {
             if table.labels.any() {
                 self.with_labels.insert(oid, relation.clone());
             }
-            capture.shapes.announce(relation, info);
+            capture.table_schemas.announce(relation, info);
         }
         self.tables.insert(oid, Some(Arc::new(table)));
         Ok(row)

@@ -1,4 +1,4 @@
-//! Follows signals, from the signal table and from the other channels, by changing the states of tables.
+//! Executes the signals from the signal table and the other channels, by changing the states of tables.
 
 use super::{
     backfill::Backfill,
@@ -12,13 +12,13 @@ use crate::{
     error::Result,
     pattern::Patterns,
     pgoutput::{Cell, Relation, Tuple},
-    signal::{Asked, Gathering, Request, Signal},
+    signal::{Gathering, Request, Signal, TableRequest},
 };
 use levada_connector_api::TaskSignal;
 use serde_json::Value;
 use std::collections::VecDeque;
 
-/// A signal as the worker and the file bring it.
+/// A signal in the form that the worker and the file supply.
 struct JsonSignal {
     id: Option<String>,
     kind: String,
@@ -30,7 +30,7 @@ impl JsonSignal {
         let value: Value = serde_json::from_str(text).ok()?;
         let data = match value.get("data") {
             None | Some(Value::Null) => None,
-            // Debezium's manual has an object in the file, and a text in the table.
+            // In Debezium's documentation, this is an object in the file and a string in the table.
             Some(Value::String(text)) => Some(text.clone()),
             Some(data) => Some(data.to_string()),
         };
@@ -39,7 +39,7 @@ impl JsonSignal {
     }
 }
 
-/// Says why a signal will not be followed, as far as its text shows that.
+/// Validates a signal, as far as that is possible without the database.
 pub(crate) fn check_signal(text: &str) -> Result<(), String> {
     let Some(JsonSignal { kind, data, .. }) = JsonSignal::parse(text) else {
         return Err("it is not a signal, which has the form {\"type\": ..., \"data\": {...}}".to_owned());
@@ -50,10 +50,10 @@ pub(crate) fn check_signal(text: &str) -> Result<(), String> {
     }
 }
 
-/// The signals that have come and are not followed yet.
+/// The received signals that are not executed yet.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
-    /// Number of the signal table, and the places of `id`, `type` and `data` in its rows.
+    /// The OID of the signal table, and the indexes of its columns `id`, `type` and `data`.
     table: Option<(u32, [usize; 3])>,
     /// Signals with their ids, in order.
     queue: VecDeque<(String, Signal)>,
@@ -64,7 +64,7 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// Notes the signal table when the server announces it.
+    /// Records the signal table when the server announces it.
     pub(crate) fn announce(&mut self, relation: &Relation, signal_table: Option<&str>) {
         if signal_table != Some(&format!("{}.{}", relation.schema, relation.name)) {
             return;
@@ -76,7 +76,7 @@ impl Signals {
         };
     }
 
-    /// Queues a new row, if it is one of the signal table. Says whether it is.
+    /// Queues an inserted row if it belongs to the signal table, and returns whether it does.
     pub(super) fn row(&mut self, oid: u32, mut row: Tuple<'_>, output: &mut Output) -> Result<bool> {
         let Some((_, places)) = self.table.filter(|(signals, _)| *signals == oid) else { return Ok(false) };
         let mut cells = Vec::new();
@@ -97,7 +97,7 @@ impl Signals {
         for TaskSignal { id, text, next } in signals {
             match JsonSignal::parse(&text) {
                 Some(json) => self.push(json.id.unwrap_or(id), &json.kind, json.data.as_deref(), &mut capture.output),
-                // It only says where the topic of signals begins.
+                // An empty signal only conveys the start offset of the signal topic.
                 None if text.is_empty() => {}
                 None => {
                     capture.output.warn(format!("signal {id} is ignored: it is not a JSON object with type and data"));
@@ -114,8 +114,8 @@ impl Signals {
         }
     }
 
-    /// Follows the queued signals, until one needs the list of captured tables. Signals leave their channel only behind an offset
-    /// that has what they asked for.
+    /// Executes the queued signals until one needs the list of captured tables. Signals are removed from their channel
+    /// only after an offset that records their effect.
     pub(super) fn follow(&mut self, capture: &mut Capture, backfill: &mut Backfill) -> Vec<Command> {
         while let Some((id, signal)) = self.queue.pop_front() {
             let tables = &mut capture.ledger.tables;
@@ -139,30 +139,31 @@ impl Signals {
         self.channel.take().map_or_else(Vec::new, |channel| vec![Command::Checkpoint, Command::ForgetSignals(channel)])
     }
 
-    /// Asks for the tables that the waiting request means.
+    /// Requests the tables that the waiting request selects.
     pub(crate) fn captured_listed(&mut self, capture: &mut Capture, captured: &[(u32, TableId)]) {
         let Some((id, request, method)) = self.request.take() else { return };
         let own = capture.config.snapshot.signal_table.as_deref();
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
         let tables = &mut capture.ledger.tables;
-        let room = Gathering::after(tables.waiting(method));
-        match (resolve(&id, request, &names, room, &mut capture.output), method) {
-            (Ok(asked), Method::InChunks) => tables.ask_in_chunks(asked),
-            (Ok(asked), Method::Whole) => tables.ask_whole(asked),
+        let gathering = Gathering::after(tables.waiting(method));
+        match (resolve(&id, request, &names, gathering, &mut capture.output), method) {
+            (Ok(asked), Method::InChunks) => tables.request_in_chunks(asked),
+            (Ok(asked), Method::Whole) => tables.request_whole(asked),
             (Err(reason), _) => capture.output.warn(format!("signal {id} is ignored: {reason}")),
         }
     }
 }
 
-/// The `captured` tables that a request's patterns mean. The request is refused if an offset has no room for all of them. It is
-/// also refused if a condition fits none of them, because the table that was meant would be read without its condition.
+/// The `captured` tables that a request's patterns select. The request is rejected if they do not all fit into an
+/// offset. It is also rejected if a condition matches none of them, because the intended table would be read without
+/// its condition.
 fn resolve(
     id: &str,
     request: Request,
     captured: &[String],
-    mut room: Gathering,
+    mut gathering: Gathering,
     output: &mut Output,
-) -> Result<Vec<Asked>, String> {
+) -> Result<Vec<TableRequest>, String> {
     let mut conditions: Vec<_> =
         request.conditions.iter().map(|condition| (Patterns::new(&[&condition.table]), condition, false)).collect();
     let mut unknown = Vec::new();
@@ -179,13 +180,13 @@ fn resolve(
                 *used = true;
                 condition.filter.as_str()
             });
-            room.push(table, filter)?;
+            gathering.push(table, filter)?;
         }
     }
     let mut unused = conditions.iter().filter(|(.., used)| !used).map(|(_, condition, _)| &condition.table);
     match unused.find(|table| !unknown.contains(table)) {
         Some(table) => Err(format!("its condition for {table} matches none of the data-collections")),
-        None => Ok(room.tables()),
+        None => Ok(gathering.tables()),
     }
 }
 
@@ -194,7 +195,7 @@ mod tests {
     use super::check_signal;
 
     #[test]
-    fn signals_that_will_be_refused_are_known_before() {
+    fn validation_rejects_invalid_signals() {
         let of = |kind: &str, data: &str| check_signal(&format!(r#"{{"type": "{kind}", "data": {data}}}"#));
         assert_eq!(of("execute-snapshot", r#"{"data-collections": ["public.t"]}"#), Ok(()));
         assert_eq!(of("pause-snapshot", "null"), Ok(()));

@@ -1,7 +1,7 @@
-//! The steps around the rows of a first or a blocking snapshot: choose the tables, plan each, have them read, and end.
+//! The steps of an initial or a blocking snapshot: select the tables, plan each, read them, and finish.
 //!
-//! The shell opens the snapshot's transaction and begins with [`Snapshot::begin`]. Each command names the method that takes its result,
-//! and that method gives the next command.
+//! The shell opens the snapshot's transaction and starts with [`Snapshot::begin`]. Each command names the method that
+//! takes its result, and that method returns the next command.
 
 use super::{
     capture::Capture,
@@ -20,21 +20,21 @@ use std::{
     sync::Arc,
 };
 
-/// Where the stream behind a first snapshot begins.
+/// Where the stream starts after an initial snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SnapshotSlot {
-    /// At this position of a slot that exists. The snapshot may have changes behind it too.
+    /// At this position of an existing slot. The snapshot may also contain later changes.
     Existing(Lsn),
-    /// At a slot that is made for the snapshot. The snapshot reads exactly the state at the slot's beginning.
+    /// At a slot that is created for the snapshot. The snapshot reads exactly the state at the slot's start.
     New,
-    /// Nothing is streamed, so no slot is made: nobody would ever advance it.
+    /// Nothing is streamed, so no slot is created: it would never advance.
     Unused,
 }
 
-/// How the transaction of a first snapshot stands to the log.
+/// How the transaction of an initial snapshot relates to the WAL.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotOpening {
-    /// A transaction number for the events; a standby has none.
+    /// A transaction id for the events; a standby has none.
     pub tx_id: Option<i64>,
     /// Where the stream begins.
     pub start: Lsn,
@@ -49,7 +49,7 @@ pub(crate) struct SnapshotOpening {
 pub(crate) enum SnapshotCommand {
     /// Look these tables up in the catalog: [`Snapshot::described`].
     Describe(Vec<u32>),
-    /// Ask which transactions the snapshot sees, and where the log ends: [`Snapshot::commits_listed`].
+    /// Query which transactions the snapshot sees, and where the WAL ends: [`Snapshot::commits_listed`].
     ListSeenCommits,
     /// Read the transaction's xmin, and lock these tables: [`Snapshot::locked`].
     Lock(Vec<TableId>),
@@ -57,19 +57,19 @@ pub(crate) enum SnapshotCommand {
     Plan(Box<TableInfo>),
     /// Have the server check the plan's query or condition, and estimate the rows: [`Snapshot::checked`].
     Check(Box<TablePlan>),
-    /// Read the tables in so many sessions: [`Snapshot::copied`].
+    /// Read the tables in this many sessions: [`Snapshot::copied`].
     Copy(Box<FullRead>, usize),
-    /// Hand the batch with an offset to the task, and go on with the command.
+    /// Hand the batch with an offset to the task, and continue with the command.
     Checkpoint(Box<Self>),
     /// The snapshot is over.
     End,
 }
 
-/// What only the first snapshot has.
+/// The state that only the initial snapshot has.
 #[derive(Clone, Copy, Debug)]
 struct First {
     opening: SnapshotOpening,
-    /// Whether an earlier try has read rows.
+    /// Whether an earlier attempt has read rows.
     is_resumed: bool,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Snapshot {
     moment: Moment,
     version: u32,
     xmin: u64,
-    /// The numbers of the tables to read.
+    /// The OIDs of the tables to read.
     chosen: Vec<u32>,
     /// The filters that signals have given them.
     filters: HashMap<u32, String>,
@@ -101,7 +101,7 @@ impl Snapshot {
         Self { first: Some(first), ..Self::new(capture, captured, moment, version) }
     }
 
-    /// The tables that signals have asked for, while the stream stands at `moment`.
+    /// A snapshot of the tables that signals have requested, while the stream is paused at `moment`.
     pub(crate) fn blocking(
         capture: &mut Capture,
         captured: &[(u32, TableId)],
@@ -130,7 +130,7 @@ impl Snapshot {
     pub(crate) fn described(&mut self, capture: &mut Capture, mut tables: Vec<TableInfo>) -> SnapshotCommand {
         capture.config.snapshot.put_in_order(&mut tables, |info| info.rows);
         self.unplanned = tables.into();
-        // A resumed snapshot sees all that its first try saw, so what that try covered stays true.
+        // A resumed snapshot sees everything that its first attempt saw, so the coverage of that attempt stays valid.
         if let Some(First { opening, is_resumed: false }) = self.first {
             capture.ledger.covered = None;
             if opening.overlaps_stream {
@@ -140,9 +140,9 @@ impl Snapshot {
         self.lock()
     }
 
-    /// Notes which changes of an older slot the snapshot has already: those that its database snapshot sees, up to the log's end.
-    /// A standby can't say that. A table of which only some rows are read does not count, because the changes of its other rows
-    /// must come.
+    /// Records which changes of an older slot the snapshot already contains: those that its database snapshot sees, up
+    /// to the end of the WAL. A standby cannot report that. A partially read table is not covered, because the changes
+    /// of its other rows must be sent.
     pub(crate) fn commits_listed(&self, capture: &mut Capture, seen: Option<(String, Lsn)>) -> SnapshotCommand {
         let has_all_rows = |info: &&TableInfo| {
             !self.filters.contains_key(&info.oid) && capture.planner.override_of(&info.id).is_none()
@@ -171,7 +171,8 @@ impl Snapshot {
         SnapshotCommand::Copy(Box::new(read), sessions)
     }
 
-    /// Takes a table's plan. The first snapshot announces the table's shape; otherwise the stream does when it comes to the change.
+    /// Takes a table's plan. The initial snapshot announces the table's schema; otherwise the stream does so when it
+    /// reaches the change.
     pub(crate) fn planned(
         &mut self,
         capture: &mut Capture,
@@ -180,9 +181,9 @@ impl Snapshot {
         time: WallTime,
     ) -> SnapshotCommand {
         if let Some(First { opening, .. }) = self.first {
-            let Capture { shapes, planner, output, .. } = capture;
+            let Capture { table_schemas, planner, output, .. } = capture;
             output.emitter.set_time(time.0);
-            shapes.before_snapshot(&info, opening.sees_upto.0, &self.moment, planner, output);
+            table_schemas.before_snapshot(&info, opening.sees_upto.0, &self.moment, planner, output);
         }
         let filter = self.filters.remove(&info.oid);
         let check = SnapshotCommand::Check(Box::new(TablePlan::new(info, table, filter, &capture.planner)));
@@ -206,8 +207,8 @@ impl Snapshot {
     }
 }
 
-/// The configuration may have changed since an interrupted first snapshot began. A table of which the snapshot no longer reads all
-/// rows is not covered any more, so that the table's changes come.
+/// The configuration may have changed since an interrupted initial snapshot began. A table that the snapshot no longer
+/// reads in full is no longer covered, so that its changes are sent.
 fn narrow_covered(capture: &mut Capture, captured: &[(u32, TableId)], chosen: &[u32]) {
     let Capture { ledger, planner, .. } = capture;
     if ledger.is_in_snapshot()

@@ -1,12 +1,12 @@
-//! A reader's way from its first look at the server to the stream.
+//! The start of a reader, from the inspection of the server to the open stream.
 //!
-//! The shell begins with [`StartCommand::Inspection`]. Each command names the method that takes its result, and that method gives the next
-//! command. The methods stand in the order in which a start passes them.
+//! The shell starts with [`StartCommand::Inspection`]. Each command names the method that takes its result, and that
+//! method returns the next command. The methods are in the order in which a start calls them.
 
 use super::{
     capture::Capture,
     commits::PendingCommits,
-    gap::{ServerFacts, end_of_timeline, judge},
+    gap::{ServerFacts, end_of_timeline, evaluate},
     handover::Restart,
     ledger::Ledger,
     now::{Now, WallTime},
@@ -27,30 +27,30 @@ use crate::{
 use levada_connector_api::{SourceOffset, SourcePartition};
 use std::time::Duration;
 
-/// Time between two looks at commits that wait for a standby.
+/// The interval between checks for commits that wait for a standby.
 const HELD_COMMIT_PAUSE: Duration = Duration::from_millis(200);
 /// SQLSTATE of a slot that another session streams.
 const IN_USE: &str = "55006";
-/// SQLSTATE of a slot that was dropped between the survey and the stream.
+/// SQLSTATE of a slot that was dropped between the inspection and the stream.
 const UNDEFINED_OBJECT: &str = "42704";
 
 /// What the shell has to do next before the stream runs.
 #[derive(Debug)]
 pub(crate) enum StartCommand {
-    /// Compare the server with [`Start::stored`]: [`Start::surveyed`].
+    /// Compare the server with [`Start::stored`]: [`Start::inspected`].
     Inspection,
-    /// Read the stored offsets of these partitions: [`Start::shapes_loaded`].
-    LoadShapes(Vec<SourcePartition>),
+    /// Read the stored offsets of these partitions: [`Start::schemas_loaded`].
+    LoadSchemas(Vec<SourcePartition>),
     /// Read the history file of this timeline: [`Start::history_read`].
     ReadHistory(i64),
     /// Find the session that reads the slot: [`Start::holder_found`].
     FindHolder,
-    /// Make or change the publication so that it has these tables: [`Start::published`].
+    /// Create or alter the publication so that it has these tables: [`Start::published`].
     Publish(Vec<TableId>),
     /// List the commits that wait for a synchronous standby: [`Start::held_commits_listed`].
     ListHeldCommits,
-    /// Make the slot: [`Start::slot_made`].
-    MakeSlot {
+    /// Create the slot: [`Start::slot_created`].
+    CreateSlot {
         /// Whether a slot that exists is dropped first.
         replace: bool,
     },
@@ -58,110 +58,116 @@ pub(crate) enum StartCommand {
     PlanTables(Vec<u32>),
     /// Open the first snapshot's transaction, and read the tables as [`Start::snapshot_opened`] says: [`Start::snapshot_read`].
     ReadWhole(SnapshotSlot),
-    /// Let this time pass, and go on with the command.
+    /// Wait for this long, and continue with the command.
     Sleep(Duration, Box<Self>),
-    /// Hand an offset to the task, and go on with the command.
+    /// Hand an offset to the task, and continue with the command.
     Checkpoint(Box<Self>),
-    /// Have the server stream from this position: [`Start::into_stream`], or [`Start::stream_refused`].
+    /// Have the server stream from this position: [`Start::into_stream`], or [`Start::stream_rejected`].
     OpenStream(Lsn),
-    /// Wait for the task's stop: everything that the configuration asks for is done.
+    /// Wait until the task stops, because all configured work is done.
     Idle,
 }
 
-/// What the server has at the start.
+/// The state of the server at the start.
 #[derive(Clone, Debug)]
 pub(crate) struct Inspection {
     /// The server's identity, and how it differs from the stored position.
     pub server: ServerFacts,
     /// The slot, if there is one.
     pub slot: Option<SlotState>,
-    /// Number and name of every captured table.
+    /// The OID and name of every captured table.
     pub captured: Vec<(u32, TableId)>,
     /// The server's version: 150004.
     pub version: u32,
 }
 
-/// What the publication is like, once it has the captured tables.
+/// The publication's settings, once it has the captured tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PublicationFacts {
-    /// Its number.
+    /// Its OID.
     pub number: Option<u32>,
     /// Whether it has stored generated columns.
     pub has_generated: bool,
-    /// Whether it shows a partitioned table in the place of its partitions.
+    /// Whether it publishes partitioned tables instead of their partitions.
     pub is_by_root: bool,
 }
 
 /// A reader before its stream.
 pub(crate) struct Start {
-    /// The state that the snapshot and the stream go on with.
+    /// The state that the snapshot and the stream continue with.
     pub capture: Capture,
     restart: Restart,
     connector: String,
-    /// Empty until [`Self::surveyed`].
-    survey: Inspection,
-    /// [`StartPlan::Nothing`] until the course is decided.
+    /// Empty until [`Self::inspected`].
+    inspection: Inspection,
+    /// [`StartPlan::Nothing`] until the plan is decided.
     course: StartPlan,
-    /// The commits that a standby held back at the first look, and still holds back.
+    /// The commits that a standby held back at the first check, and still holds back.
     held_commits: Option<Vec<u32>>,
-    /// How often another session had the slot.
+    /// How often the slot was found in use.
     slot_tries: i32,
 }
 
 impl Start {
     /// The start of a reader of this `connector`.
     pub(crate) fn new(capture: Capture, restart: Restart, connector: &str) -> Self {
-        let survey = Inspection { server: ServerFacts::default(), slot: None, captured: Vec::new(), version: 0 };
+        let inspection = Inspection { server: ServerFacts::default(), slot: None, captured: Vec::new(), version: 0 };
         let connector = connector.to_owned();
-        Self { capture, restart, connector, survey, course: StartPlan::Nothing, held_commits: None, slot_tries: 0 }
+        Self { capture, restart, connector, inspection, course: StartPlan::Nothing, held_commits: None, slot_tries: 0 }
     }
 
-    /// The position that the reader goes on from.
+    /// The position that the reader resumes from.
     pub(crate) fn stored(&self) -> Option<&Position> {
         self.restart.position.as_ref()
     }
 
-    /// Takes the survey.
-    pub(crate) fn surveyed(&mut self, survey: Inspection, time: WallTime) -> Result<StartCommand> {
-        self.survey = survey;
-        match self.capture.shapes.partitions(&self.capture.config.capture.topic_prefix, &self.survey.captured) {
-            Some(partitions) => Ok(StartCommand::LoadShapes(partitions)),
+    /// Takes the result of the inspection.
+    pub(crate) fn inspected(&mut self, inspection: Inspection, time: WallTime) -> Result<StartCommand> {
+        self.inspection = inspection;
+        match self
+            .capture
+            .table_schemas
+            .partitions(&self.capture.config.capture.topic_prefix, &self.inspection.captured)
+        {
+            Some(partitions) => Ok(StartCommand::LoadSchemas(partitions)),
             None => self.decide(time),
         }
     }
 
-    /// Takes the stored shape of each captured table.
-    pub(crate) fn shapes_loaded(&mut self, stored: Vec<Option<SourceOffset>>, time: WallTime) -> Result<StartCommand> {
-        let stored = self.survey.captured.iter().zip(stored).filter_map(|((oid, _), offset)| Some((*oid, offset?)));
-        self.capture.shapes.load(stored.chain(self.restart.shapes.clone()));
+    /// Takes the stored schema of each captured table.
+    pub(crate) fn schemas_loaded(&mut self, stored: Vec<Option<SourceOffset>>, time: WallTime) -> Result<StartCommand> {
+        let stored = self.inspection.captured.iter().zip(stored).filter_map(|((oid, _), offset)| Some((*oid, offset?)));
+        self.capture.table_schemas.load(stored.chain(self.restart.table_schemas.clone()));
         let before = self.stored().and_then(|at| Some(Origin { system: at.system.clone()?, timeline: at.timeline? }));
-        if self.capture.shapes.set_server(self.origin(), before.as_ref()) {
-            return Ok(StartCommand::ReadHistory(self.survey.server.timeline));
+        if self.capture.table_schemas.set_server(self.origin(), before.as_ref()) {
+            return Ok(StartCommand::ReadHistory(self.inspection.server.timeline));
         }
         self.history_read("", time)
     }
 
-    /// Takes the history that the positions of the shapes are checked against.
+    /// Takes the timeline history, against which the positions of the table schemas are checked.
     pub(crate) fn history_read(&mut self, history: &str, time: WallTime) -> Result<StartCommand> {
-        self.capture.shapes.check_positions(self.survey.server.end, |timeline| end_of_timeline(history, timeline));
+        self.capture
+            .table_schemas
+            .check_positions(self.inspection.server.end, |timeline| end_of_timeline(history, timeline));
         self.decide(time)
     }
 
     fn origin(&self) -> Origin {
-        Origin { system: self.survey.server.system.clone(), timeline: self.survey.server.timeline }
+        Origin { system: self.inspection.server.system.clone(), timeline: self.inspection.server.timeline }
     }
 
-    /// Decides on the course. Missing changes are the error.
+    /// Decides on the plan. Fails if changes are missing.
     fn decide(&mut self, time: WallTime) -> Result<StartCommand> {
-        let (config, Inspection { server, slot, .. }) = (&self.capture.config, &self.survey);
+        let (config, Inspection { server, slot, .. }) = (&self.capture.config, &self.inspection);
         let (name, strategy) = (&config.streaming.slot_name, config.streaming.mismatch);
-        let verdict = self.stored().map(|at| judge(name, at, slot.as_ref(), server, strategy, time.micros()));
-        self.course = course(&config.snapshot, self.stored(), slot.is_some(), verdict, self.restart.again)?;
+        let decision = self.stored().map(|at| evaluate(name, at, slot.as_ref(), server, strategy, time.micros()));
+        self.course = course(&config.snapshot, self.stored(), slot.is_some(), decision, self.restart.again)?;
         Ok(if config.snapshot.streams() { StartCommand::FindHolder } else { self.publish() })
     }
 
-    /// Waits while somebody else reads the slot, so that no snapshot is read for a stream that can't follow. A session of this
-    /// connector whose end the server has not noticed yet is waited for when the stream opens.
+    /// Waits while another client reads the slot, so that no snapshot is read for a stream that cannot follow it. A
+    /// stale session of this connector is waited for later, when the stream opens.
     pub(crate) fn holder_found(&mut self, holder: Option<Holder>) -> Result<StartCommand> {
         let Some(holder) = holder.filter(|holder| !holder.may_be(&self.connector)) else {
             self.slot_tries = 0;
@@ -174,7 +180,7 @@ impl Start {
         Ok(command)
     }
 
-    /// The `command` behind a pause, unless `slot.max.retries` are used up.
+    /// Repeats `command` after a delay, unless `slot.max.retries` is exhausted.
     fn try_slot_again(&mut self, command: StartCommand) -> Option<StartCommand> {
         let config = &self.capture.config.streaming;
         self.slot_tries = self.slot_tries.saturating_add(1);
@@ -182,37 +188,38 @@ impl Start {
             .then(|| StartCommand::Sleep(config.slot_retry_delay, Box::new(command)))
     }
 
-    /// Only behind the verdict: the next try would take a publication that a failed try made for one that was always there.
+    /// This must follow the gap check. Otherwise the next attempt would mistake a publication that a failed attempt
+    /// created for one that always existed.
     fn publish(&self) -> StartCommand {
-        let mut tables: Vec<_> = self.survey.captured.iter().map(|(_, id)| id.clone()).collect();
+        let mut tables: Vec<_> = self.inspection.captured.iter().map(|(_, id)| id.clone()).collect();
         tables.extend(self.capture.config.snapshot.source_table().filter(|id| !tables.contains(id)));
         StartCommand::Publish(tables)
     }
 
-    /// Takes the publication, and sets out on the course.
+    /// Takes the publication, and starts to execute the plan.
     pub(crate) fn published(&mut self, publication: PublicationFacts, time: WallTime) -> StartCommand {
         self.capture.planner.publishes_generated = publication.has_generated;
         self.capture.planner.publishes_roots = publication.is_by_root;
         let stored = self.restart.position.take().unwrap_or_default();
         let ledger = Ledger::restore(stored, self.origin(), publication.number);
-        self.capture.start(ledger, &self.course, &self.survey.captured);
+        self.capture.start(ledger, &self.course, &self.inspection.captured);
         let delayed = |command| StartCommand::Sleep(self.capture.config.snapshot.delay, Box::new(command));
         match (self.course.clone(), self.usable_slot()) {
             (StartPlan::Resume, _) => self.open_stream(),
-            (StartPlan::StreamFromSlot, Some(confirmed)) => self.slot_made(confirmed, time),
-            (StartPlan::StreamFromSlot, None) => StartCommand::MakeSlot { replace: false },
+            (StartPlan::StreamFromSlot, Some(confirmed)) => self.slot_created(confirmed, time),
+            (StartPlan::StreamFromSlot, None) => StartCommand::CreateSlot { replace: false },
             (StartPlan::SkipGap { to, warning }, _) => {
                 self.capture.output.warn(warning);
                 match to {
                     // A jump would forget which part of an open transaction was sent.
                     Some(to) if to.0 == self.capture.ledger.resume().from => self.open_stream(),
-                    Some(to) => self.slot_made(to, time),
-                    None => StartCommand::MakeSlot { replace: true },
+                    Some(to) => self.slot_created(to, time),
+                    None => StartCommand::CreateSlot { replace: true },
                 }
             }
             (StartPlan::Snapshot { stream: true, .. }, Some(_)) => delayed(StartCommand::ListHeldCommits),
             (StartPlan::Snapshot { stream: true, .. }, None) if self.reads_while_streaming() => {
-                delayed(StartCommand::MakeSlot { replace: true })
+                delayed(StartCommand::CreateSlot { replace: true })
             }
             (StartPlan::Snapshot { stream: true, .. }, None) => delayed(StartCommand::ReadWhole(SnapshotSlot::New)),
             (StartPlan::Snapshot { stream: false, .. }, _) => {
@@ -227,25 +234,25 @@ impl Start {
         }
     }
 
-    /// The slot's position, if the course can use the slot as it is.
+    /// The slot's position, if the plan can use the existing slot.
     fn usable_slot(&self) -> Option<Lsn> {
-        self.survey
+        self.inspection
             .slot
             .as_ref()?
             .confirmed
-            .filter(|_| !matches!(self.course, StartPlan::Snapshot { remake: true, .. }))
+            .filter(|_| !matches!(self.course, StartPlan::Snapshot { recreate_slot: true, .. }))
     }
 
-    /// Whether the first snapshot has its tables read in chunks. The slot then keeps no log for the length of the snapshot, and
-    /// changes do not wait for it.
+    /// Whether the initial snapshot reads its tables in chunks. The slot then retains no WAL for the duration of the
+    /// snapshot, and changes are not delayed.
     fn reads_while_streaming(&self) -> bool {
         self.capture.config.snapshot.while_streaming
             && matches!(self.course, StartPlan::Snapshot { keep_progress: false, .. })
     }
 
-    /// Nobody advances a slot that nothing is streamed from.
+    /// Warns about a slot that is not streamed from, because it never advances.
     fn warn_of_unused_slot(&mut self) {
-        if self.survey.slot.is_some() {
+        if self.inspection.slot.is_some() {
             let name = &self.capture.config.streaming.slot_name;
             self.capture.output.warn(format!(
                 "replication slot {name} exists, and nothing is streamed from it with this snapshot.mode: the server keeps \
@@ -255,8 +262,8 @@ impl Start {
         }
     }
 
-    /// Waits for the commits that a synchronous standby held back at the first look. An earlier stream may have sent them and moved
-    /// the slot past them, so a snapshot that does not see them would leave their rows stale.
+    /// Waits for the commits that a synchronous standby held back at the first check. An earlier stream may have sent
+    /// them and moved the slot past them, so a snapshot that does not see them would leave their rows stale.
     pub(crate) fn held_commits_listed(&mut self, listed: &[u32], time: WallTime) -> StartCommand {
         let has_waited = self.held_commits.is_some();
         let held = self.held_commits.get_or_insert_with(|| listed.to_vec());
@@ -269,17 +276,18 @@ impl Start {
         if !held.is_empty() {
             return StartCommand::Sleep(HELD_COMMIT_PAUSE, Box::new(StartCommand::ListHeldCommits));
         }
-        self.usable_slot().map_or(StartCommand::MakeSlot { replace: true }, |confirmed| self.slot_made(confirmed, time))
+        self.usable_slot()
+            .map_or(StartCommand::CreateSlot { replace: true }, |confirmed| self.slot_created(confirmed, time))
     }
 
-    /// The slot is there, and the stream begins at `start`.
-    pub(crate) fn slot_made(&mut self, start: Lsn, time: WallTime) -> StartCommand {
+    /// Continues once the slot exists. The stream starts at `start`.
+    pub(crate) fn slot_created(&mut self, start: Lsn, time: WallTime) -> StartCommand {
         if !matches!(self.course, StartPlan::Snapshot { .. }) {
             self.capture.ledger.jump_to(start, time);
             return self.open_stream();
         }
         if self.reads_while_streaming()
-            && let Some(oids) = self.capture.tables_while_streaming(&self.survey.captured)
+            && let Some(oids) = self.capture.tables_while_streaming(&self.inspection.captured)
         {
             self.capture.ledger.jump_to(start, time);
             return StartCommand::PlanTables(oids);
@@ -287,7 +295,7 @@ impl Start {
         StartCommand::ReadWhole(SnapshotSlot::Existing(start))
     }
 
-    /// Has the tables wait for their chunks. Those that can't be read in chunks are read whole before the stream.
+    /// Queues the tables for chunked reads. Those that cannot be read in chunks are read in full before the stream.
     pub(crate) fn tables_planned(&mut self, tables: Vec<(TableInfo, Table)>) -> StartCommand {
         if self.capture.begin_while_streaming(tables) {
             return StartCommand::ReadWhole(SnapshotSlot::Existing(Lsn(self.capture.ledger.resume().from)));
@@ -295,12 +303,12 @@ impl Start {
         StartCommand::Checkpoint(Box::new(self.snapshot_read()))
     }
 
-    /// Begins the first snapshot, or goes on with an interrupted one.
+    /// Starts the initial snapshot, or resumes an interrupted one.
     pub(crate) fn snapshot_opened(&mut self, opening: &SnapshotOpening, time: WallTime) -> Snapshot {
-        Snapshot::first(&mut self.capture, &self.survey.captured, opening, self.survey.version, time)
+        Snapshot::first(&mut self.capture, &self.inspection.captured, opening, self.inspection.version, time)
     }
 
-    /// Every table that has to be read before the stream is read.
+    /// Continues once all tables that precede the stream are read.
     pub(crate) fn snapshot_read(&self) -> StartCommand {
         match self.course {
             StartPlan::Snapshot { stream: false, .. } => StartCommand::Idle,
@@ -312,14 +320,14 @@ impl Start {
         StartCommand::OpenStream(Lsn(self.capture.ledger.resume().from))
     }
 
-    /// The stream is open. `commits` has the transactions that have not ended, and `is_local` says that the server is on this
-    /// machine.
+    /// Switches to the open stream. `commits` has the running transactions, and `is_local` says that the server is on
+    /// this machine.
     pub(crate) fn into_stream(self, commits: PendingCommits, is_local: bool, now: Now) -> Stream {
-        Stream::new(self.capture, commits, self.survey.server.end, ReadThrottle::new(is_local), now)
+        Stream::new(self.capture, commits, self.inspection.server.end, ReadThrottle::new(is_local), now)
     }
 
-    /// Tries again if another session has the slot. Any other refusal is the error.
-    pub(crate) fn stream_refused(&mut self, error: Error) -> Result<StartCommand> {
+    /// Retries if another session holds the slot. Fails on any other error.
+    pub(crate) fn stream_rejected(&mut self, error: Error) -> Result<StartCommand> {
         if error.code() == Some(IN_USE)
             && let Some(command) = self.try_slot_again(self.open_stream())
         {
@@ -337,7 +345,8 @@ impl Start {
     }
 }
 
-/// Whether the server says that the slot no longer has what is asked for.
+/// Whether the error means that the slot no longer has the requested WAL. These errors have no SQLSTATE of their own,
+/// so this is the one place that decodes their messages.
 fn is_gone(error: &Error) -> bool {
     let Error::Server { code, message, .. } = error else { return false };
     let lost = ["has already been removed", "can no longer get changes", "invalidated", "has been lost"];

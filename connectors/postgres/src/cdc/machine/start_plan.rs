@@ -1,6 +1,6 @@
 //! Decides what a reader does first, from `snapshot.mode`, the stored position and what the server still has.
 
-use super::gap::Verdict;
+use super::gap::GapDecision;
 use crate::{
     config::{SnapshotConfig, SnapshotMode},
     error::{Error, Result},
@@ -8,30 +8,30 @@ use crate::{
     offset::Position,
 };
 
-/// What is to be done.
+/// What a reader does first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StartPlan {
     /// Read the tables.
     Snapshot {
-        /// Drop the slot, if there is one, and make it anew.
-        remake: bool,
-        /// Go on where an interrupted snapshot stopped.
+        /// Drop the slot, if it exists, and create a new one.
+        recreate_slot: bool,
+        /// Resume an interrupted snapshot.
         keep_progress: bool,
         /// Stream afterwards.
         stream: bool,
     },
     /// Stream from the stored position.
     Resume,
-    /// Stream from where the slot is, and make the slot if there is none. Nothing is stored.
+    /// Stream from the slot's position, and create the slot if necessary. No offset is stored.
     StreamFromSlot,
-    /// Stream from behind a gap, because the user accepts the loss.
+    /// Stream from the end of a gap, because the user accepts the loss.
     SkipGap {
-        /// Where the stream begins; `None` if a new slot has to be made.
+        /// Where the stream starts; `None` if a new slot has to be created.
         to: Option<Lsn>,
-        /// What is left out.
+        /// Describes what is skipped.
         warning: String,
     },
-    /// Everything that was asked for is done.
+    /// All configured work is done.
     Nothing,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn course(
     config: &SnapshotConfig,
     position: Option<&Position>,
     has_slot: bool,
-    verdict: Option<Verdict>,
+    decision: Option<GapDecision>,
     again: bool,
 ) -> Result<StartPlan> {
     use SnapshotMode::{Always, ConfigurationBased, Custom, Initial, InitialOnly, Never, NoData, WhenNeeded};
@@ -50,43 +50,45 @@ pub(crate) fn course(
         ConfigurationBased => config.based_data,
     };
     let streams = config.streams();
-    let mends = match config.mode {
+    let can_recover = match config.mode {
         WhenNeeded | Always => true,
         ConfigurationBased => config.based_data_error,
         _ => false,
     };
-    let (Some(position), Some(verdict)) = (position, verdict) else {
+    let (Some(position), Some(decision)) = (position, decision) else {
         return Ok(match (reads, streams) {
-            (true, stream) => StartPlan::Snapshot { remake: false, keep_progress: false, stream },
+            (true, stream) => StartPlan::Snapshot { recreate_slot: false, keep_progress: false, stream },
             (false, true) => StartPlan::StreamFromSlot,
             (false, false) => StartPlan::Nothing,
         });
     };
     if position.in_snapshot() && reads {
-        // Nothing of it counts when changes since its beginning are missing: it begins anew, whatever the mode.
-        return Ok(match verdict {
-            Verdict::Gap { text, foreign: true, .. } if !mends => return Err(Error::Gap(text)),
-            // Going on needs the stream, which brings what has changed in the rows that were read.
-            Verdict::Continue => StartPlan::Snapshot { remake: false, keep_progress: streams, stream: streams },
-            _ => StartPlan::Snapshot { remake: has_slot, keep_progress: false, stream: streams },
+        // If changes since its start are missing, the interrupted snapshot is void. It starts over in every mode.
+        return Ok(match decision {
+            GapDecision::Gap { text, foreign: true, .. } if !can_recover => return Err(Error::Gap(text)),
+            // Resuming needs the stream, which delivers the changes of the rows that were already read.
+            GapDecision::Continue => {
+                StartPlan::Snapshot { recreate_slot: false, keep_progress: streams, stream: streams }
+            }
+            _ => StartPlan::Snapshot { recreate_slot: has_slot, keep_progress: false, stream: streams },
         });
     }
-    if !(streams || config.mode == ConfigurationBased && mends) {
+    if !(streams || config.mode == ConfigurationBased && can_recover) {
         return Ok(StartPlan::Nothing);
     }
-    match verdict {
-        Verdict::Continue if config.mode == Always && !again => {
-            Ok(StartPlan::Snapshot { remake: false, keep_progress: false, stream: true })
+    match decision {
+        GapDecision::Continue if config.mode == Always && !again => {
+            Ok(StartPlan::Snapshot { recreate_slot: false, keep_progress: false, stream: true })
         }
-        Verdict::Continue => Ok(StartPlan::Resume),
-        Verdict::LeaveOut(to, text) => {
+        GapDecision::Continue => Ok(StartPlan::Resume),
+        GapDecision::Skip(to, text) => {
             let warning = format!("{text}; they are skipped, as offset.mismatch.strategy says");
             Ok(StartPlan::SkipGap { to, warning })
         }
-        Verdict::Gap { remake, .. } if mends => {
-            Ok(StartPlan::Snapshot { remake: remake && has_slot, keep_progress: false, stream: streams })
+        GapDecision::Gap { recreate_slot, .. } if can_recover => {
+            Ok(StartPlan::Snapshot { recreate_slot: recreate_slot && has_slot, keep_progress: false, stream: streams })
         }
-        Verdict::Gap { text, .. } => Err(Error::Gap(text)),
+        GapDecision::Gap { text, .. } => Err(Error::Gap(text)),
     }
 }
 
@@ -99,12 +101,12 @@ mod tests {
         SnapshotConfig::parse(&Config::from_iter([("snapshot.mode".to_owned(), mode.to_owned())])).unwrap()
     }
 
-    fn gap() -> Verdict {
-        Verdict::Gap { text: "gone".to_owned(), remake: true, foreign: false }
+    fn gap() -> GapDecision {
+        GapDecision::Gap { text: "gone".to_owned(), recreate_slot: true, foreign: false }
     }
 
-    fn snapshot(remake: bool, keep_progress: bool, stream: bool) -> StartPlan {
-        StartPlan::Snapshot { remake, keep_progress, stream }
+    fn snapshot(recreate_slot: bool, keep_progress: bool, stream: bool) -> StartPlan {
+        StartPlan::Snapshot { recreate_slot, keep_progress, stream }
     }
 
     #[test]
@@ -119,30 +121,30 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_position_is_gone_on_with_or_the_gap_is_told() {
+    fn resumes_at_a_stored_position_or_reports_the_gap() {
         let stored = Position { snapshot: Some(true), ..Position::default() };
-        let then = |name: &str, verdict, again| course(&mode(name), Some(&stored), true, Some(verdict), again);
-        assert_eq!(then("initial", Verdict::Continue, false).unwrap(), StartPlan::Resume);
-        assert_eq!(then("always", Verdict::Continue, false).unwrap(), snapshot(false, false, true));
-        assert_eq!(then("always", Verdict::Continue, true).unwrap(), StartPlan::Resume);
+        let then = |name: &str, decision, again| course(&mode(name), Some(&stored), true, Some(decision), again);
+        assert_eq!(then("initial", GapDecision::Continue, false).unwrap(), StartPlan::Resume);
+        assert_eq!(then("always", GapDecision::Continue, false).unwrap(), snapshot(false, false, true));
+        assert_eq!(then("always", GapDecision::Continue, true).unwrap(), StartPlan::Resume);
         assert!(then("initial", gap(), false).is_err());
         assert!(then("no_data", gap(), false).is_err());
         assert_eq!(then("when_needed", gap(), false).unwrap(), snapshot(true, false, true));
-        assert_eq!(then("initial_only", Verdict::Continue, false).unwrap(), StartPlan::Nothing);
+        assert_eq!(then("initial_only", GapDecision::Continue, false).unwrap(), StartPlan::Nothing);
     }
 
     #[test]
-    fn an_interrupted_snapshot_goes_on_while_the_slot_is_there() {
+    fn an_interrupted_snapshot_resumes_while_the_slot_exists() {
         let stored = Position { snapshot: Some(false), ..Position::default() };
-        let then = |verdict, slot| course(&mode("initial"), Some(&stored), slot, Some(verdict), false).unwrap();
-        assert_eq!(then(Verdict::Continue, true), snapshot(false, true, true));
-        let only = course(&mode("initial_only"), Some(&stored), true, Some(Verdict::Continue), false);
+        let then = |decision, slot| course(&mode("initial"), Some(&stored), slot, Some(decision), false).unwrap();
+        assert_eq!(then(GapDecision::Continue, true), snapshot(false, true, true));
+        let only = course(&mode("initial_only"), Some(&stored), true, Some(GapDecision::Continue), false);
         assert_eq!(only.unwrap(), snapshot(false, false, false), "nothing brings what changed since");
         assert_eq!(then(gap(), false), snapshot(false, false, true));
-        // By the kind of the gap, whatever its text is.
-        let foreign = Verdict::Gap { text: "gone".to_owned(), remake: false, foreign: true };
-        let judged = |name: &str| course(&mode(name), Some(&stored), false, Some(foreign.clone()), false);
-        assert!(judged("initial").is_err());
-        assert_eq!(judged("when_needed").unwrap(), snapshot(false, false, true));
+        // The kind of the gap decides, not its message.
+        let foreign = GapDecision::Gap { text: "gone".to_owned(), recreate_slot: false, foreign: true };
+        let snapshot_evaluated = |name: &str| course(&mode(name), Some(&stored), false, Some(foreign.clone()), false);
+        assert!(snapshot_evaluated("initial").is_err());
+        assert_eq!(snapshot_evaluated("when_needed").unwrap(), snapshot(false, false, true));
     }
 }

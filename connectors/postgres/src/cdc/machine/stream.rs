@@ -1,10 +1,11 @@
 //! The stream as a state machine. It passes each input to the part that is responsible, and keeps their commands in order.
 //!
-//! The shell drives it so:
+//! The shell drives it as follows:
 //! 1. It gives [`Stream::frame`] each frame.
-//! 2. It calls [`Stream::begin_round`] when no frame is at hand, at [`Stream::interrupts_at`] though frames keep coming, and at
-//!    [`Stream::deadline`].
-//! 3. After each of these it carries out every [`Stream::next_command`], and gives the results to [`Stream::answer`].
+//! 2. It calls [`Stream::begin_round`] when no frame is available, at [`Stream::interrupts_at`] even if frames keep
+//!    arriving, and at [`Stream::deadline`].
+//! 3. After each of these, it executes every [`Stream::next_command`], and passes the results to
+//!    [`Stream::handle_response`].
 
 use super::{
     backfill::{self, Backfill},
@@ -37,12 +38,12 @@ use std::{
     time::Duration,
 };
 
-/// Longest time for which frames that keep coming put off the next round.
+/// The maximum time for which a steady flow of frames delays the next round.
 const ROUND_AFTER: Duration = Duration::from_millis(5);
 /// Messages of a large transaction between two commands to yield.
 const YIELD_AFTER: usize = 1000;
 
-/// The jobs that no message causes.
+/// The periodic jobs, which no message triggers.
 #[derive(Clone, Copy, Debug)]
 enum Chore {
     Heartbeat,
@@ -53,7 +54,7 @@ enum Chore {
     Chunk,
 }
 
-/// A round does each job at most once, in this order, so that none of them can keep the messages waiting for ever.
+/// A round runs each job at most once, in this order, so that no job can starve the messages.
 const ROUND: &[Chore] =
     &[Chore::Heartbeat, Chore::Deliver, Chore::IdleCheckpoint, Chore::FetchSignals, Chore::ForgetCommits, Chore::Chunk];
 
@@ -77,15 +78,15 @@ pub(crate) struct Stream {
     chores: &'static [Chore],
     /// When the last round began.
     round_at: Duration,
-    /// Messages of large transactions that were taken.
+    /// The number of replayed messages of large transactions.
     replayed: usize,
     /// Whether the connection has failed, so that only the batch is still delivered.
     is_finished: bool,
-    /// The refusal of a changed table. It ends the stream once the records before it are delivered.
-    refusal: Option<Error>,
-    /// Whether a transaction has begun since the xmin's timer was looked at.
+    /// The rejection of a schema change. It ends the stream once the earlier records are delivered.
+    rejection: Option<Error>,
+    /// Whether a transaction has begun since the xmin timer was last checked.
     wants_xmin: bool,
-    /// Position behind the last commit that a delivered offset has.
+    /// The position after the last commit that a delivered offset covers.
     delivered_commit: u64,
     /// Age of the last delivered change; zero once the stream is idle.
     lag: Duration,
@@ -94,7 +95,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// A stream that begins where the ledger says. `log_end` is the end of the server's log at the reader's start.
+    /// A stream that starts at the ledger's position. `log_end` is the end of the WAL at the reader's start.
     pub(super) fn new(
         mut capture: Capture,
         commits: PendingCommits,
@@ -121,7 +122,7 @@ impl Stream {
             round_at: now.elapsed,
             replayed: 0,
             is_finished: false,
-            refusal: None,
+            rejection: None,
             wants_xmin: false,
             delivered_commit: resume.from,
             lag: Duration::ZERO,
@@ -130,7 +131,7 @@ impl Stream {
         }
     }
 
-    /// Takes what the server has sent.
+    /// Handles a frame from the server.
     pub(crate) fn frame(&mut self, frame: Frame, now: Now) -> Result<()> {
         let (lsn, message) = match frame {
             Frame::Data { start, sent, message } => {
@@ -158,7 +159,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes the next message of a large transaction that has committed. Says whether there is such a transaction.
+    /// Handles the next message of a committed large transaction. Returns whether there is such a transaction.
     fn replay(&mut self, now: Now) -> Result<bool> {
         let Some(step) = self.uncommitted.replay()? else { return Ok(false) };
         match step {
@@ -176,7 +177,7 @@ impl Stream {
         Ok(true)
     }
 
-    /// Takes the message at `lsn`, which was parsed from `owner`.
+    /// Handles the message at `lsn`, which was parsed from `owner`.
     fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, now: Now) -> Result<()> {
         let (capture, time) = (&mut self.capture, now.wall);
         capture.output.emitter.set_time(time.0);
@@ -214,7 +215,7 @@ impl Stream {
             Message::Delete(oid, old) => self.change(lsn, owner, oid, Change::Delete(old))?,
             Message::Truncate(oids) => {
                 for oid in oids {
-                    if self.refusal.is_none() {
+                    if self.rejection.is_none() {
                         self.change(lsn, owner, oid, Change::Truncate)?;
                     }
                 }
@@ -224,7 +225,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Moves the position to a change, and makes its events unless they are left out.
+    /// Advances the position to a change, and emits its events unless they are skipped.
     fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
         self.change_count += 1;
         let (table, capture) = (self.relations.table(oid)?, &mut self.capture);
@@ -238,10 +239,12 @@ impl Stream {
         if self.transactions.was_sent(lsn) {
             return Ok(());
         }
-        if capture.shapes.has_announcements() {
+        if capture.table_schemas.has_announcements() {
             let (at, moment) = ((commit.unwrap_or(0), lsn), self.transactions.moment(&capture.ledger.log, lsn));
-            if let Err(refusal) = capture.shapes.before_row(oid, at, &moment, &capture.planner, &mut capture.output) {
-                self.refusal = Some(refusal);
+            if let Err(rejection) =
+                capture.table_schemas.before_row(oid, at, &moment, &capture.planner, &mut capture.output)
+            {
+                self.rejection = Some(rejection);
                 self.commands.push_back(Command::Deliver);
                 return Ok(());
             }
@@ -252,9 +255,9 @@ impl Stream {
         {
             self.commands.extend(self.signals.follow(capture, &mut self.backfill));
         }
-        let Some(table) = table.filter(|table| !self.overlap.leaves_out(oid, table, &change)) else { return Ok(()) };
+        let Some(table) = table.filter(|table| !self.overlap.skips(oid, table, &change)) else { return Ok(()) };
         if self.overlap.has_exceptions() {
-            // The exceptions are not stored, so after a restart all changes have to come.
+            // The exceptions are not stored, so after a restart no change may be skipped.
             capture.ledger.covered = None;
         }
         let moment = self.transactions.moment(&capture.ledger.log, lsn);
@@ -262,7 +265,7 @@ impl Stream {
         emitted.or_else(|error| capture.output.bad_row(&error))
     }
 
-    /// The server says that it has sent everything up to `end`.
+    /// Handles a keepalive: the server has sent everything up to `end`.
     fn keepalive(&mut self, end: u64, time: WallTime) {
         if self.is_in_transaction() {
             return;
@@ -287,7 +290,8 @@ impl Stream {
         self.transactions.open.is_some()
     }
 
-    /// Whether [`Self::next_command`] may have a command, or the output a notice. It is cheap enough to be asked after each message.
+    /// Whether [`Self::next_command`] may have a command, or the output a notice. It is cheap enough to call after each
+    /// message.
     pub(crate) fn needs_shell(&self) -> bool {
         let output = &self.capture.output;
         let has_commands = !self.commands.is_empty() || self.uncommitted.is_busy();
@@ -298,7 +302,7 @@ impl Stream {
         self.capture.ledger.tables.has_named_whole() && self.transactions.is_between()
     }
 
-    /// Begins a round of the jobs that no message causes.
+    /// Starts a round of the periodic jobs.
     pub(crate) fn begin_round(&mut self, elapsed: Duration) {
         (self.chores, self.round_at) = (ROUND, elapsed);
     }
@@ -308,12 +312,12 @@ impl Stream {
         self.throttle.paused_until().is_none() && elapsed <= self.round_at + ROUND_AFTER
     }
 
-    /// When a round has to begin though frames are at hand; `None` within a transaction.
+    /// When a round has to start even if frames are available; `None` within a transaction.
     pub(crate) fn interrupts_at(&self) -> Option<Duration> {
         self.round_due().map(|due| due.max(self.round_at + ROUND_AFTER))
     }
 
-    /// The connection has failed. The only commands that follow deliver the batch.
+    /// Called when the connection has failed. The only remaining commands deliver the batch.
     pub(crate) fn finish(&mut self) {
         self.is_finished = true;
         self.commands.push_back(Command::Deliver);
@@ -338,7 +342,7 @@ impl Stream {
         moved && !self.is_in_transaction() && self.capture.output.batch.records.is_empty()
     }
 
-    /// What the shell has to do next. A table's refused change is the error.
+    /// What the shell has to do next. Fails if a schema change was rejected.
     pub(crate) fn next_command(&mut self, now: Now) -> Result<Option<Command>> {
         let Some(command) = self.due_command(now)? else { return Ok(None) };
         if matches!(command, Command::Deliver | Command::Checkpoint)
@@ -357,8 +361,8 @@ impl Stream {
             {
                 return Ok(Some(command));
             }
-            if let Some(refusal) = self.refusal.take() {
-                return Err(refusal);
+            if let Some(rejection) = self.rejection.take() {
+                return Err(rejection);
             }
             if self.is_finished {
                 return Ok(None);
@@ -375,7 +379,7 @@ impl Stream {
         }
     }
 
-    /// What must not wait for a round.
+    /// A command that must not wait for a round.
     fn urgent_command(&mut self, now: Now) -> Option<Command> {
         if std::mem::take(&mut self.wants_xmin) && self.timers.xmin.as_mut().is_some_and(|timer| timer.fire(now)) {
             return Some(Command::Query(Query::Xmin));
@@ -415,10 +419,10 @@ impl Stream {
         }
     }
 
-    /// Takes the result of the last command. The commands that follow from it go before all others.
-    pub(crate) fn answer(&mut self, answer: Response, now: Now) -> Result<()> {
+    /// Takes the result of the last command. The resulting commands precede all others.
+    pub(crate) fn handle_response(&mut self, response: Response, now: Now) -> Result<()> {
         let capture = &mut self.capture;
-        let commands = match answer {
+        let commands = match response {
             Response::Parents(parents) => Vec::from_iter(self.relations.parents_listed(capture, parents)),
             Response::Described(info) => {
                 let Some(row) = self.relations.described(capture, info)? else { return Ok(()) };
@@ -433,11 +437,11 @@ impl Stream {
                 }
             }
             Response::Uncommitted(count) => {
-                self.backfill.judged(capture, count == self.commits.inherited().0.len(), now)
+                self.backfill.snapshot_evaluated(capture, count == self.commits.inherited().0.len(), now)
             }
             Response::Chunk(read) => self.backfill.chunk_read(capture, read, now)?,
             Response::Reselected(read) => {
-                let ahead = capture.incomplete.answer(read, &mut capture.output)?;
+                let ahead = capture.incomplete.handle_response(read, &mut capture.output)?;
                 Vec::from_iter(ahead.map(|delivery| Command::DeliverAhead(Box::new(delivery))))
             }
             Response::Block(block) => {
@@ -471,8 +475,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes the batch out for a [`Command::Deliver`], unless it is empty, or for a [`Command::Checkpoint`], which comes only between two
-    /// transactions. `published` has the numbers of the published tables.
+    /// Takes the batch for a [`Command::Deliver`], unless it is empty, or for a [`Command::Checkpoint`], which occurs
+    /// only between transactions. `published` has the OIDs of the published tables.
     pub(crate) fn take_delivery(
         &mut self,
         command: &Command,

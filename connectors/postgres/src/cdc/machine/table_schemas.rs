@@ -1,8 +1,8 @@
 //! Stores the schemas of the captured tables, and acts when one changes: `include.schema.changes` and `schema.change.policy`.
 //! With neither key, nothing is stored.
 //!
-//! Each schema is stored as an offset of its own, after the record that announces it. So a change that is made while the task is
-//! stopped is announced too.
+//! Each schema is stored as a separate offset, after the record that announces it. So a change that happens while the
+//! task is stopped is announced too.
 
 use super::{output::Output, planner::Planner};
 use crate::{
@@ -19,25 +19,24 @@ use crate::{
 use levada_connector_api::{SourceOffset, SourcePartition};
 use std::{collections::HashMap, sync::Arc};
 
-/// TableSchemas of tables by their numbers, as offsets.
+/// Table schemas in their stored form, by table OID.
 pub(super) type StoredSchemas = HashMap<u32, SourceOffset>;
 
-/// What is known of shapes.
+/// The known schemas of the captured tables.
 #[derive(Debug)]
 pub(crate) struct TableSchemas {
     config: SchemaChangesConfig,
     known: HashMap<u32, StoredSchema>,
-    /// The shapes that no delivery has taken along yet.
+    /// The schemas that no delivery has included yet.
     unstored: Vec<(u32, SourceOffset)>,
-    /// The server's announcements whose first row has not come. An announcement has no position of its own.
+    /// The server's announcements whose first row has not arrived. An announcement has no position of its own.
     announced: HashMap<u32, (Relation, Option<TableInfo>)>,
     topic: Option<SchemaChanges>,
-    /// The server whose log is read.
+    /// The server whose WAL is read.
     server: Option<Origin>,
 }
 
 impl TableSchemas {
-    /// As the configuration says.
     pub(crate) fn new(config: &SourceConfig, naming: &Naming, schemas: &SharedSchemas) -> Self {
         let changes = &config.schema_changes;
         let topic = changes.include.then(|| {
@@ -55,20 +54,22 @@ impl TableSchemas {
         }
     }
 
-    /// The partitions under which the shapes of `tables` are stored; `None` if no shapes are kept.
+    /// The source partitions that store the schemas of `tables`; `None` if schemas are not kept.
     pub(crate) fn partitions(&self, prefix: &str, tables: &[(u32, TableId)]) -> Option<Vec<SourcePartition>> {
         self.config
-            .keeps_shapes()
+            .keeps_schemas()
             .then(|| tables.iter().map(|(oid, _)| table_schema::partition(prefix, *oid)).collect())
     }
 
-    /// Takes stored shapes; a later one replaces an earlier one. A table whose shape can't be read is announced anew.
+    /// Loads stored schemas; a later one replaces an earlier one. A table whose schema cannot be parsed is announced
+    /// again.
     pub(crate) fn load(&mut self, stored: impl Iterator<Item = (u32, SourceOffset)>) {
         self.known = stored.filter_map(|(oid, offset)| Some((oid, StoredSchema::from_offset(&offset).ok()?))).collect();
     }
 
-    /// Takes the server that is read, and forgets the shapes of other servers. A shape that names no server belongs to that of the
-    /// stored position, `before`. Says whether a shape is from another timeline, whose end [`Self::check_positions`] then needs.
+    /// Sets the server that is read, and forgets the schemas from other servers. A schema without a server belongs to
+    /// `before`, the server of the stored position. Returns whether a schema is from another timeline, whose end
+    /// [`Self::check_positions`] then needs.
     pub(crate) fn set_server(&mut self, server: Origin, before: Option<&Origin>) -> bool {
         for known in self.known.values_mut() {
             known.of = known.of.take().or_else(|| before.cloned());
@@ -79,8 +80,8 @@ impl TableSchemas {
         others
     }
 
-    /// Forgets positions that this server's log does not have: behind its `end`, or behind the end of their timeline. A table that
-    /// differs from such a shape is announced anew.
+    /// Forgets positions that this server's WAL does not contain: those after `end`, or after the end of their
+    /// timeline. A table that differs from such a schema is announced again.
     pub(crate) fn check_positions(&mut self, end: Lsn, end_of_timeline: impl Fn(i64) -> Option<Lsn>) {
         let own = self.server.as_ref().map(|of| of.timeline);
         for known in self.known.values_mut() {
@@ -92,14 +93,14 @@ impl TableSchemas {
         }
     }
 
-    /// The shapes that go with the next delivery.
+    /// The schemas to store with the next delivery.
     pub(crate) fn take_unstored(&mut self) -> Vec<(u32, SourceOffset)> {
         std::mem::take(&mut self.unstored)
     }
 
     /// Keeps the server's announcement until its first row comes.
     pub(crate) fn announce(&mut self, relation: Relation, info: Option<TableInfo>) {
-        if self.config.keeps_shapes() {
+        if self.config.keeps_schemas() {
             self.announced.insert(relation.oid, (relation, info));
         }
     }
@@ -109,8 +110,8 @@ impl TableSchemas {
         !self.announced.is_empty()
     }
 
-    /// Compares a table's announcement with its known shape, before the first row that was not sent before. `at` has the positions
-    /// of the row's commit and of the row. Fails if the policy refuses the change.
+    /// Compares a table's announcement with its known schema, before the first row that was not sent earlier. `at` has
+    /// the positions of the row's commit and of the row. Fails if the policy rejects the change.
     pub(crate) fn before_row(
         &mut self,
         oid: u32,
@@ -123,15 +124,16 @@ impl TableSchemas {
         if self.known.get(&oid).is_some_and(|known| at < known.at) {
             return Ok(());
         }
-        let (shape, changes) = self.compare(&relation, info.as_ref(), planner);
-        if let Some(text) = self.refusal(oid, &shape, &changes) {
+        let (table_schema, changes) = self.compare(&relation, info.as_ref(), planner);
+        if let Some(text) = self.rejection(oid, &table_schema, &changes) {
             return Err(Error::SchemaChange { text, pauses: self.config.policy == SchemaPolicy::Pause });
         }
-        self.record(oid, (shape, at), &changes, moment, output);
+        self.record(oid, (table_schema, at), &changes, moment, output);
         Ok(())
     }
 
-    /// Takes the shape of a table that the first snapshot reads, which has everything up to `upto`. No policy stops a snapshot.
+    /// Records the schema of a table in the initial snapshot, which sees everything up to `upto`. The policy never
+    /// stops a snapshot.
     pub(crate) fn before_snapshot(
         &mut self,
         info: &TableInfo,
@@ -140,7 +142,7 @@ impl TableSchemas {
         planner: &Planner,
         output: &mut Output,
     ) {
-        if !self.config.keeps_shapes() || self.known.get(&info.oid).is_some_and(|known| known.at.0 > upto) {
+        if !self.config.keeps_schemas() || self.known.get(&info.oid).is_some_and(|known| known.at.0 > upto) {
             return;
         }
         let mut relation = Builder::announce(info, planner.publishes_generated);
@@ -149,42 +151,42 @@ impl TableSchemas {
         for column in &mut relation.columns {
             column.in_identity = info.replica == b'f' || identity.contains(&column.name);
         }
-        let (shape, changes) = self.compare(&relation, Some(info), planner);
-        self.record(info.oid, (shape, (upto, 0)), &changes, moment, output);
+        let (table_schema, changes) = self.compare(&relation, Some(info), planner);
+        self.record(info.oid, (table_schema, (upto, 0)), &changes, moment, output);
     }
 
-    /// The shape of a relation, and what differs from the known one.
+    /// The schema of a relation, and its differences from the known one.
     fn compare(&self, relation: &Relation, info: Option<&TableInfo>, planner: &Planner) -> (TableSchema, Vec<Change>) {
-        let before = self.known.get(&relation.oid).map(|known| &known.shape);
-        let after = table_schema::shape_of(relation, info, before, &planner.types, planner.filters());
+        let before = self.known.get(&relation.oid).map(|known| &known.table_schema);
+        let after = table_schema::schema_of(relation, info, before, &planner.types, planner.filters());
         let changes = before.map(|before| table_schema::diff(before, &after)).unwrap_or_default();
         (after, changes)
     }
 
-    /// Keeps a shape with its position, and announces it if the table is new or has changed.
+    /// Records a schema with its position, and announces it if the table is new or has changed.
     fn record(
         &mut self,
         oid: u32,
-        (shape, at): (TableSchema, (u64, u64)),
+        (table_schema, at): (TableSchema, (u64, u64)),
         changes: &[Change],
         moment: &Moment,
         output: &mut Output,
     ) {
-        let before = self.known.get(&oid).map(|known| &known.shape);
-        if before == Some(&shape) {
+        let before = self.known.get(&oid).map(|known| &known.table_schema);
+        if before == Some(&table_schema) {
             return;
         }
-        // More may be known of a table although nothing has changed.
+        // The stored schema may gain details although the table has not changed.
         if let Some(topic) = self.topic.as_ref().filter(|_| before.is_none() || !changes.is_empty()) {
-            topic.emit(&mut output.emitter, before, &shape, changes, moment, &mut output.batch);
+            topic.emit(&mut output.emitter, before, &table_schema, changes, moment, &mut output.batch);
         }
-        let stored = StoredSchema { shape, at, of: self.server.clone() };
+        let stored = StoredSchema { table_schema, at, of: self.server.clone() };
         self.unstored.push((oid, stored.to_offset()));
         self.known.insert(oid, stored);
     }
 
-    /// Why the policy refuses rows of this shape, if it does.
-    fn refusal(&self, oid: u32, after: &TableSchema, changes: &[Change]) -> Option<String> {
+    /// Why the policy rejects rows of this schema, if it does.
+    fn rejection(&self, oid: u32, after: &TableSchema, changes: &[Change]) -> Option<String> {
         let config = &self.config;
         let counts = |change: &&Change| !config.breaking_only || change.breaks();
         let mut counted = changes.iter().filter(counts).peekable();
@@ -213,13 +215,13 @@ mod tests {
     use super::*;
     use levada_connector_api::{Config, ConnectorConfig};
 
-    fn with_shapes(known: HashMap<u32, StoredSchema>) -> TableSchemas {
+    fn with_schemas(known: HashMap<u32, StoredSchema>) -> TableSchemas {
         let config = SchemaChangesConfig::parse(&Config::new()).unwrap();
         TableSchemas { config, known, unstored: Vec::new(), announced: HashMap::new(), topic: None, server: None }
     }
 
     fn stored(of: Option<(&str, i64)>, at: u64) -> StoredSchema {
-        let shape = TableSchema {
+        let table_schema = TableSchema {
             schema: "s".to_owned(),
             name: "t".to_owned(),
             identity: b'd',
@@ -228,11 +230,11 @@ mod tests {
             columns: Vec::new(),
         };
         let of = of.map(|(system, timeline)| Origin { system: system.to_owned(), timeline });
-        StoredSchema { shape, at: (at, 1), of }
+        StoredSchema { table_schema, at: (at, 1), of }
     }
 
     #[test]
-    fn shapes_of_another_server_or_timeline_are_announced_anew() {
+    fn schemas_of_another_server_or_timeline_are_announced_again() {
         let known = [
             (1, stored(Some(("a", 3)), 90)),
             (2, stored(Some(("a", 3)), 110)),
@@ -243,15 +245,15 @@ mod tests {
             (7, stored(Some(("a", 4)), 10)),
         ];
         let own = Origin { system: "a".to_owned(), timeline: 3 };
-        let mut shapes = with_shapes(known.into());
+        let mut table_schemas = with_schemas(known.into());
         let before = Origin { system: "a".to_owned(), timeline: 2 };
-        assert!(shapes.set_server(own.clone(), Some(&before)));
-        shapes.check_positions(Lsn(100), |timeline| (timeline == 2).then_some(Lsn(50)));
-        let at = |oid| shapes.known.get(&oid).map(|stored: &StoredSchema| stored.at.0);
+        assert!(table_schemas.set_server(own.clone(), Some(&before)));
+        table_schemas.check_positions(Lsn(100), |timeline| (timeline == 2).then_some(Lsn(50)));
+        let at = |oid| table_schemas.known.get(&oid).map(|stored: &StoredSchema| stored.at.0);
         let places: Vec<_> = (1..=7).map(at).collect();
         assert_eq!(places, [Some(90), Some(0), Some(50), Some(0), None, Some(40), Some(0)]);
-        let mut shapes = with_shapes([(6, stored(None, 40))].into());
-        assert!(!shapes.set_server(own, Some(&Origin { system: "b".to_owned(), timeline: 3 })));
-        assert!(shapes.known.is_empty(), "it is of the server that the position is of");
+        let mut table_schemas = with_schemas([(6, stored(None, 40))].into());
+        assert!(!table_schemas.set_server(own, Some(&Origin { system: "b".to_owned(), timeline: 3 })));
+        assert!(table_schemas.known.is_empty(), "it is of the server that the position is of");
     }
 }

@@ -1,21 +1,22 @@
-//! Pauses between reads while a server on this machine works off a backlog. That makes catching up about a tenth faster.
+//! Pauses between reads while a local server sends a backlog. That makes catching up about a tenth faster.
 //!
-//! Such a server sends each change in a system call of its own. Over the loopback interface, the call also carries the change to a
-//! reader that has room for it, which costs the server as much as decoding the change. While the reader's buffer is full the call
-//! is cheap, and the changes travel together later. So the reader takes all that waits, and then pauses. A reader that is slower
-//! than the server never gets to the end of what waits, and so never pauses.
+//! Such a server sends each change in a separate system call. On the loopback interface, that call also delivers the
+//! change if the reader's buffer has space, which costs the server as much as decoding the change. While the buffer is
+//! full, the call is cheap and the changes are delivered together later. So the reader drains the socket and then
+//! pauses. A reader that is slower than the server never drains it, and so never pauses.
 
 use std::time::Duration;
 
-/// Microseconds between commit and sending beyond which the server works off its log.
+/// The delay between commit and send, in microseconds, above which the server has a backlog.
 const FAR_BEHIND: i64 = 1_000_000;
 /// Longest pause.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Bytes that fill the socket's buffers about half. After a larger burst, the pause is shorter in proportion.
 const LARGE_BURST: usize = 512 << 10;
-/// Least bytes that make a pause worth its time. A server that only seems to be behind, by a wrong clock, sends fewer.
-const LEAST_BURST: usize = 32 << 10;
-/// Time without pauses after a pause that brought too little.
+/// The minimum burst that makes a pause worthwhile. A server that only seems to lag because of a wrong clock sends
+/// less.
+const MIN_BURST: usize = 32 << 10;
+/// How long pauses are disabled after a burst that was too small.
 const OFF_FOR: Duration = Duration::from_secs(1);
 
 /// Decides when the stream is read next. Times are those of `Now::elapsed`.
@@ -39,12 +40,12 @@ impl ReadThrottle {
         Self { is_local, on: false, sent: 0, paused: false, next: Duration::ZERO, off_until: Duration::ZERO }
     }
 
-    /// A message came that was sent at this time, microseconds by the server's clock.
+    /// Records the send time of a message, in microseconds on the server's clock.
     pub(crate) fn sent(&mut self, micros: i64) {
         self.sent = micros;
     }
 
-    /// The message began a transaction that was committed at this time, by the same clock.
+    /// Records the commit time of the transaction that the message began, on the same clock.
     pub(crate) fn began(&mut self, committed: i64, now: Duration) {
         let on = self.is_local && self.sent.saturating_sub(committed) > FAR_BEHIND && self.off_until <= now;
         self.paused &= on;
@@ -56,9 +57,9 @@ impl ReadThrottle {
         (self.on, self.paused) = (false, false);
     }
 
-    /// All that waited is read, and it was so many bytes.
+    /// Records that the socket was drained, and the size of that burst.
     pub(crate) fn read(&mut self, bytes: usize, now: Duration) {
-        if self.paused && bytes < LEAST_BURST {
+        if self.paused && bytes < MIN_BURST {
             self.off_until = now + OFF_FOR;
             self.caught_up();
         } else {
@@ -67,7 +68,7 @@ impl ReadThrottle {
         }
     }
 
-    /// While the throttle is on: when the pause ends. Everything that waits has to be read then.
+    /// The end of the pause, while the throttle is on. The socket has to be drained then.
     pub(crate) fn paused_until(&self) -> Option<Duration> {
         self.on.then_some(self.next)
     }
@@ -87,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_that_works_off_its_log_is_read_slowly() {
+    fn throttles_only_while_the_server_has_a_backlog() {
         let mut throttle = ReadThrottle::new(true);
         for (sent, committed, on) in
             [(5_000_000, 4_900_000, false), (5_000_000, 3_000_000, true), (6_000_000, 5_999_000, false)]
@@ -100,18 +101,18 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_with_the_log() {
+    fn throttling_ends_when_the_server_has_caught_up() {
         let mut throttle = behind(ReadThrottle::new(true));
         throttle.caught_up();
         assert!(!throttle.on);
     }
 
     #[test]
-    fn pauses_that_bring_little_are_given_up() {
+    fn stops_pausing_after_a_small_burst() {
         let mut throttle = behind(ReadThrottle::new(true));
         throttle.read(10, NOW);
         assert!(throttle.paused_until() > Some(NOW), "nothing came of a pause yet");
-        throttle.read(LEAST_BURST, NOW);
+        throttle.read(MIN_BURST, NOW);
         assert!(behind(throttle).on);
         let mut throttle = behind(ReadThrottle::new(true));
         throttle.read(10, NOW);
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_are_short_where_much_comes() {
+    fn large_bursts_shorten_the_pause() {
         let mut throttle = behind(ReadThrottle::new(true));
         throttle.read(10 * LARGE_BURST, NOW);
         assert!(throttle.paused_until().is_some_and(|end| end <= NOW + PAUSE / 10));

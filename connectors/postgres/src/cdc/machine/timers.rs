@@ -1,4 +1,4 @@
-//! The jobs of the stream that come at intervals.
+//! The timers of the stream's periodic jobs.
 
 use super::now::Now;
 use crate::config::SourceConfig;
@@ -25,12 +25,12 @@ impl Timer {
         self.due
     }
 
-    /// Begins the interval anew.
+    /// Restarts the interval.
     pub(super) fn restart(&mut self, now: Now) {
         self.due = now.elapsed.saturating_add(self.interval);
     }
 
-    /// Says whether the job is due, and if so begins the interval anew.
+    /// Returns whether the job is due, and if so restarts the interval.
     pub(crate) fn fire(&mut self, now: Now) -> bool {
         let is_due = self.due <= now.elapsed;
         if is_due {

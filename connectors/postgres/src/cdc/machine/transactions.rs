@@ -1,4 +1,5 @@
-//! Follows the transactions of the stream: which one is open, which events an earlier stream has sent, and how the position moves.
+//! Tracks the stream's transactions: which one is open, which events an earlier stream has sent, and how the position
+//! advances.
 
 use super::{capture::Capture, now::WallTime};
 use crate::{
@@ -7,10 +8,10 @@ use crate::{
 };
 use levada_connector_api::{Bytes, Str};
 
-/// The transaction whose changes are coming.
+/// The transaction whose changes are being received.
 #[derive(Clone, Debug)]
 pub(super) struct Transaction {
-    /// Its number.
+    /// Its id.
     pub xid: u32,
     /// Position of its commit.
     pub commit: u64,
@@ -20,33 +21,33 @@ pub(super) struct Transaction {
     pub origin: Option<(Str, i64)>,
 }
 
-/// Where the stream stands among the transactions.
+/// The stream's position among the transactions.
 #[derive(Debug)]
 pub(super) struct Transactions {
-    /// The transaction whose changes are coming.
+    /// The transaction whose changes are being received.
     pub open: Option<Transaction>,
-    /// The slot's xmin, which events name.
+    /// The slot's xmin, which events include.
     pub xmin: Option<i64>,
     /// The part of a transaction that was sent before this stream began.
     sent_before: Option<Sent>,
-    /// End of the server's log when this stream began. The transaction that was sent in part commits before it.
+    /// The end of the WAL when this stream started. The partially sent transaction commits before it.
     log_end_at_start: u64,
-    /// Position behind the last commit, which events name.
+    /// The position after the last commit, which events include.
     last_commit: Option<u64>,
 }
 
 impl Transactions {
-    /// For a stream that goes on behind `log`.
+    /// For a stream that resumes after `log`.
     pub(super) fn new(log: &LogPosition, sent_before: Option<Sent>, log_end_at_start: u64) -> Self {
         Self { open: None, xmin: None, sent_before, log_end_at_start, last_commit: log.commit.or(log.processed) }
     }
 
-    /// Whether no transaction is open, and none is still to come of which a part was sent.
+    /// Whether no transaction is open, and no partially sent one is outstanding.
     pub(crate) fn is_between(&self) -> bool {
         self.open.is_none() && self.sent_before.is_none()
     }
 
-    /// What an event at `lsn` says of its place and time.
+    /// The position and time of an event at `lsn`.
     pub(crate) fn moment(&self, log: &LogPosition, lsn: u64) -> Moment {
         let open = self.open.as_ref();
         Moment {
@@ -60,7 +61,8 @@ impl Transactions {
         }
     }
 
-    /// Whether the open transaction's next event, at `lsn`, was sent before this stream began. Ask once for each event.
+    /// Whether the open transaction's next event, at `lsn`, was sent before this stream started. Call this once for
+    /// each event.
     pub(crate) fn was_sent(&mut self, lsn: u64) -> bool {
         let xid = self.open.as_ref().map(|open| open.xid);
         self.sent_before.as_mut().is_some_and(|sent| xid.is_some_and(|xid| sent.is_of(xid)) && sent.has(lsn))
@@ -74,7 +76,7 @@ impl Transactions {
         capture.output.emitter.begin(xid, &self.moment(log, lsn), &mut capture.output.batch);
     }
 
-    /// The open transaction ends just before `end`. Gives its number.
+    /// Ends the open transaction just before `end`, and returns its id.
     pub(super) fn commit(&mut self, capture: &mut Capture, end: u64) -> Option<u32> {
         capture.output.emitter.end(&self.moment(&capture.ledger.log, end), &mut capture.output.batch);
         capture.ledger.log.pass_commit(end);
@@ -84,8 +86,8 @@ impl Transactions {
         Some(xid)
     }
 
-    /// The server has sent everything up to `end`, and no transaction is open. The position follows, so that the slot keeps no log
-    /// of a database whose captured tables are idle. Says whether the position moved.
+    /// Advances the position to `end` while no transaction is open, so that the slot retains no WAL when the captured
+    /// tables are idle. Returns whether the position moved.
     pub(super) fn idle(&self, log: &mut LogPosition, end: u64, time: WallTime) -> bool {
         let awaits_rest = self.sent_before.is_some() && end <= self.log_end_at_start;
         let moves = end > log.commit.unwrap_or(0) && !awaits_rest;
@@ -113,7 +115,7 @@ impl Transactions {
         }
     }
 
-    /// Such a message that belongs to no transaction. It comes in the order of the log, behind all that committed before it.
+    /// Handles a non-transactional message. It arrives in WAL order, after everything that committed before it.
     pub(crate) fn message_alone(
         &mut self,
         capture: &mut Capture,

@@ -1,8 +1,8 @@
-//! Large transactions, which the server sends in parts before their end (protocol version 2). The parts are kept aside, and the
-//! stream takes the whole transaction at its commit, as if it had come then.
+//! Large transactions, which the server streams in parts before they commit (protocol version 2). The parts are
+//! buffered, and the stream replays the whole transaction at its commit.
 //!
-//! Messages gather in memory, and go to the transaction's file as a block. A restart begins with nothing, because the server sends a
-//! transaction that had not ended from its beginning.
+//! Messages accumulate in memory, and are spilled to the transaction's file in blocks. A restart needs none of this,
+//! because the server resends an uncommitted transaction from its start.
 
 use crate::{
     error::{Error, Result},
@@ -11,15 +11,15 @@ use crate::{
 use bytes::{Buf, BufMut, Bytes};
 use std::collections::{HashMap, HashSet, VecDeque};
 
-/// Bytes of one transaction that go to its file.
+/// The size at which a transaction's messages are spilled as a block.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Blocks that all transactions together may have in memory.
 const MEMORY_BLOCKS: usize = 16;
 
-/// What the shell has to do with the file of a transaction, which has the number `xid`.
+/// What the shell has to do with the spill file of transaction `xid`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SpillCommand {
-    /// Append the block. The first block makes the file.
+    /// Append the block. The first block creates the file.
     Append {
         /// The transaction.
         xid: u32,
@@ -39,14 +39,15 @@ pub(crate) enum SpillCommand {
     Remove(u32),
 }
 
-/// What became of a message.
+/// How a message was handled.
 #[derive(Debug)]
 pub(super) enum Routed {
     /// It belongs to a transaction that is sent whole.
     Plain,
-    /// It was kept, or was about a transaction that is kept.
+    /// It was buffered, or concerned a buffered transaction.
     Kept,
-    /// It is the commit of a transaction that was kept. The position behind the commit, and the transaction's first message.
+    /// It is the commit of a buffered transaction. Has the position after the commit, and the transaction's first
+    /// message.
     Committed(u64, Message<'static>),
 }
 
@@ -61,12 +62,12 @@ pub(super) enum Replayed {
     End(u64),
 }
 
-/// The messages of one transaction so far. Each has its length, its position and its subtransaction's number before it.
+/// The messages of one transaction so far. Each is prefixed with its length, position and subtransaction id.
 #[derive(Debug, Default)]
 struct Parts {
     /// Lengths of the blocks in the file.
     blocks: VecDeque<usize>,
-    /// The messages behind them.
+    /// The messages after those blocks.
     memory: Vec<u8>,
     /// The subtransactions that were rolled back.
     aborted: HashSet<u32>,
@@ -80,7 +81,7 @@ impl Parts {
     }
 }
 
-/// A transaction that has committed, while its messages are taken.
+/// A committed transaction whose messages are being replayed.
 #[derive(Debug)]
 struct Replay {
     xid: u32,
@@ -108,7 +109,7 @@ impl Replay {
             }
             let damaged = || Error::Protocol("a transaction whose file is damaged".to_owned());
             let (lsn, xid, message) = take_message(&mut self.block).ok_or_else(damaged)?;
-            // The server announces a table once for the whole transaction, whatever becomes of the part it did it in.
+            // The server announces a table once for the whole transaction, even if that subtransaction is rolled back.
             if message.first() == Some(&b'R') || !self.parts.aborted.contains(&xid) {
                 // A record shares the memory of its message, and a small one must not keep a whole block alive.
                 let message = if message.len() < BLOCK_BYTES { Bytes::copy_from_slice(&message) } else { message };
@@ -127,26 +128,26 @@ fn take_message(block: &mut Bytes) -> Option<(u64, u32, Bytes)> {
 /// The transactions that have not ended, and the one that has just committed.
 #[derive(Debug)]
 pub(super) struct Uncommitted {
-    /// What the shell has not done yet with the files.
+    /// The file commands that the shell has not executed yet.
     pub commands: VecDeque<SpillCommand>,
-    /// Bytes of one transaction that go to its file.
+    /// The size at which a transaction's messages are spilled as a block.
     pub block_bytes: usize,
     transactions: HashMap<u32, Parts>,
-    /// The transaction whose messages come now.
+    /// The transaction whose messages are being received.
     open: Option<u32>,
-    /// Whether anybody wants the rows of a table that was announced.
+    /// Whether the rows of each announced table are needed.
     wanted: HashMap<u32, bool>,
     replay: Option<Replay>,
 }
 
 impl Uncommitted {
-    /// None yet.
     pub(super) fn new() -> Self {
         let (transactions, wanted) = (HashMap::new(), HashMap::new());
         Self { commands: VecDeque::new(), block_bytes: BLOCK_BYTES, transactions, open: None, wanted, replay: None }
     }
 
-    /// Takes a message if it is about a transaction that is sent in parts. `wants` says whether a table's rows are needed.
+    /// Handles a message if it belongs to a transaction that is streamed in parts. `wants` returns whether a table's
+    /// rows are needed.
     pub(super) fn route(&mut self, lsn: u64, message: &[u8], wants: impl Fn(&Relation) -> bool) -> Result<Routed> {
         match (Piece::parse(message)?, self.open) {
             (None, None) => return Ok(Routed::Plain),
@@ -175,8 +176,8 @@ impl Uncommitted {
         Ok(Routed::Kept)
     }
 
-    /// Keeps a message, unless it is of a row that nobody wants: without a filter of the publication's the server sends the
-    /// rows of all tables.
+    /// Buffers a message, unless it is a row that is not needed. An unfiltered publication sends the rows of all
+    /// tables.
     fn keep(&mut self, open: u32, lsn: u64, message: &[u8], wants: impl Fn(&Relation) -> bool) -> Result<()> {
         let Some((xid, kind, rest)) = Piece::within(open, message)? else { return Ok(()) };
         match kind {
@@ -224,7 +225,7 @@ impl Uncommitted {
         Ok(step)
     }
 
-    /// Takes the block that [`SpillCommand::Read`] has asked for.
+    /// Takes the block that [`SpillCommand::Read`] requested.
     pub(crate) fn block_read(&mut self, block: Bytes) {
         if let Some(replay) = &mut self.replay {
             replay.block = block;
@@ -247,7 +248,7 @@ mod tests {
         }
     }
 
-    /// Commits a transaction, and gives its messages. Its file has the blocks of the commands.
+    /// Commits a transaction and returns its messages, executing the spill commands on the way.
     fn committed(uncommitted: &mut Uncommitted, xid: u8) -> Vec<Bytes> {
         let own = |command| match command {
             SpillCommand::Append { xid: of, block } if of == u32::from(xid) => block,
@@ -273,18 +274,18 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_nobody_wants_are_not_kept() {
+    fn drops_rows_of_uncaptured_tables() {
         let mut uncommitted = Uncommitted::new();
         let insert = |oid: u8| [b"I\0\0\0\x07\0\0\0", &[oid][..], b"N\0\0"].concat();
         let (wanted, other) = (relation(7, 1, "wanted"), relation(7, 2, "other"));
         keep(&mut uncommitted, &[b"S\0\0\0\x07", &wanted, &other, &insert(1), &insert(2), &insert(3), b"E"]);
         let kept: Vec<_> = committed(&mut uncommitted, 7).iter().map(|message| (message[0], message[4])).collect();
-        // Nobody knows whether a table that was not announced is wanted.
+        // Rows of a table that was not announced are kept, because they may be needed.
         assert_eq!(kept, [(b'R', 1), (b'R', 2), (b'I', 1), (b'I', 3)]);
     }
 
     #[test]
-    fn only_what_commits_comes_back() {
+    fn replays_only_committed_changes() {
         let mut uncommitted = Uncommitted::new();
         // Transaction 7 with its subtransaction 8, which is rolled back, and transaction 9, which is rolled back whole.
         keep(&mut uncommitted, &[b"S\0\0\0\x07", b"I\0\0\0\x07kept", &relation(8, 1, "t"), b"I\0\0\0\x08gone", b"E"]);
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_transaction_comes_back_from_its_file_in_order_and_the_file_goes() {
+    fn replays_a_spilled_transaction_in_order_and_removes_its_file() {
         let mut uncommitted = Uncommitted::new();
         let large = [&b"M\0\0\0\x07"[..], &vec![7; 3 * BLOCK_BYTES]].concat();
         keep(&mut uncommitted, &[b"S\0\0\0\x07", b"M\0\0\0\x07a", &large, &large, b"M\0\0\0\x07bc", b"E"]);

@@ -1,4 +1,5 @@
-//! Reports published tables without a replica identity: the server refuses the application's UPDATEs and DELETEs on them.
+//! Reports published tables without a replica identity, because the server rejects the application's UPDATEs and
+//! DELETEs on them.
 //!
 //! This is a finding and does not lower the health, because a table that only gets inserts works as it is.
 
@@ -10,19 +11,19 @@ use crate::{
 };
 use levada_connector_api::Problem;
 
-/// Most tables that are named.
-const MOST_NAMED: usize = 20;
-/// Tables with a lower number belong to PostgreSQL itself, and no publication has them.
+/// The maximum number of tables that are named.
+const MAX_NAMED_TABLES: usize = 20;
+/// Tables with a lower OID belong to PostgreSQL itself, and are never published.
 const FIRST_USER_OID: u32 = 16_384;
 
-/// Replaces the findings by those that are true of the publication `now`.
+/// Replaces the findings with those for the publication's current state `now`.
 pub(super) async fn report(settings: &Settings, sql: &Sql, now: &Published) -> Result<()> {
     let publication = &settings.config.streaming.publication_name;
     let mut tables = catalog::unidentified(sql, publication).await?;
     tables.retain(|oid, _| now.tables().map_or(*oid >= FIRST_USER_OID, |published| published.contains_key(oid)));
     let mut texts: Vec<_> = tables.values().map(|table| text(table, publication)).collect();
     texts.sort_unstable();
-    settings.problems.set("keyless tables", texts.into_iter().take(MOST_NAMED).map(Problem::note).collect());
+    settings.problems.set("keyless tables", texts.into_iter().take(MAX_NAMED_TABLES).map(Problem::note).collect());
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Detects a server that has stopped responding, through the session that watches the slot.
 //!
-//! The stream can't show this: it is also silent while the database is idle or the server decodes a large transaction. The
-//! task is reported as stalled only when a query gets no answer and a new session gets none either.
+//! The stream cannot show this, because it is also silent while the database is idle or the server decodes a large
+//! transaction. The task is reported as stalled only if neither a query nor a new session gets a response.
 
 use crate::{
     cdc::settings::Settings,
@@ -13,14 +13,15 @@ use crate::{
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// Time without a query after which one is sent. With the alarm's own waits, a silence is reported within ten seconds.
+/// The idle time after which a query is sent. Together with the stall probe's timeouts, a silent server is reported
+/// within ten seconds.
 const PING_AFTER: Duration = Duration::from_secs(2);
 /// SQLSTATE of a query that took longer than `database.query.timeout.ms`.
 const TIMED_OUT: &str = "57014";
 
 /// Watches the queries of one session.
 pub(super) struct Liveness {
-    asked: Asked,
+    target: Asked,
     problems: Arc<Problems>,
     last_query: Instant,
 }
@@ -29,24 +30,24 @@ impl Liveness {
     /// For the task's server.
     pub(super) fn new(settings: &Settings) -> Result<Self> {
         let connection = &settings.config.connection;
-        let asked = Asked {
+        let target = Asked {
             dialer: Dialer::new(connection)?,
             login: Credentials::of(connection),
             server: connection.hostname.clone(),
             pid: Arc::default(),
         };
-        Ok(Self { asked, problems: Arc::clone(&settings.problems), last_query: Instant::now() })
+        Ok(Self { target, problems: Arc::clone(&settings.problems), last_query: Instant::now() })
     }
 
-    /// Waits for `query`. A silence stays reported until the server answers, even with a refusal.
+    /// Waits for `query`. A stall stays reported until the server responds, even with an error.
     pub(super) async fn watched<T>(&mut self, query: impl Future<Output = Result<T>>) -> Result<T> {
-        let answer = Box::pin(stall_probe::raised_while(&self.asked, &self.problems, query)).await;
-        let is_refusal = |error: &Error| error.code().is_some_and(|code| code != TIMED_OUT);
-        if answer.as_ref().err().is_none_or(is_refusal) {
+        let result = Box::pin(stall_probe::raised_while(&self.target, &self.problems, query)).await;
+        let is_server_error = |error: &Error| error.code().is_some_and(|code| code != TIMED_OUT);
+        if result.as_ref().err().is_none_or(is_server_error) {
             stall_probe::clear(&self.problems);
         }
         self.last_query = Instant::now();
-        answer
+        result
     }
 
     /// Sends a trivial query, unless another query ended a moment ago.

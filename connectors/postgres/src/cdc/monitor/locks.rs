@@ -4,33 +4,33 @@ use crate::{error::Result, filter::Filters, net::Sql};
 use levada_connector_api::SourceTaskContext;
 use std::{collections::HashSet, time::Duration};
 
-/// Wait after which the warning comes, if `snapshot.lock.timeout.ms` is zero.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The wait after which the warning is logged, if `snapshot.lock.timeout.ms` is zero.
+const DEFAULT_WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// The waits that were warned of.
+/// The waits that were already reported.
 #[derive(Debug, Default)]
 pub(super) struct Locks {
     warned: HashSet<String>,
 }
 
 impl Locks {
-    /// Looks which sessions of ours have waited for a captured table's lock for longer than `patience`, and warns of each wait
-    /// once.
-    pub(super) async fn look(
+    /// Finds the connector's sessions that have waited for a captured table's lock for longer than `warn_after`, and
+    /// warns once about each wait.
+    pub(super) async fn check(
         &mut self,
         context: &dyn SourceTaskContext,
         sql: &Sql,
         filters: &Filters,
-        patience: Duration,
+        warn_after: Duration,
     ) -> Result<()> {
-        let patience = if patience.is_zero() { PATIENCE } else { patience };
+        let warn_after = if warn_after.is_zero() { DEFAULT_WARN_AFTER } else { warn_after };
         let query = format!(
             "SELECT n.nspname, c.relname, array_to_string(pg_blocking_pids(l.pid), ', ') FROM pg_locks l \
              JOIN pg_stat_activity a ON a.pid = l.pid JOIN pg_class c ON c.oid = l.relation \
              JOIN pg_namespace n ON n.oid = c.relnamespace \
              WHERE NOT l.granted AND a.datname = current_database() AND a.usename = current_user \
              AND a.application_name = 'levada' AND clock_timestamp() - a.query_start > interval '{} ms'",
-            patience.as_millis()
+            warn_after.as_millis()
         );
         let mut now = HashSet::new();
         for row in sql.rows("locks can't be inspected", &query).await? {
@@ -42,7 +42,7 @@ impl Locks {
                 "table {schema}.{table} is locked by another session (process {holders}), and reading it has been \
                  waiting for more than {} ms: it resumes once that session ends its transaction; see \
                  pg_stat_activity for that session",
-                patience.as_millis()
+                warn_after.as_millis()
             );
             if !self.warned.contains(&text) && now.insert(text.clone()) {
                 context.warn(&text);

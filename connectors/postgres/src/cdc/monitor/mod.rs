@@ -1,5 +1,5 @@
-//! Watches the slot, the publication and the server's health in a session of its own. It goes on while the queue is full and
-//! during a snapshot.
+//! Watches the slot, the publication and the server's health in a separate session. It keeps running while the queue is
+//! full and during a snapshot.
 
 mod keyless;
 mod liveness;

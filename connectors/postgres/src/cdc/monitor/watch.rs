@@ -1,5 +1,5 @@
-//! The monitor's loop. It reports how much log the slot keeps, and does what the configuration says when that is too much. It
-//! also looks at the publication and for new tables.
+//! The monitor's loop. It reports how much WAL the slot retains, and applies the configured policy when that is too
+//! much. It also checks the publication and finds new tables.
 
 use super::{keyless, liveness::Liveness, locks::Locks, new_tables::NewTables};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
         shared::Shared,
     },
     config::RetainedPolicy,
-    doctor::{self, Facts, Finding, Weight},
+    doctor::{self, Facts, Finding, Severity},
     error::{Error, Result},
     filter::Filters,
     lsn::Lsn,
@@ -24,23 +24,23 @@ use tokio::time::{Instant, sleep};
 const SET_UP: &str = "set-up";
 /// Time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// Looks in a row without an advance, after which a slot counts as one that does not follow.
-const STANDSTILL: u32 = 3;
-/// Longest wait for the server to let go of a slot whose session has ended.
-const LET_GO: Duration = Duration::from_secs(10);
+/// The number of consecutive checks without progress after which a slot counts as stalled.
+const STALL_CHECKS: u32 = 3;
+/// How long to wait for the server to release a slot whose session has ended.
+const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a look leads to.
+/// The result of a check of the retained WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum RetentionAction {
     Nothing,
     Alert,
     End,
 }
 
-/// Judges what the slot keeps: pure.
+/// Enforces the limit on the WAL that the slot retains. Pure.
 #[derive(Debug)]
 struct Limit {
-    most: i64,
+    max: i64,
     policy: RetainedPolicy,
     alerted: bool,
     confirmed: Option<Lsn>,
@@ -48,68 +48,68 @@ struct Limit {
 }
 
 impl Limit {
-    /// A slot that catches up after a long stop keeps too much as well. It is left alone while it advances.
-    fn look(&mut self, slot: &SlotState) -> Step {
+    /// A slot that catches up after a long stop also exceeds the limit. It is left alone while it advances.
+    fn check(&mut self, slot: &SlotState) -> RetentionAction {
         self.stood = if slot.confirmed == self.confirmed { self.stood + 1 } else { 0 };
         self.confirmed = slot.confirmed;
-        if self.most == 0 || slot.retained <= self.most {
+        if self.max == 0 || slot.retained <= self.max {
             self.alerted = false;
-            return Step::Nothing;
+            return RetentionAction::Nothing;
         }
-        if self.policy != RetainedPolicy::Alert && self.stood >= STANDSTILL {
-            return Step::End;
+        if self.policy != RetainedPolicy::Alert && self.stood >= STALL_CHECKS {
+            return RetentionAction::End;
         }
         let new = !self.alerted;
         self.alerted = true;
-        if new { Step::Alert } else { Step::Nothing }
+        if new { RetentionAction::Alert } else { RetentionAction::Nothing }
     }
 }
 
-/// Watches until the slot keeps too much, and then gives the failure of the task; when it does not, it never ends.
+/// Runs until the task has to fail, as when the slot retains too much, and returns that error.
 pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
     let config = &settings.config.streaming;
     let slot = Slot::new(config);
     let every = config.status_interval.clamp(REPORT_EVERY, Duration::from_secs(10));
     let mut limit =
-        Limit { most: config.retained_max, policy: config.retained_policy, alerted: false, confirmed: None, stood: 0 };
-    let most = u64::try_from(limit.most).ok().filter(|most| *most > 0);
+        Limit { max: config.retained_max, policy: config.retained_policy, alerted: false, confirmed: None, stood: 0 };
+    let max = u64::try_from(limit.max).ok().filter(|max| *max > 0);
     let (mut session, mut looked) = (None, None::<Instant>);
     let mut tables = Tables {
         additions: NewTables::new(settings),
         filters: Filters::new(&settings.config.capture),
         locks: Locks::default(),
     };
-    // The reading fails for the same reason, and reports the error.
+    // The reader fails for the same reason, and reports the error.
     let Ok(mut silence) = Liveness::new(settings) else { return std::future::pending().await };
     loop {
         sleep(REPORT_EVERY).await;
         if looked.is_none_or(|looked| looked.elapsed() >= every) {
             looked = Some(Instant::now());
-            match silence.watched(look(settings, &slot, &mut session)).await {
+            match silence.watched(check(settings, &slot, &mut session)).await {
                 Ok(state) => {
-                    let step = state.as_ref().map_or(Step::Nothing, |state| limit.look(state));
+                    let step = state.as_ref().map_or(RetentionAction::Nothing, |state| limit.check(state));
                     let kept = state.as_ref().map_or(0, |state| state.retained);
                     shared.progress.set_slot(state);
                     let text = format!(
                         "replication slot {} keeps {kept} bytes of log on the server, more than \
                          slot.retained.max.bytes={}",
                         slot.name(),
-                        limit.most
+                        limit.max
                     );
                     match step {
-                        Step::Nothing => {}
-                        Step::Alert => settings.context.warn(&text),
-                        Step::End => return ended(&text, limit.policy),
+                        RetentionAction::Nothing => {}
+                        RetentionAction::Alert => settings.context.warn(&text),
+                        RetentionAction::End => return ended(&text, limit.policy),
                     }
                 }
                 Err(error) => {
-                    // The reader reports a server that is away. The monitor only tries again.
+                    // The reader reports an unavailable server. The monitor only retries.
                     tracing::debug!(%error, "the slot can't be inspected");
                     session = None;
                 }
             }
             if let Some((sql, version)) = &session {
-                match silence.watched(tables.look(settings, shared, sql, *version)).await {
+                match silence.watched(tables.check(settings, shared, sql, *version)).await {
                     Ok(None) => {}
                     Ok(Some(gap)) => return gap,
                     Err(error) => {
@@ -125,20 +125,20 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
             tracing::debug!(%error, "the session that watches the slot is opened again");
             (session, looked) = (None, None);
         }
-        settings.context.set_progress(shared.progress.progress(slot.name(), most));
+        settings.context.set_progress(shared.progress.progress(slot.name(), max));
     }
 }
 
-/// Checks at a start that everything is set up, and reports all that is not at once. A reader that starts `again` does not repeat
+/// Checks the server's setup at a start, and reports all problems at once. A reader that starts `again` does not repeat
 /// the warnings.
 pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
-    let facts = Facts::ask(sql, &settings.config, filters).await?;
+    let facts = Facts::load(sql, &settings.config, filters).await?;
     let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
     settings
         .problems
         .set("masks", masks.iter().map(|mask| Problem::note(format!("{}: {}", mask.key, mask.text))).collect());
-    let findings = [doctor::judge(&settings.config, &facts), masks].concat();
-    let warnings = findings.iter().filter(|finding| matches!(finding.weight, Weight::Warning | Weight::Missing));
+    let findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
+    let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
     for finding in warnings.filter(|_| !again) {
         settings.context.warn(&format!("{}: {}", finding.key, finding.text));
     }
@@ -146,9 +146,9 @@ pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, a
     doctor::failure(&findings)
 }
 
-/// Reports the findings that leave captured changes out as the task's problems.
+/// Reports the findings that cause missing changes as the task's problems.
 fn report_set_up(settings: &Settings, findings: &[Finding]) {
-    let missing = findings.iter().filter(|finding| finding.weight == Weight::Missing);
+    let missing = findings.iter().filter(|finding| finding.severity == Severity::Missing);
     let problems = missing.map(|finding| Problem::degraded(format!("{}: {}", finding.key, finding.text)));
     settings.problems.set(SET_UP, problems.collect());
 }
@@ -161,19 +161,19 @@ struct Tables {
 }
 
 impl Tables {
-    /// Gives the failure of the task when changes are missing. New tables are added only once it is known that they are
-    /// new: one that was taken out of the publication would come back without what changed meanwhile.
-    async fn look(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<Option<Error>> {
+    /// Returns the task's error if changes are missing. A table is added only once it is known to be new: one that was
+    /// removed from the publication would return without the changes in between.
+    async fn check(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<Option<Error>> {
         let config = &settings.config;
-        self.locks.look(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
+        self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
         if settings.problems.any(SET_UP) {
-            // Somebody may have mended it meanwhile.
-            let facts = Facts::ask(sql, config, &self.filters).await?;
-            report_set_up(settings, &doctor::judge(config, &facts));
+            // The user may have fixed it meanwhile.
+            let facts = Facts::load(sql, config, &self.filters).await?;
+            report_set_up(settings, &doctor::evaluate(config, &facts));
         }
         let Some(before) = shared.published() else { return Ok(None) };
         let name = &config.streaming.publication_name;
-        let now = Published::look(sql, name, &self.filters).await?;
+        let now = Published::load(sql, name, &self.filters).await?;
         for change in now.compare(&before, sql, name, &self.filters).await? {
             match change {
                 Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
@@ -195,7 +195,7 @@ impl Tables {
     }
 }
 
-async fn look(settings: &Settings, slot: &Slot, session: &mut Option<(Sql, u32)>) -> Result<Option<SlotState>> {
+async fn check(settings: &Settings, slot: &Slot, session: &mut Option<(Sql, u32)>) -> Result<Option<SlotState>> {
     if session.is_none() {
         let sql = connect(settings).await?;
         let version = catalog::server_version(&sql).await?;
@@ -235,13 +235,13 @@ pub(crate) async fn conclude(settings: &Settings) -> Result<()> {
     drop_slot(settings).await
 }
 
-/// Drops the slot, by a session of its own: the reader's may be in the middle of a query.
+/// Drops the slot in a separate session, because the reader's may be in the middle of a query.
 pub(crate) async fn drop_slot(settings: &Settings) -> Result<()> {
     let slot = Slot::new(&settings.config.streaming);
     let (sql, since) = (connect(settings).await?, Instant::now());
     loop {
         match slot.drop(&sql).await {
-            Err(error) if error.code() == Some("55006") && since.elapsed() < LET_GO => {
+            Err(error) if error.code() == Some("55006") && since.elapsed() < SLOT_RELEASE_TIMEOUT => {
                 sleep(Duration::from_millis(200)).await;
             }
             other => return other,
@@ -257,26 +257,35 @@ mod tests {
         SlotState { active_pid: Some(1), retained, ..SlotState::at(confirmed) }
     }
 
-    fn limit(most: i64, policy: RetainedPolicy) -> Limit {
-        Limit { most, policy, alerted: false, confirmed: None, stood: 0 }
+    fn limit(max: i64, policy: RetainedPolicy) -> Limit {
+        Limit { max, policy, alerted: false, confirmed: None, stood: 0 }
     }
 
     #[test]
     fn an_alert_comes_once_for_each_crossing() {
         let mut limit = limit(100, RetainedPolicy::Alert);
-        let steps: Vec<_> = [50, 101, 200, 100, 101].map(|kept| limit.look(&slot(kept, 1))).into();
-        assert_eq!(steps, [Step::Nothing, Step::Alert, Step::Nothing, Step::Nothing, Step::Alert]);
-        assert_eq!(super::Limit { most: 0, ..limit }.look(&slot(i64::MAX, 1)), Step::Nothing, "no limit");
+        let steps: Vec<_> = [50, 101, 200, 100, 101].map(|kept| limit.check(&slot(kept, 1))).into();
+        assert_eq!(
+            steps,
+            [
+                RetentionAction::Nothing,
+                RetentionAction::Alert,
+                RetentionAction::Nothing,
+                RetentionAction::Nothing,
+                RetentionAction::Alert
+            ]
+        );
+        assert_eq!(super::Limit { max: 0, ..limit }.check(&slot(i64::MAX, 1)), RetentionAction::Nothing, "no limit");
     }
 
     #[test]
-    fn a_slot_that_follows_is_let_be() {
+    fn an_advancing_slot_is_left_alone() {
         let mut limit = limit(100, RetainedPolicy::Drop);
-        assert_eq!(limit.look(&slot(500, 1)), Step::Alert);
+        assert_eq!(limit.check(&slot(500, 1)), RetentionAction::Alert);
         for confirmed in 2..20 {
-            assert_eq!(limit.look(&slot(500, confirmed)), Step::Nothing);
+            assert_eq!(limit.check(&slot(500, confirmed)), RetentionAction::Nothing);
         }
-        let steps: Vec<_> = (0..STANDSTILL).map(|_| limit.look(&slot(500, 19))).collect();
-        assert_eq!(steps, [Step::Nothing, Step::Nothing, Step::End]);
+        let steps: Vec<_> = (0..STALL_CHECKS).map(|_| limit.check(&slot(500, 19))).collect();
+        assert_eq!(steps, [RetentionAction::Nothing, RetentionAction::Nothing, RetentionAction::End]);
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Bytes of rows after which a chunk ends, however few the rows are.
 const CHUNK_BYTES: usize = 16 << 20;
 
-/// Begins the transaction, and gives what it sees.
+/// Begins the transaction, and returns its snapshot.
 pub(crate) async fn begin_chunk(database: &mut Database<'_>, lock_timeout: Duration) -> Result<DatabaseSnapshot> {
     database.reconnect_if_closed().await?;
     let timeout = lock_timeout.as_millis();
@@ -43,13 +43,13 @@ pub(crate) async fn read_chunk(
 }
 
 async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &ChunkRequest) -> Result<ChunkOutcome> {
-    let (sql, asked) = (&database.sql, &request.asked);
+    let (sql, requested) = (&database.sql, &request.requested);
     let captured = database.captured(planner.filters()).await?;
-    let Some((oid, _)) = captured.iter().find(|(_, id)| id.to_string() == asked.table) else {
+    let Some((oid, _)) = captured.iter().find(|(_, id)| id.to_string() == requested.table) else {
         return Ok(ChunkOutcome::Gone);
     };
     let Some(info) = database.tables_to_read(sql, &[*oid]).await?.pop() else { return Ok(ChunkOutcome::Gone) };
-    if let Some(filter) = asked.filter.as_ref().filter(|_| request.is_first) {
+    if let Some(filter) = requested.filter.as_ref().filter(|_| request.is_first) {
         check_condition(sql, &info.id, filter).await?;
     }
     let estimate = if request.is_first { Some(estimate(sql, &info).await?) } else { None };
@@ -58,7 +58,7 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
         return Ok(ChunkOutcome::Unordered);
     }
     let key = planner.key_of(&info).to_vec();
-    let filter = info.published.and(asked.filter.as_deref());
+    let filter = info.published.and(requested.filter.as_deref());
     let greatest = match &request.cursor.greatest {
         Some(greatest) => Some(greatest.clone()),
         None => greatest_key(sql, &info, &key, filter.as_deref()).await?,
@@ -73,7 +73,7 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
         }
         Ok(())
     };
-    sql.copy_out(&format!("a chunk of table {} can't be read", asked.table), &statement, take).await?;
+    sql.copy_out(&format!("a chunk of table {} can't be read", requested.table), &statement, take).await?;
     Ok(ChunkOutcome::Rows(Box::new(ChunkRows { table, key, lines, greatest, estimate, log_end: 0 })))
 }
 

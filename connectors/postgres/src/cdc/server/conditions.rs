@@ -1,8 +1,8 @@
-//! Conditions and queries that a signal or the configuration brings, looked at before they become a part of a statement.
+//! Validates the conditions and queries from signals and the configuration before they are embedded in a statement.
 //!
-//! The server's own parser is asked, so that its quotes and comments are. It takes one statement at a time here. A text that
-//! it takes within parentheses as well as within brackets closes neither of them, and so is one expression; a text that it
-//! takes by itself as well as within parentheses is one query.
+//! The server's own parser does the check, so quotes and comments are handled exactly. It accepts one statement at a
+//! time here. A text that parses both within parentheses and within brackets closes neither, and so is one expression.
+//! A text that parses both alone and within parentheses is one query.
 
 use crate::{
     catalog::TableId,
@@ -11,7 +11,7 @@ use crate::{
     net::{Sql, identifier},
 };
 
-/// Whether `condition` is one condition on rows of a table; the error says what it is instead.
+/// Checks that `condition` is a single condition on the rows of a table.
 pub(super) async fn check_condition(sql: &Sql, table: &TableId, condition: &str) -> Result<()> {
     let from = table.quoted();
     let action = format!("the filter of table {table} is not a valid condition on its rows");
@@ -20,12 +20,12 @@ pub(super) async fn check_condition(sql: &Sql, table: &TableId, condition: &str)
     sql.describe(&action, &format!("SELECT FROM {from} WHERE (ARRAY[{condition}])[1]")).await.map(drop)
 }
 
-/// A query without what ends it.
+/// A query without its terminator.
 pub(super) fn bare(query: &str) -> &str {
     query.trim_end_matches(|end: char| end == ';' || end.is_whitespace())
 }
 
-/// Whether what is to be read of a table is said by one condition or one query; the error says what it is instead.
+/// Checks that a table's filter is a single condition or a single query.
 pub(crate) async fn check_plan(sql: &Sql, plan: &TablePlan) -> Result<()> {
     let id = &plan.info.id;
     match (plan.query.as_deref(), &plan.filter) {

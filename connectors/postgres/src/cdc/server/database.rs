@@ -1,4 +1,4 @@
-//! The reader's SQL session, and what it asks about tables, types and transactions.
+//! The reader's SQL session, and its queries about tables, types and transactions.
 
 use crate::{
     catalog::{self, Publication, Slot, TableId, TableInfo},
@@ -16,14 +16,14 @@ use crate::{
 use levada_connector_api::ErrorKind;
 use std::time::Duration;
 
-/// Servers send parts of transactions that have not ended since this version.
+/// The first server version that streams uncommitted transactions in parts.
 const PARTS_VERSION: u32 = 140_000;
-/// Longest wait of the heartbeat's query for a lock. The stream stands still meanwhile.
+/// The lock timeout of the heartbeat's query. The stream stalls during the wait.
 const HEARTBEAT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest run of the heartbeat's query.
+/// The statement timeout of the heartbeat's query.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The captured database. Its session sleeps most of the time, and something may end it meanwhile, so it is opened again.
+/// The captured database. Its session is mostly idle and may be closed meanwhile, so it reconnects when necessary.
 pub(crate) struct Database<'a> {
     /// The configuration.
     pub config: &'a SourceConfig,
@@ -36,33 +36,34 @@ pub(crate) struct Database<'a> {
     /// The publication.
     pub publication: Publication,
     dialer: Dialer,
-    login: Credentials,
+    credentials: Credentials,
 }
 
 impl<'a> Database<'a> {
     /// Connects.
     pub(crate) async fn open(config: &'a SourceConfig) -> Result<Self> {
-        let (dialer, login) = (Dialer::new(&config.connection)?, Credentials::of(&config.connection));
-        let sql = net::connect(config, &dialer, &login).await?;
+        let (dialer, credentials) = (Dialer::new(&config.connection)?, Credentials::of(&config.connection));
+        let sql = net::connect(config, &dialer, &credentials).await?;
         let version = catalog::server_version(&sql).await?;
         let (slot, publication) = (Slot::new(&config.streaming), Publication::new(&config.streaming));
-        Ok(Self { config, sql, version, slot, publication, dialer, login })
+        Ok(Self { config, sql, version, slot, publication, dialer, credentials })
     }
 
     /// Opens a further SQL session.
     pub(crate) async fn connect(&self) -> Result<Sql> {
-        net::connect(self.config, &self.dialer, &self.login).await
+        net::connect(self.config, &self.dialer, &self.credentials).await
     }
 
     /// Opens a replication session in the name of a connector.
     pub(crate) async fn connect_replication(&self, connector: &str) -> Result<Replication> {
-        Replication::connect(&self.dialer, &self.login, &application(connector)).await
+        Replication::connect(&self.dialer, &self.credentials, &application(connector)).await
     }
 
-    /// Makes the slot without a snapshot, in the place of one that exists if `replace` says so. Gives where its stream begins.
-    pub(crate) async fn make_slot(&self, replication: &mut Replication, replace: bool) -> Result<Lsn> {
+    /// Creates the slot without a snapshot. With `replace`, an existing slot is dropped first. Returns where its stream
+    /// starts.
+    pub(crate) async fn create_slot(&self, replication: &mut Replication, replace: bool) -> Result<Lsn> {
         let made = if replace {
-            self.slot.make_anew(&self.sql, replication, self.version, false).await
+            self.slot.recreate(&self.sql, replication, self.version, false).await
         } else {
             self.slot.create(replication, self.version, false).await
         };
@@ -72,7 +73,7 @@ impl<'a> Database<'a> {
     /// Has the server stream everything that commits from `from` on.
     pub(crate) async fn open_stream(&self, replication: &mut Replication, from: Lsn) -> Result<()> {
         let params = self.config.streaming.slot_stream_params.as_deref().unwrap_or_default();
-        // A server that sends transactions in parts keeps no large ones on its own disk.
+        // A server that streams transactions in parts does not spill large ones to its own disk.
         let parts = self.version >= PARTS_VERSION && !whole_transactions(params);
         let mut options = server_options(params, self.version);
         options.push(("proto_version".to_owned(), if parts { "2" } else { "1" }.to_owned()));
@@ -94,14 +95,14 @@ impl<'a> Database<'a> {
         if self.sql.is_closed() { self.reconnect().await } else { Ok(()) }
     }
 
-    /// Number and name of every captured table.
+    /// The OID and name of every captured table.
     pub(crate) async fn captured(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
         let mut tables = self.publication.candidates(&self.sql, self.version).await?;
         tables.retain(|(_, id)| filters.table(&id.schema, &id.name));
         let config = &self.config.capture;
-        let most = usize::try_from(config.max_tables).unwrap_or(0);
-        if most > 0 && tables.len() > most && config.max_tables_action == GuardrailAction::Fail {
-            return Err(Error::Setup(too_many(tables.len(), most)));
+        let max = usize::try_from(config.max_tables).unwrap_or(0);
+        if max > 0 && tables.len() > max && config.max_tables_action == GuardrailAction::Fail {
+            return Err(Error::Setup(too_many(tables.len(), max)));
         }
         Ok(tables)
     }
@@ -154,7 +155,7 @@ impl<'a> Database<'a> {
         }
     }
 
-    /// Which transactions a query sees now.
+    /// Which transactions are visible now.
     pub(crate) async fn snapshot(&mut self) -> Result<DatabaseSnapshot> {
         match self.snapshot_after("").await {
             Err(Error::Broken(_)) => {
@@ -165,7 +166,7 @@ impl<'a> Database<'a> {
         }
     }
 
-    /// Which transactions a query sees that follows the statements `before`.
+    /// Which transactions are visible to a query after the statements `before`.
     pub(super) async fn snapshot_after(&self, before: &str) -> Result<DatabaseSnapshot> {
         let text = snapshot_text(&self.sql, self.version, before).await?;
         DatabaseSnapshot::parse(&text).ok_or_else(|| Error::Protocol(format!("{text:?} as the current snapshot")))
@@ -182,8 +183,8 @@ impl<'a> Database<'a> {
         Ok(PendingCommits::new(&snapshot, &xids, field(0).unwrap_or("infinity")))
     }
 
-    /// Counts those of the transactions that can't have committed before `since`. Such a transaction is idle even now, is in a
-    /// statement that began later, or is prepared while nobody commits a prepared one.
+    /// Counts the transactions that cannot have committed before `since`. Such a transaction is still idle, is in a
+    /// statement that started later, or is prepared while no prepared transaction is being committed.
     pub(crate) async fn count_uncommitted(&self, xids: &[u32], since: &str) -> Result<usize> {
         let numbers: Vec<_> = xids.iter().map(|xid| format!("'{xid}'")).collect();
         let (numbers, since) = (numbers.join(", "), literal(since));
@@ -206,7 +207,7 @@ impl<'a> Database<'a> {
         Ok(rows.iter().filter_map(|row| row.get(0)?.parse().ok()).collect())
     }
 
-    /// Where the log ends. The server is made to write the log out up to there, so that the stream gets there soon.
+    /// The end of the WAL. The server is made to flush up to there, so that the stream reaches it soon.
     pub(crate) async fn end_of_log(&self) -> Result<Lsn> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
              CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() END";
@@ -215,8 +216,8 @@ impl<'a> Database<'a> {
         let end = field(0).and_then(|end| end.parse().ok());
         let end = end.ok_or_else(|| Error::Protocol("no response to the query for the end of its WAL".to_owned()))?;
         if field(1) != Some("t") {
-            // Asynchronous commits are not written out yet. The end of a transaction that changed nothing wakes the
-            // log writer for all of them.
+            // Asynchronous commits are not flushed yet. The end of an empty transaction wakes the WAL writer for all of
+            // them.
             self.sql.execute("the log can't be written out", "SELECT txid_current()").await?;
         }
         Ok(end)
@@ -232,7 +233,7 @@ impl<'a> Database<'a> {
         Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|text| text.parse().ok()))
     }
 
-    /// Runs `heartbeat.action.query` within a short time, because somebody may have locked its table.
+    /// Runs `heartbeat.action.query` with a short timeout, because its table may be locked.
     pub(crate) async fn run_heartbeat_query(&self, query: &str) -> Result<()> {
         let action = "heartbeat.action.query failed";
         let (lock, statement) = (HEARTBEAT_LOCK_TIMEOUT.as_millis(), HEARTBEAT_TIMEOUT.as_millis());
@@ -254,7 +255,7 @@ pub(super) async fn snapshot_text(sql: &Sql, version: u32, before: &str) -> Resu
     Ok(row.as_ref().and_then(|row| row.get(0)).unwrap_or_default().to_owned())
 }
 
-/// Sets the replica identities of `replica.identity.autoset.values`; says whether there were any.
+/// Sets the replica identities of `replica.identity.autoset.values`, and returns whether there were any.
 pub(crate) async fn set_replica_identities(config: &SourceConfig, sql: &Sql, tables: &[&TableId]) -> Result<bool> {
     let mut any = false;
     for entry in config.streaming.replica_identity.as_deref().unwrap_or_default() {

@@ -13,8 +13,8 @@ use crate::{
     offset::Position,
 };
 
-/// Finds out what the server has, compared with the stored `position`. Sets the configured replica identities on the way.
-pub(crate) async fn survey(
+/// Inspects the server and compares it with the stored `position`. Also sets the configured replica identities.
+pub(crate) async fn inspect_server(
     database: &Database<'_>,
     replication: &mut Replication,
     filters: &Filters,
@@ -30,7 +30,7 @@ pub(crate) async fn survey(
         server.republished = Some(publication.name().to_owned());
     }
     if let Some(before) = position.and_then(|position| position.published.as_ref()) {
-        let lost = Published::look(sql, publication.name(), filters).await?.lost(sql, before, &captured).await?;
+        let lost = Published::load(sql, publication.name(), filters).await?.lost(sql, before, &captured).await?;
         server.unpublished = lost.iter().map(TableId::quoted).collect();
     }
     let state = slot.state(sql, *version).await?;
@@ -40,7 +40,7 @@ pub(crate) async fn survey(
     Ok(Inspection { server, slot: state, captured, version: *version })
 }
 
-/// Makes or changes the publication so that it has `tables`, and looks at it.
+/// Creates or alters the publication so that it has `tables`, and returns its settings.
 pub(crate) async fn publish(
     database: &mut Database<'_>,
     tables: &[TableId],
@@ -50,11 +50,11 @@ pub(crate) async fn publish(
     publication.ensure(sql, *version, tables).await?;
     let (number, has_generated, is_by_root) =
         (publication.number(), publication.shows_stored(), publication.is_by_root());
-    let published = Published::look(sql, publication.name(), filters).await?;
+    let published = Published::load(sql, publication.name(), filters).await?;
     Ok((PublicationFacts { number, has_generated, is_by_root }, published))
 }
 
-/// Asks the server who it is and, if the stored `position` is on another timeline, where that one ended.
+/// Queries the server's identity and, if the stored `position` is on another timeline, where that timeline ended.
 async fn identify(replication: &mut Replication, position: Option<&Position>) -> Result<ServerFacts> {
     let wrong = || Error::Protocol("no response to IDENTIFY_SYSTEM".to_owned());
     let rows = replication.query("the server can't be identified", "IDENTIFY_SYSTEM").await?;

@@ -1,4 +1,4 @@
-//! The SQL of the change source: each function asks the server one thing, and decides nothing about the stream.
+//! The SQL of the CDC source. Each function queries one thing, and makes no decision about the stream.
 
 mod chunk;
 mod conditions;
@@ -11,7 +11,7 @@ mod snapshot;
 pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk};
 pub(crate) use conditions::check_plan;
 pub(crate) use database::{Database, set_replica_identities};
-pub(super) use inspect::survey;
+pub(super) use inspect::inspect_server;
 pub(crate) use inspect::{publish, timeline_history};
 pub(crate) use published::{Change, Published};
 pub(crate) use reselect::reselect;

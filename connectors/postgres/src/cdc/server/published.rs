@@ -1,7 +1,8 @@
-//! Which captured tables the publication shows: read while the task runs, and compared with the last time. PostgreSQL
-//! 18 passes over a publication that is gone, and every version says nothing of a table that was taken out of one.
+//! Tracks which captured tables are in the publication while the task runs. PostgreSQL 18 silently skips a dropped
+//! publication, and no version reports a table that was removed from one.
 //!
-//! The numbers of those tables are in the offset, so that one that is taken out while the task is stopped is missed too.
+//! The OIDs of these tables are in the offset, so that a removal is also detected if it happens while the task is
+//! stopped.
 
 use crate::{
     catalog::{TableId, number, shown, text},
@@ -14,33 +15,33 @@ use std::{
     sync::Arc,
 };
 
-/// What the publication had when it was looked at last.
+/// The publication's content at the last check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Published {
-    /// Number of the publication; none as long as it was never there.
+    /// The publication's OID; `None` if it has never existed.
     number: Option<u32>,
-    /// Captured tables by number; none of a publication of all tables, which can't lose one.
+    /// The captured tables by OID; `None` for a publication of all tables, which cannot lose one.
     tables: Option<BTreeMap<u32, TableId>>,
-    /// Partitions among them that are shown by the table above them alone.
+    /// The partitions among them that are published only through an ancestor.
     by_root: BTreeSet<u32>,
-    /// Their numbers, as the offset has them.
+    /// Their OIDs, as stored in the offset.
     numbers: Option<Arc<BTreeSet<u32>>>,
 }
 
-/// What became of a captured table that the publication has no more.
+/// What happened to a captured table that is no longer in the publication.
 #[derive(Debug)]
 pub(crate) enum Change {
     /// It was dropped: there is nothing more to capture.
     Dropped(String),
-    /// It was renamed, and the lists do not choose its new name.
+    /// It was renamed, and the filters do not select its new name.
     Renamed(String, String),
     /// Changes are missing.
     Gap(Error),
 }
 
 impl Published {
-    /// Looks at the publication of that name.
-    pub(crate) async fn look(sql: &Sql, name: &str, filters: &Filters) -> Result<Self> {
+    /// Queries the publication with this name.
+    pub(crate) async fn load(sql: &Sql, name: &str, filters: &Filters) -> Result<Self> {
         let action = "the publication can't be inspected";
         let query = format!(
             "SELECT oid, puballtables, current_setting('server_version_num') FROM pg_publication WHERE pubname = {}",
@@ -70,22 +71,22 @@ impl Published {
         Ok(Self { number: Some(own), tables: Some(tables), by_root, numbers })
     }
 
-    /// Numbers of the captured tables that it has, where it can lose one.
+    /// The OIDs of its captured tables, unless it cannot lose a table.
     pub(crate) fn numbers(&self) -> Option<&Arc<BTreeSet<u32>>> {
         self.numbers.as_ref()
     }
 
-    /// Its captured tables, unless it is one of all tables, or is not there.
+    /// Its captured tables, unless it is a publication of all tables or does not exist.
     pub(crate) fn tables(&self) -> Option<&BTreeMap<u32, TableId>> {
         self.tables.as_ref()
     }
 
-    /// Whether it shows a partition by the table above it alone: once detached it is shown no more.
+    /// Whether a partition is published only through an ancestor, so that detaching it ends its publication.
     pub(crate) fn is_by_root(&self, oid: u32) -> bool {
         self.by_root.contains(&oid)
     }
 
-    /// What has changed since the look `before`.
+    /// What has changed since `before`.
     pub(crate) async fn compare(&self, before: &Self, sql: &Sql, name: &str, filters: &Filters) -> Result<Vec<Change>> {
         if self.number != before.number {
             let gone = before.number.map(|_| Change::Gap(Error::publication_gone(name)));
@@ -94,15 +95,15 @@ impl Published {
         let (Some(now), Some(then)) = (&self.tables, &before.tables) else { return Ok(Vec::new()) };
         let mut changes = Vec::new();
         for (oid, table) in then.iter().filter(|(oid, _)| !now.contains_key(*oid)) {
-            if !comes_otherwise(sql, *oid, now).await? {
+            if !is_published_indirectly(sql, *oid, now).await? {
                 changes.push(became(sql, *oid, table, name, filters).await?);
             }
         }
         Ok(changes)
     }
 
-    /// The captured tables among those of the numbers `before` that it shows no more: their changes are missing. One that
-    /// was dropped is none of them.
+    /// The captured tables among the OIDs `before` that are no longer published, so that their changes are missing.
+    /// Dropped tables do not count.
     pub(crate) async fn lost(
         &self,
         sql: &Sql,
@@ -112,7 +113,7 @@ impl Published {
         let Some(now) = &self.tables else { return Ok(Vec::new()) };
         let mut lost = Vec::new();
         for (oid, id) in captured.iter().filter(|(oid, _)| before.contains(oid) && !now.contains_key(oid)) {
-            if !comes_otherwise(sql, *oid, now).await? {
+            if !is_published_indirectly(sql, *oid, now).await? {
                 lost.push(id.clone());
             }
         }
@@ -120,7 +121,7 @@ impl Published {
     }
 }
 
-/// What became of `table`, which was captured and is not among the publication's captured tables any more.
+/// What happened to `table`, which is no longer among the publication's captured tables.
 async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters: &Filters) -> Result<Change> {
     let table = table.quoted();
     let query = format!(
@@ -141,9 +142,9 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
     ))))
 }
 
-/// Whether the rows of a table come as those of another: of one that is published and that it has become a partition of, or,
-/// of a partitioned table, as those of its partitions.
-async fn comes_otherwise(sql: &Sql, oid: u32, now: &BTreeMap<u32, TableId>) -> Result<bool> {
+/// Whether a table's rows are published under another name: that of a published table that it was attached to, or those
+/// of its own partitions.
+async fn is_published_indirectly(sql: &Sql, oid: u32, now: &BTreeMap<u32, TableId>) -> Result<bool> {
     let query = format!("SELECT relid FROM pg_partition_tree({oid}::oid) WHERE isleaf AND relid <> {oid}::oid");
     let below = sql.rows("a table's partitions can't be read", &query).await?;
     let below: Vec<u32> = below.iter().map(|row| number(row, 0)).collect::<Result<_>>()?;

@@ -1,5 +1,5 @@
-//! Reads the values that events lack from their tables. A value is the table's present one, which may be newer than the event,
-//! as with Debezium.
+//! Reads the values that events lack from their tables. As with Debezium, a value is the current one, which may be
+//! newer than the event.
 
 use super::database::{Database, is_worth_a_new_session};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 use levada_connector_api::Bytes;
 use std::fmt::Write;
 
-/// Reads the rows of a request. The outer error says that there is no session.
+/// Reads the rows of a request. The outer error means that no session could be opened.
 pub(crate) async fn reselect(database: &mut Database<'_>, request: &ReselectRequest) -> Result<Result<Reselected>> {
     match read(&database.sql, request).await {
         Err(error) if is_worth_a_new_session(&error) => {
@@ -25,7 +25,7 @@ async fn read(sql: &Sql, request: &ReselectRequest) -> Result<Reselected> {
     let action = format!("values of table {} can't be read again", request.table.id);
     let (mut bytes, mut read) = (0, Reselected::default());
     let each = async |line: Bytes| {
-        if bytes <= request.most_bytes {
+        if bytes <= request.max_bytes {
             bytes += line.len();
             read.lines.push(line);
             return Ok(());
@@ -38,7 +38,7 @@ async fn read(sql: &Sql, request: &ReselectRequest) -> Result<Reselected> {
     Ok(read)
 }
 
-/// One query for all rows: each has its place in the request as its first column.
+/// One query for all rows. The first column of each row is its index in the request.
 fn statement(request: &ReselectRequest) -> String {
     let ReselectRequest { table, fields, keys, .. } = request;
     let key = table.row_key(request.by_event_key);

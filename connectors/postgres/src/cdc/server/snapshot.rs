@@ -1,4 +1,4 @@
-//! A session that reads tables whole, in one transaction.
+//! A session that reads tables in full, in one transaction.
 
 use super::{
     conditions::bare,
@@ -22,7 +22,7 @@ pub(crate) struct SnapshotSession {
 }
 
 impl SnapshotSession {
-    /// Begins the transaction of a first snapshot, and makes the slot for it if it is to be new.
+    /// Begins the transaction of an initial snapshot, and creates the slot if a new one is needed.
     pub(crate) async fn begin_first(
         database: &Database<'_>,
         replication: &mut Replication,
@@ -34,18 +34,18 @@ impl SnapshotSession {
             SnapshotSlot::Existing(confirmed) => (confirmed, None),
             SnapshotSlot::Unused => (session.log_position().await?, None),
             SnapshotSlot::New => {
-                let made = database.slot.make_anew(&database.sql, replication, database.version, true).await?;
+                let made = database.slot.recreate(&database.sql, replication, database.version, true).await?;
                 (made.start, made.snapshot)
             }
         };
-        // Asked before the snapshot is taken, so that a table's change in between is announced and not missed.
+        // Query this before the snapshot is taken, so that a schema change in between is announced and not missed.
         let sees_upto = if exported.is_some() { start } else { session.log_position().await? };
         session.begin(exported.as_deref()).await?;
         let overlaps_stream = slot != SnapshotSlot::Unused && exported.is_none();
         Ok((session, SnapshotOpening { tx_id, start, sees_upto, overlaps_stream }))
     }
 
-    /// Begins the transaction of a blocking snapshot. Gives a transaction number for the events.
+    /// Begins the transaction of a blocking snapshot. Returns a transaction id for the events.
     pub(crate) async fn begin_blocking(database: &Database<'_>) -> Result<(Self, Option<i64>)> {
         let session = Self::open(database).await?;
         let tx_id = session.transaction_id().await?;
@@ -53,7 +53,7 @@ impl SnapshotSession {
         Ok((session, tx_id))
     }
 
-    /// Begins the transaction of a preview, which takes no transaction number.
+    /// Begins the transaction of a preview, which allocates no transaction id.
     pub(crate) async fn begin_preview(database: &Database<'_>) -> Result<(Self, SnapshotOpening)> {
         let session = Self::open(database).await?;
         let start = session.log_position().await?;
@@ -70,7 +70,7 @@ impl SnapshotSession {
         Ok(row.as_ref().and_then(|row| row.get(0)).and_then(|text| text.parse().ok()))
     }
 
-    /// A transaction number for the events; a standby has none.
+    /// A transaction id for the events; a standby has none.
     async fn transaction_id(&self) -> Result<Option<i64>> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN NULL ELSE txid_current() END";
         self.value("the transaction's number can't be read", query).await
@@ -89,7 +89,7 @@ impl SnapshotSession {
         self.sql.execute("the snapshot can't be opened", &query).await
     }
 
-    /// Which transactions the transaction sees, as text, and a position behind all their commits. `None` on a standby, whose
+    /// The transaction's snapshot as text, and a position after all commits that it sees. `None` on a standby, whose
     /// snapshots do not list running transactions.
     pub(crate) async fn seen_commits(&self, database: &Database<'_>) -> Result<Option<(String, Lsn)>> {
         let standby: Option<String> =
@@ -120,7 +120,7 @@ impl SnapshotSession {
         self.sql.execute("the tables can't be locked", &query).await
     }
 
-    /// Further sessions that see the same as this one, so that they are `count` in all.
+    /// Opens further sessions with the same snapshot, so that there are `count` in total.
     pub(crate) async fn companions(&self, database: &Database<'_>, count: usize) -> Result<Vec<Self>> {
         if count <= 1 {
             return Ok(Vec::new());
@@ -136,7 +136,7 @@ impl SnapshotSession {
         Ok(sessions)
     }
 
-    /// Reads a range of a table, and gives `each` every line.
+    /// Reads a range of a table, and calls `each` for every line.
     pub(crate) async fn copy(
         &self,
         plan: &TablePlan,
@@ -164,21 +164,21 @@ fn statement(plan: &TablePlan, range: Range) -> String {
         return format!("COPY (SELECT {columns} FROM ({query}) levada_override WHERE {condition}) TO STDOUT");
     }
     let computed = |name: &String| info.columns.iter().any(|column| column.generated && column.name == *name);
-    // COPY of a table itself refuses computed columns. It also leaves out the rows of tables that inherit from it.
+    // COPY of a table rejects generated columns. It also omits the rows of tables that inherit from it.
     let is_plain = plan.filter.is_none()
         && info.published.rows.is_none()
         && info.kind == b'r'
         && !info.has_children
         && !table.column_names().iter().any(computed);
     if is_plain && range == (Range::Pages { from: 0, to: None }) {
-        // `COPY t ()` is no SQL. A table without columns has nothing but its number of rows.
+        // `COPY t ()` is not valid SQL. A table without columns has only its row count.
         let source = if columns.is_empty() { format!("(SELECT FROM {name})") } else { format!("{name} ({columns})") };
         return format!("COPY {source} TO STDOUT");
     }
     format!("COPY (SELECT {columns} FROM {name} WHERE {condition}{}) TO STDOUT", within(range))
 }
 
-/// What a condition needs in addition to choose the rows of a range.
+/// The additional condition that selects the rows of a range.
 fn within(range: Range) -> String {
     match range {
         Range::Pages { from: 0, to: None } => String::new(),
@@ -190,7 +190,7 @@ fn within(range: Range) -> String {
     }
 }
 
-/// Rows of a table by the statistics or, for a table that was never analyzed, by the server's guess.
+/// A table's row count from the statistics or, if it was never analyzed, from the planner's estimate.
 pub(crate) async fn estimate(sql: &Sql, info: &TableInfo) -> Result<u64> {
     if info.rows > 0.0 || info.pages == 0 {
         return Ok(info.rows as u64);
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_chosen_by_the_places_of_rows() {
+    fn ranges_are_selected_by_ctid() {
         assert_eq!(within(Range::Pages { from: 0, to: None }), "");
         assert_eq!(within(Range::Pages { from: 0, to: Some(8) }), " AND ctid >= '(0,0)' AND ctid < '(8,0)'");
         assert_eq!(within(Range::Pages { from: 8, to: None }), " AND ctid >= '(8,0)'");

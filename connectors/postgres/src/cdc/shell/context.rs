@@ -38,7 +38,7 @@ impl<'a> Context<'a> {
         self.started.elapsed()
     }
 
-    /// The present, for the machine.
+    /// The current time, for the machine.
     pub(super) fn now(&self) -> Now {
         Now { elapsed: self.elapsed(), wall: wall_time() }
     }
@@ -48,7 +48,7 @@ impl<'a> Context<'a> {
         tokio::time::sleep(deadline.saturating_sub(self.elapsed())).await;
     }
 
-    /// Passes the machine's notices on.
+    /// Forwards the machine's notices.
     pub(super) fn report(&self, capture: &mut Capture) {
         let Settings { context, problems, .. } = self.settings;
         for notice in std::mem::take(&mut capture.output.notices) {
@@ -60,7 +60,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Hands the batch to the task, while no stream runs or the stream stands still.
+    /// Hands the batch to the task while the stream is not running or is paused.
     pub(crate) async fn deliver(&self, capture: &mut Capture, due: Due) -> Result<()> {
         self.report(capture);
         let Some(delivery) = capture.take_rows(due, self.shared.published_numbers()) else { return Ok(()) };

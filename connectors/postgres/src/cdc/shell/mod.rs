@@ -1,5 +1,5 @@
-//! The shell around the machine: it owns the sockets, the files and the clocks, and carries out commands. It decides nothing about
-//! events, offsets or the order of steps.
+//! The shell around the machine: it owns the sockets, files and clocks, and executes commands. It makes no decision
+//! about events, offsets or the order of steps.
 //!
 //! [`start`], [`snapshot`] and [`stream`] each serve the part of the machine that has the same name.
 

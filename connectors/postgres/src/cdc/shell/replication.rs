@@ -37,7 +37,7 @@ impl<'a> ReplicationLink<'a> {
         Ok(frame)
     }
 
-    /// Reads from the socket, when the throttle allows it. Safe to drop.
+    /// Reads from the socket when the throttle allows it. Cancel-safe.
     async fn read(&mut self, throttle: &mut ReadThrottle) -> Result<()> {
         let paused_until = throttle.paused_until();
         if let Some(end) = paused_until {
@@ -53,7 +53,7 @@ impl<'a> ReplicationLink<'a> {
         Ok(())
     }
 
-    /// Reads what has arrived already, and says whether that was anything.
+    /// Reads the data that has already arrived, and returns whether there was any.
     pub(crate) async fn read_arrived(&mut self, throttle: &mut ReadThrottle) -> Result<bool> {
         tokio::select! {
             biased;
@@ -62,7 +62,7 @@ impl<'a> ReplicationLink<'a> {
         }
     }
 
-    /// Waits for bytes, for the machine's `deadline`, or until the server has to hear of the reader.
+    /// Waits for data, for the machine's `deadline`, or until a status update is due.
     pub(super) async fn wait(&mut self, deadline: Option<Duration>, throttle: &mut ReadThrottle) -> Result<()> {
         let (around, status) = (self.around, self.feedback.deadline());
         tokio::select! {
@@ -74,13 +74,13 @@ impl<'a> ReplicationLink<'a> {
         self.feedback.check_silence(around.elapsed())
     }
 
-    /// Tells the server what is stored. With `ask`, the server answers how far it has sent.
-    pub(crate) async fn acknowledge(&mut self, ask: bool) -> Result<()> {
+    /// Sends the stored position to the server. With `request_reply`, the server responds with its send position.
+    pub(crate) async fn acknowledge(&mut self, request_reply: bool) -> Result<()> {
         let status = self.feedback.acknowledge(self.around.shared.stored(), self.around.elapsed());
-        self.replication.status(status.received, status.stored, status.ask || ask).await
+        self.replication.status(status.received, status.stored, status.request_reply || request_reply).await
     }
 
-    /// Tells the server what is stored, if that is news or it is time.
+    /// Sends a status update if the stored position has advanced or an update is due.
     pub(crate) async fn acknowledge_if_due(&mut self) -> Result<()> {
         if self.feedback.is_due(self.around.shared.stored(), self.around.elapsed()) {
             self.acknowledge(false).await?;
@@ -88,8 +88,8 @@ impl<'a> ReplicationLink<'a> {
         Ok(())
     }
 
-    /// Waits for `work`, however long it takes: a table may be locked, or the queue full. Nobody reads the stream meanwhile, but
-    /// the server hears of the reader.
+    /// Waits for `work`, which may block on a locked table or a full queue. The stream is not read meanwhile, but
+    /// status updates continue.
     pub(crate) async fn keep_alive_during<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let (mut work, around) = (pin!(work), self.around);
         let since = around.elapsed();
@@ -104,12 +104,12 @@ impl<'a> ReplicationLink<'a> {
         result
     }
 
-    /// Bytes came, or the reader has worked on earlier ones and has not listened meanwhile.
+    /// Restarts the silence timer, because data arrived or the reader was busy with earlier data.
     pub(crate) fn reset_silence(&mut self) {
-        self.feedback.heard(self.around.elapsed());
+        self.feedback.bytes_received(self.around.elapsed());
     }
 
-    /// Ends the stream in order, as far as the server answers.
+    /// Ends the stream gracefully, if the server responds.
     pub(super) async fn finish(mut self) {
         let _ = self.acknowledge(false).await;
         self.replication.finish().await;

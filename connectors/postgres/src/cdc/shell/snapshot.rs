@@ -1,4 +1,4 @@
-//! Carries out the commands of the machine's [`Snapshot`], and copies the rows.
+//! Executes the commands of the machine's [`Snapshot`], and copies the rows.
 //!
 //! All sessions run on one thread and fill one batch. They deliver it in turns, so that no offset overtakes the rows before it.
 

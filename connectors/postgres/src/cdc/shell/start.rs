@@ -1,4 +1,4 @@
-//! Connects, and carries out the commands of the machine's [`Start`].
+//! Connects, and executes the commands of the machine's [`Start`].
 
 use super::{
     context::{Context, wall_time},
@@ -32,7 +32,7 @@ pub(crate) async fn run(settings: &Settings, shared: &Shared, restart: Restart) 
     Box::pin(stream::run(around, database, link, machine)).await
 }
 
-/// Carries out every command up to the open stream.
+/// Executes every command until the stream is open.
 async fn open_stream<'a>(
     around: Context<'a>,
     database: &mut Database<'_>,
@@ -46,12 +46,12 @@ async fn open_stream<'a>(
         let filters = start.capture.planner.filters();
         command = match command {
             StartCommand::Inspection => {
-                let survey = server::survey(database, &mut replication, filters, start.stored()).await?;
-                start.surveyed(survey, wall_time())?
+                let inspection = server::inspect_server(database, &mut replication, filters, start.stored()).await?;
+                start.inspected(inspection, wall_time())?
             }
-            StartCommand::LoadShapes(partitions) => {
+            StartCommand::LoadSchemas(partitions) => {
                 let stored = settings.context.offsets(&partitions).map_err(|error| Error::Setup(error.to_string()))?;
-                start.shapes_loaded(stored, wall_time())?
+                start.schemas_loaded(stored, wall_time())?
             }
             StartCommand::ReadHistory(timeline) => {
                 start.history_read(&server::timeline_history(&mut replication, timeline).await?, wall_time())?
@@ -63,8 +63,8 @@ async fn open_stream<'a>(
                 start.published(publication, wall_time())
             }
             StartCommand::ListHeldCommits => start.held_commits_listed(&database.held_commits().await?, wall_time()),
-            StartCommand::MakeSlot { replace } => {
-                start.slot_made(database.make_slot(&mut replication, replace).await?, wall_time())
+            StartCommand::CreateSlot { replace } => {
+                start.slot_created(database.create_slot(&mut replication, replace).await?, wall_time())
             }
             StartCommand::PlanTables(oids) => {
                 let tables = database.plan_all(&oids, &mut start.capture.planner).await?;
@@ -81,10 +81,10 @@ async fn open_stream<'a>(
                 around.deliver(&mut start.capture, Due::Checkpoint).await.map(|()| *next)?
             }
             StartCommand::OpenStream(from) => {
-                let server_timeout = replication.patience().await?;
+                let server_timeout = replication.sender_timeout().await?;
                 match database.open_stream(&mut replication, from).await {
                     Ok(()) => return Ok(ReplicationLink::new(around, replication, server_timeout, from)),
-                    Err(error) => start.stream_refused(error)?,
+                    Err(error) => start.stream_rejected(error)?,
                 }
             }
             StartCommand::Idle => {

@@ -1,4 +1,4 @@
-//! Gives the machine's [`Stream`] each frame, and carries out its commands.
+//! Feeds each frame to the machine's [`Stream`], and executes its commands.
 
 use super::{context::Context, replication::ReplicationLink, snapshot};
 use crate::{
@@ -69,7 +69,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Gives the machine the frames that were read. Says whether it stopped before the last, because a round is due.
+    /// Feeds the received frames to the machine. Returns whether it stopped early because a round is due.
     async fn take_frames(&mut self) -> Result<bool> {
         loop {
             match self.link.next_frame() {
@@ -86,19 +86,19 @@ impl Driver<'_> {
         }
     }
 
-    /// Carries out every command that the machine has.
+    /// Executes all pending commands of the machine.
     async fn serve(&mut self) -> Result<()> {
         loop {
             let command = self.machine.next_command(self.around.now())?;
             self.around.report(&mut self.machine.capture);
             let Some(command) = command else { return Ok(()) };
-            if let Some(answer) = Box::pin(self.carry_out(command)).await? {
-                self.machine.answer(answer, self.around.now())?;
+            if let Some(response) = Box::pin(self.execute(command)).await? {
+                self.machine.handle_response(response, self.around.now())?;
             }
         }
     }
 
-    async fn carry_out(&mut self, command: Command) -> Result<Option<Response>> {
+    async fn execute(&mut self, command: Command) -> Result<Option<Response>> {
         if matches!(command, Command::Query(Query::BeginChunk { .. })) {
             self.report_progress();
         }
@@ -119,7 +119,7 @@ impl Driver<'_> {
                 shared.check_stop()?;
             }
             Command::Reply => self.link.acknowledge(false).await?,
-            Command::AskPosition => self.link.acknowledge(true).await?,
+            Command::RequestPosition => self.link.acknowledge(true).await?,
             Command::FetchSignals(channel) => {
                 // The session is needed as soon as a signal is fetched.
                 self.link.keep_alive_during(self.database.reconnect_if_closed()).await?;
@@ -131,16 +131,16 @@ impl Driver<'_> {
             }
             Command::ForgetSignals(Channel::Worker) => inbox.clear(),
             Command::ForgetSignals(Channel::File) => self.signal_file.forget()?,
-            Command::Spill(command) => return Ok(self.spill_files.carry_out(command)?.map(Response::Block)),
+            Command::Spill(command) => return Ok(self.spill_files.execute(command)?.map(Response::Block)),
             Command::Query(query) => {
-                let answer = Box::pin(ask(self.around, &mut self.database, &mut self.machine.capture, query));
-                return self.link.keep_alive_during(answer).await;
+                let response = Box::pin(run_query(self.around, &mut self.database, &mut self.machine.capture, query));
+                return self.link.keep_alive_during(response).await;
             }
         }
         Ok(None)
     }
 
-    /// Delivers what came before the connection failed with `error`. Gives the error that ends the stream.
+    /// Delivers the records from before the connection failed with `error`. Returns the error that ends the stream.
     async fn deliver_before(&mut self, error: Error) -> Error {
         self.machine.finish();
         match Box::pin(self.serve()).await {
@@ -153,7 +153,7 @@ impl Driver<'_> {
 
     async fn push(&mut self, delivery: Option<Delivery>) -> Result<()> {
         match delivery.map(|delivery| self.around.shared.queue.push(delivery)) {
-            Some(Err(no_room)) => self.link.keep_alive_during(self.around.shared.push(no_room)).await,
+            Some(Err(pending)) => self.link.keep_alive_during(self.around.shared.push(pending)).await,
             _ => Ok(()),
         }
     }
@@ -164,8 +164,8 @@ impl Driver<'_> {
     }
 }
 
-/// Carries out a command that needs the database.
-async fn ask(
+/// Executes a command that needs the database.
+async fn run_query(
     around: Context<'_>,
     database: &mut Database<'_>,
     capture: &mut Capture,

@@ -11,7 +11,7 @@ fn with_condition(filter: &str) -> String {
 }
 
 #[test]
-fn the_stream_stands_still_behind_the_signal_s_transaction_and_goes_on_behind_the_rows() {
+fn the_stream_pauses_after_the_signal_s_transaction_and_resumes_after_the_rows() {
     let mut world = World::streaming(&[], 2);
     let xid = world.server.begin();
     world.server.write(xid, SIGNALS, Write::Signal("execute-snapshot", with_condition("id > 1")));
@@ -24,9 +24,9 @@ fn the_stream_stands_still_behind_the_signal_s_transaction_and_goes_on_behind_th
 }
 
 #[test]
-fn a_restart_goes_on_with_the_rows_and_then_with_the_stream() {
+fn a_restart_resumes_the_rows_and_then_the_stream() {
     let mut world = World::streaming(&[], 6);
-    world.server.ask("blocking", "a");
+    world.server.request_snapshot("blocking", "a");
     assert_eq!(world.take(4).len(), 4);
     world.restart_with(&[NO_DATA]);
     assert!(!world.stored().in_snapshot(), "the position is the stream's");
@@ -42,7 +42,7 @@ fn rows_are_not_older_than_what_was_streamed() {
     world.server.run(A, [put(2, 2)]);
     world.settle();
     let pending = world.server.pending(A, [put(1, 1)]);
-    world.server.ask("blocking", "a");
+    world.server.request_snapshot("blocking", "a");
     world.server.run(A, [put(3, 3)]);
     assert_eq!(world.settle(), ["u a 1=1", "c a 3=3"], "the stream does not wait");
     assert_eq!(world.state("a"), TableState::Waiting);
@@ -51,14 +51,14 @@ fn rows_are_not_older_than_what_was_streamed() {
 }
 
 #[test]
-fn a_chunk_that_waits_is_read_again_behind_the_blocking_snapshot() {
+fn a_held_chunk_is_read_again_after_the_blocking_snapshot() {
     let mut world = World::streaming(&[], 2);
-    world.server.ask("incremental", "b");
+    world.server.request_snapshot("incremental", "b");
     world.until(Step::BeginChunk);
-    world.server.ask("blocking", "a");
+    world.server.request_snapshot("blocking", "a");
     world.server.run(B, [put(1, 1)]);
     world.until(Step::Copy);
-    assert!(matches!(world.state("b"), TableState::PutOff(_, Obstacle::BlockingSnapshot)));
+    assert!(matches!(world.state("b"), TableState::Deferred(_, Obstacle::BlockingSnapshot)));
     assert_eq!(world.settle(), ["r a 1=0", "r a 2=0", "u b 1=1", "r b 1=1", "r b 2=0"]);
 }
 
@@ -71,7 +71,7 @@ fn two_conditions_on_one_table_have_all_its_rows_read() {
 }
 
 #[test]
-fn a_snapshot_that_the_server_refuses_is_given_up_for_good() {
+fn a_snapshot_that_the_server_rejects_is_abandoned() {
     let mut world = World::streaming(&[], 1);
     world.server.signal("execute-snapshot", &with_condition("nonsense"));
     assert!(world.settle().is_empty());

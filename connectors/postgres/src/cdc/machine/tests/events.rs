@@ -24,7 +24,7 @@ fn a_message_comes_with_its_transaction_or_at_once_unless_its_prefix_is_excluded
 }
 
 #[test]
-fn a_restart_behind_a_message_repeats_nothing_and_leaves_nothing_out() {
+fn a_restart_after_a_message_repeats_and_skips_nothing() {
     let keys = [NO_DATA, ONE_BY_ONE];
     let all = [MESSAGE, MESSAGE, "c a 1=0", MESSAGE, MESSAGE, "c a 2=0", MESSAGE, "c a 3=0"];
     for cut in 1..=all.len() {
@@ -45,7 +45,7 @@ fn a_restart_behind_a_message_repeats_nothing_and_leaves_nothing_out() {
 }
 
 #[test]
-fn skipped_operations_go_by_what_is_sent() {
+fn skipped_operations_apply_to_the_emitted_events() {
     let keys = [("skipped.operations", "u,t"), ("column.propagate.source.type", ".*")];
     let mut world = World::streaming(&keys, 0);
     for write in [put(1, 1), put(1, 2), Write::Move { from: 1, id: 9, v: 2 }, Write::Truncate] {

@@ -15,13 +15,13 @@ fn with_condition(table: &str, filter: &str) -> String {
 }
 
 #[test]
-fn a_restart_goes_on_behind_the_last_chunk() {
+fn a_restart_resumes_after_the_last_chunk() {
     let mut world = World::streaming(&[], 5);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     assert_eq!(world.take(3), ["r a 1=0", "r a 2=0", "r a 3=0"]);
     assert!(matches!(world.state("a"), TableState::ReadInChunks(cursor) if cursor.rows == 3));
     world.restart_with(&[NO_DATA]);
-    // It lies behind the greatest key, so only the stream brings it.
+    // It is above the greatest key, so only the stream delivers it.
     world.server.run(A, [put(6, 6)]);
     assert_eq!(world.settle(), ["c a 6=6", "r a 4=0", "r a 5=0"]);
     assert_eq!(world.state("a"), TableState::Streamed);
@@ -30,7 +30,7 @@ fn a_restart_goes_on_behind_the_last_chunk() {
 #[test]
 fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
     let mut world = World::streaming(&[("incremental.snapshot.chunk.size", "9")], 5);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     world.until(Step::BeginChunk);
     world.server.run(A, [put(1, 1), Write::Delete(2), Write::Move { from: 3, id: 30, v: 0 }]);
     assert_eq!(world.settle(), ["u a 1=1", "d a 2", "d a 3", "c a 30=0", "r a 4=0", "r a 5=0"]);
@@ -39,7 +39,7 @@ fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
 #[test]
 fn a_truncation_empties_the_chunk() {
     let mut world = World::streaming(&[], 3);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     world.until(Step::BeginChunk);
     world.server.run(A, [Write::Truncate]);
     assert_eq!(world.settle(), ["t a"]);
@@ -48,7 +48,7 @@ fn a_truncation_empties_the_chunk() {
 #[test]
 fn a_change_finds_its_row_in_the_chunk_although_the_table_has_got_a_column() {
     let mut world = World::streaming(&[], 2);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     world.until(Step::BeginChunk);
     world.server.run(A, [Write::AddColumn]);
     world.server.run(A, [put(1, 1)]);
@@ -60,11 +60,11 @@ fn a_chunk_waits_for_a_commit_that_was_streamed_and_that_queries_do_not_see() {
     for restarts in [false, true] {
         let mut world = World::streaming(&[], 2);
         world.server.run(A, [put(2, 2)]);
-        world.server.ask("incremental", "a");
+        world.server.request_snapshot("incremental", "a");
         // The newest transaction, so that no snapshot lists it as running.
         let pending = world.server.pending(A, [put(1, 1)]);
         world.is_locked = true;
-        // The announcement of the table waits for the commit too, but not without end.
+        // The announcement of the table also waits for the commit, but only for a limited time.
         assert_eq!(world.settle(), ["u a 2=2", "u a 1=1"]);
         if restarts {
             world.restart_with(&[NO_DATA]);
@@ -73,7 +73,7 @@ fn a_chunk_waits_for_a_commit_that_was_streamed_and_that_queries_do_not_see() {
         for _ in 0..4 {
             assert_eq!(world.settle(), [""; 0], "with a restart: {restarts}");
         }
-        assert!(matches!(world.state("a"), TableState::PutOff(_, Obstacle::PendingCommit)));
+        assert!(matches!(world.state("a"), TableState::Deferred(_, Obstacle::PendingCommit)));
         assert_eq!(world.warned("incremental snapshot of public.a waits for transactions"), 1);
         world.server.reveal(pending);
         assert_eq!(world.settle(), ["r a 1=1", "r a 2=2"]);
@@ -85,40 +85,40 @@ fn a_chunk_does_not_wait_for_a_transaction_that_is_only_open() {
     let mut world = World::streaming(&[], 1);
     let open = world.server.begin();
     world.server.write(open, A, put(1, 1));
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     world.break_reader();
     assert_eq!(world.settle(), ["r a 1=0"]);
 }
 
 #[test]
-fn a_locked_table_is_put_off_with_one_warning_and_the_stream_goes_on() {
+fn a_locked_table_is_deferred_with_one_warning_and_the_stream_continues() {
     let mut world = World::streaming(&[], 1);
     world.is_locked = true;
-    world.server.ask("incremental", "b");
+    world.server.request_snapshot("incremental", "b");
     world.until(Step::ReadChunk);
     world.server.run(A, [put(1, 1)]);
     assert_eq!(world.settle(), ["u a 1=1"]);
-    assert!(matches!(world.state("b"), TableState::PutOff(_, Obstacle::Lock)));
+    assert!(matches!(world.state("b"), TableState::Deferred(_, Obstacle::Lock)));
     world.is_locked = false;
     assert_eq!((world.settle(), world.warned("holds a lock")), (vec!["r b 1=0".to_owned()], 1));
 }
 
 #[test]
-fn what_cannot_be_read_is_left_out_and_the_next_table_is_read() {
+fn an_unreadable_table_is_skipped_and_the_next_is_read() {
     let mut world = World::streaming(&[("table.include.list", "public.a,public.b,public.keyless")], 1);
     world.server.fill(KEYLESS, 1);
     world.settle();
-    world.server.ask("incremental", "keyless");
+    world.server.request_snapshot("incremental", "keyless");
     world.server.signal("execute-snapshot", &with_condition("public.a", "nonsense"));
     assert_eq!(world.take(1), ["r b 1=0"]);
-    assert_eq!((world.state("keyless"), world.state("a")), (TableState::LeftOut, TableState::LeftOut));
+    assert_eq!((world.state("keyless"), world.state("a")), (TableState::Skipped, TableState::Skipped));
     assert_eq!((world.warned("can't be read in order"), world.warned("public.a is aborted")), (1, 1));
 }
 
 #[test]
 fn signals_pause_resume_and_stop() {
     let mut world = World::streaming(&[], 4);
-    world.server.ask("incremental", "[ab]");
+    world.server.request_snapshot("incremental", "[ab]");
     world.server.signal("pause-snapshot", "");
     assert!(world.settle().is_empty());
     world.restart_with(&[NO_DATA]);
@@ -132,18 +132,18 @@ fn signals_pause_resume_and_stop() {
 #[test]
 fn a_table_that_waits_already_is_not_read_twice() {
     let mut world = World::streaming(&[], 1);
-    world.server.ask("incremental", "[ab]");
-    world.server.ask("incremental", "b");
+    world.server.request_snapshot("incremental", "[ab]");
+    world.server.request_snapshot("incremental", "b");
     assert_eq!(world.settle(), ["r a 1=0", "r b 1=0"]);
 }
 
 #[test]
-fn a_condition_finds_its_table_by_a_pattern_or_refuses_the_signal() {
+fn a_condition_matches_its_table_by_pattern_or_the_signal_is_rejected() {
     let mut world = World::streaming(&[], 2);
     world.server.signal("execute-snapshot", &with_condition("PUBLIC.[A]", "id > 1"));
     assert_eq!(world.settle(), ["r a 2=0", "r b 1=0", "r b 2=0"]);
     world.server.signal("execute-snapshot", &with_condition("public.aa", "id > 1"));
-    world.server.ask("incremental", "nothing");
+    world.server.request_snapshot("incremental", "nothing");
     assert!(world.settle().is_empty());
     assert_eq!(
         (world.warned("public.aa matches none"), world.warned("no captured table is called public.nothing")),
@@ -152,14 +152,14 @@ fn a_condition_finds_its_table_by_a_pattern_or_refuses_the_signal() {
 }
 
 #[test]
-fn a_signal_that_no_offset_has_room_for_is_refused() {
+fn a_signal_too_large_for_an_offset_is_rejected() {
     let mut world = World::streaming(&[], 1);
     world.server.signal("execute-snapshot", &with_condition("public.a", &"x".repeat(600 << 10)));
     assert_eq!((world.settle().len(), world.warned("signal s is ignored: more than")), (0, 1));
 }
 
 #[test]
-fn a_signal_of_the_worker_is_forgotten_only_behind_an_offset_that_has_it() {
+fn a_worker_signal_is_forgotten_only_after_an_offset_records_it() {
     let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["public.a"]}}"#;
     for steps in 0..40 {
         let mut world = World::streaming(&[], 1);
@@ -179,9 +179,9 @@ fn a_signal_of_the_worker_is_forgotten_only_behind_an_offset_that_has_it() {
 }
 
 #[test]
-fn the_end_of_a_snapshot_is_stored_though_the_log_stands_still() {
+fn the_end_of_a_snapshot_is_stored_although_the_wal_is_idle() {
     let mut world = World::streaming(&[], 4);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     assert_eq!(world.settle().len(), 4);
     world.commit();
     assert_eq!(world.stored().incremental, None);

@@ -1,4 +1,4 @@
-//! The machine against a made-up server, without sockets or clocks: cases by hand, and a seeded simulation.
+//! Tests the machine against a fake server, without sockets or clocks: explicit cases, and a seeded simulation.
 
 mod blocking;
 mod events;

@@ -1,4 +1,4 @@
-//! Values that events lack. The server sends null for a column that was added, and the query for it finds a text.
+//! Values that events lack. The server sends null for an added column, and the reselect query finds a string.
 
 use super::{
     server::{A, B, Write, put},
@@ -31,7 +31,7 @@ fn added(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn each_row_gets_its_own_value_unless_it_is_gone_or_its_column_is_left_out() {
+fn each_row_gets_its_own_value_unless_it_is_gone_or_its_column_is_excluded() {
     let mut world = with_added_columns(&[("again.reselect.columns.exclude.list", "public.b:c0")]);
     world.server.fill(A, 2);
     world.server.fill(B, 1);
@@ -41,7 +41,7 @@ fn each_row_gets_its_own_value_unless_it_is_gone_or_its_column_is_left_out() {
 }
 
 #[test]
-fn large_values_go_ahead_in_order_and_the_offset_follows_the_last() {
+fn large_values_are_delivered_early_in_order_and_the_offset_follows_the_last() {
     let mut world = with_added_columns(&[]);
     world.setup.added_text = "x".repeat(1 << 20);
     for id in 1..=3 {
@@ -57,17 +57,17 @@ fn large_values_go_ahead_in_order_and_the_offset_follows_the_last() {
 }
 
 #[test]
-fn a_refusal_is_handled_as_the_key_says_and_a_broken_connection_gives_no_value_up() {
+fn a_rejection_is_handled_as_configured_and_a_broken_connection_loses_no_value() {
     let after = |mode, error| {
         let mut world = with_added_columns(&[NO_DATA, ("again.reselect.error.handling.mode", mode)]);
-        world.setup.reselect_refusals.push_back(error);
+        world.setup.reselect_errors.push_back(error);
         world.server.fill(A, 1);
         let has_failed = world.try_settle().is_err();
         world.settle();
         (has_failed, world.warned("permission denied"), added(&world).join(","))
     };
-    let refusal = || Error::server("values can't be read anew", "42501", "permission denied");
-    assert_eq!(after("warn", refusal()), (false, 1, String::new()));
-    assert_eq!(after("fail", refusal()), (true, 0, "1".to_owned()));
+    let rejection = || Error::server("values can't be read anew", "42501", "permission denied");
+    assert_eq!(after("warn", rejection()), (false, 1, String::new()));
+    assert_eq!(after("fail", rejection()), (true, 0, "1".to_owned()));
     assert_eq!(after("warn", Error::Broken(std::io::ErrorKind::BrokenPipe.into())), (true, 0, "1".to_owned()));
 }

@@ -1,4 +1,4 @@
-//! Restarts, gaps, and what the server is told.
+//! Restarts, gaps, and status updates.
 
 use super::{
     server::{A, B, put},
@@ -19,12 +19,12 @@ fn config(keys: &[(&str, &str)]) -> SourceConfig {
 }
 
 #[test]
-fn a_transaction_goes_on_at_its_next_event_wherever_it_was_cut() {
+fn an_interrupted_transaction_resumes_at_its_next_event() {
     let keys = [NO_DATA, ONE_BY_ONE, ("provide.transaction.metadata", "true")];
     for shares_position in [false, true] {
         for cut in 1..7 {
             let mut world = World::streaming(&keys, 0);
-            // Its rows lie in the log before the commit of a shorter one.
+            // Its rows precede the commit of a shorter transaction in the WAL.
             let long = world.server.begin();
             (1..=3).for_each(|id| world.server.write(long, A, put(id, 0)));
             if shares_position {
@@ -79,7 +79,7 @@ fn a_slot_that_the_user_moves_is_left_alone() {
 }
 
 #[test]
-fn a_slot_that_is_gone_fails_the_task_unless_the_user_accepts_the_gap_or_has_it_mended() {
+fn a_missing_slot_fails_the_task_unless_the_gap_is_accepted_or_a_snapshot_is_allowed() {
     let with_gap = |keys: &[(&str, &str)]| {
         let mut world = World::streaming(&[], 0);
         world.server.fill(A, 1);
@@ -101,7 +101,7 @@ fn a_slot_that_is_gone_fails_the_task_unless_the_user_accepts_the_gap_or_has_it_
 #[test]
 fn another_server_is_noticed_and_what_was_read_of_the_first_is_read_again() {
     let mut world = World::streaming(&[], 4);
-    world.server.ask("incremental", "a");
+    world.server.request_snapshot("incremental", "a");
     world.take(3);
     world.restart_with(&[NO_DATA]);
     (world.server.system, world.server.slot) = ("2".to_owned(), None);
@@ -124,21 +124,21 @@ fn heartbeats_come_by_time_and_a_failing_query_does_not_keep_changes_waiting() {
 }
 
 #[test]
-fn the_server_hears_of_the_reader_in_time_and_its_silence_is_noticed() {
+fn sends_status_updates_in_time_and_detects_a_silent_server() {
     let seconds = Duration::from_secs;
     let mut feedback = Feedback::new(&config(&[]).streaming, seconds(6), 100, seconds(0));
     assert_eq!(feedback.deadline(), seconds(2), "a third of wal_sender_timeout");
     assert!(!feedback.is_due(0, seconds(1)) && feedback.is_due(50, seconds(1)) && feedback.is_due(0, seconds(2)));
     feedback.received(200);
     let status = feedback.acknowledge(50, seconds(16));
-    assert_eq!((status.received, status.stored, status.ask), (200, 50, true));
+    assert_eq!((status.received, status.stored, status.request_reply), (200, 50, true));
     assert!(feedback.check_silence(seconds(91)).is_err());
     feedback.was_busy(seconds(60));
     assert!(feedback.check_silence(seconds(91)).is_ok(), "the reader did not listen");
 }
 
 #[test]
-fn tries_are_used_up_by_failures_and_not_by_a_pause() {
+fn failures_consume_retries_but_a_pause_does_not() {
     let mut handover = Handover::new(&config(&[("errors.max.retries", "1")]), None);
     let broken = || Error::Broken(std::io::ErrorKind::BrokenPipe.into());
     for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! A made-up runtime: it keeps the records and the offsets that the reader hands over.
+//! A fake runtime that keeps the records and offsets that the reader hands over.
 
 use crate::{
     cdc::machine::{Capture, Delivery, Handover, Notice},
@@ -7,10 +7,10 @@ use crate::{
 use levada_connector_api::{Checkpoint, SourceOffset, SourceRecord, TaskSignal, Value};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A record, as far as tests look at it.
+/// The parts of a record that tests check.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
-    /// Operation, table, id and `v`: `u a 1=5`. Of another record its topic.
+    /// Operation, table, id and `v`, as in `u a 1=5`. For any other record, its topic.
     pub text: String,
     pub mark: String,
     pub lsn: i64,
@@ -58,16 +58,16 @@ pub(super) struct Runtime {
     pub events: Vec<Event>,
     pub stored: Option<SourceOffset>,
     pub stored_shapes: BTreeMap<u32, SourceOffset>,
-    /// Events that the stored offset stands for.
+    /// The number of events that the stored offset covers.
     pub committed: usize,
     /// The checkpoints of each batch, with the number of events up to its end.
     pub uncommitted: VecDeque<(usize, Vec<Checkpoint>)>,
     pub warnings: Vec<String>,
     pub inbox: Vec<TaskSignal>,
-    /// Why the task stands still, by the part of its problems.
+    /// The reason for each stall, by the part of the task's problems.
     pub stalls: BTreeMap<&'static str, String>,
     pub handover: Handover,
-    /// What the task has told the reader is stored.
+    /// The stored position that the task has reported to the reader.
     pub stored_lsn: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A made-up PostgreSQL server: tables of `(id, v)`, a log, and transactions that are in the log before queries see them.
+//! A fake PostgreSQL server: tables of `(id, v)`, a WAL, and transactions that are in the WAL before queries see them.
 
 use crate::{
     catalog::{CatalogColumn, TableId, TableInfo},
@@ -12,7 +12,7 @@ pub(super) const A: u32 = 1;
 pub(super) const B: u32 = 2;
 /// A table without a key.
 pub(crate) const KEYLESS: u32 = 3;
-/// A table whose `v` is of an enumeration.
+/// A table whose `v` has an enum type.
 pub(crate) const LABELLED: u32 = 4;
 pub(super) const SIGNALS: u32 = 5;
 const NAMES: [&str; 5] = ["a", "b", "keyless", "labelled", "signals"];
@@ -82,9 +82,9 @@ pub(super) struct Row {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
     pub rows: BTreeMap<i32, Row>,
-    /// Columns behind `v`, which are always null.
+    /// The number of columns after `v`, which are always null.
     added: usize,
-    /// Number of its file.
+    /// Its `relfilenode`.
     pub file: u32,
 }
 
@@ -129,7 +129,7 @@ impl View {
         }
     }
 
-    /// The lines that COPY gives of the rows that `wanted` chooses.
+    /// The COPY lines of the rows that `wanted` selects.
     pub(super) fn lines(&self, oid: u32, wanted: impl Fn(i32, &Row) -> bool) -> Vec<Bytes> {
         let table = &self.tables[&oid];
         let rows = table.rows.iter().filter(|(id, row)| wanted(**id, row));
@@ -163,7 +163,7 @@ struct Transaction {
     records: Vec<Record>,
     commit: Option<u64>,
     is_visible: bool,
-    /// Whether it only stands for a message that belongs to no transaction.
+    /// Whether it only carries a non-transactional message.
     is_message: bool,
 }
 
@@ -176,16 +176,16 @@ pub(super) struct Server {
     pub slot: Option<u64>,
     /// What queries see.
     pub tables: BTreeMap<u32, Table>,
-    /// The enumeration has the labels from 0 up to this one.
+    /// The enum type has the labels from 0 up to this one.
     pub last_label: i32,
-    /// A table that is a partition, and the table above it.
+    /// A partition and its parent.
     pub partition: Option<(u32, u32)>,
     /// A planted fault: snapshots claim to see every commit of the log.
     pub hides_pending_commits: bool,
-    /// By their numbers, from 1.
+    /// Indexed by transaction id, from 1.
     transactions: Vec<Transaction>,
     commits: Vec<u32>,
-    /// The greatest number of a transaction that has ended.
+    /// The greatest id of a completed transaction.
     latest_ended: u32,
 }
 
@@ -209,7 +209,7 @@ impl Server {
         &mut self.transactions[xid as usize - 1]
     }
 
-    /// Writes a record that no publication has, and gives its position.
+    /// Writes a WAL record that is not published, and returns its position.
     pub(crate) fn grow_log(&mut self) -> u64 {
         self.lsn += RECORD;
         self.lsn - RECORD
@@ -312,7 +312,7 @@ impl Server {
     }
 
     /// Signals a snapshot of a table, `incremental` or `blocking`.
-    pub(super) fn ask(&mut self, kind: &str, table: &str) {
+    pub(super) fn request_snapshot(&mut self, kind: &str, table: &str) {
         self.signal("execute-snapshot", &format!(r#"{{"type": "{kind}", "data-collections": ["public.{table}"]}}"#));
     }
 
@@ -332,13 +332,13 @@ impl Server {
         }
     }
 
-    /// Makes the slot anew. As PostgreSQL does, it waits for the transactions that are running.
-    pub(crate) fn make_slot(&mut self) -> u64 {
+    /// Recreates the slot. Like PostgreSQL, it waits for running transactions.
+    pub(crate) fn create_slot(&mut self) -> u64 {
         self.finish_all();
         *self.slot.insert(self.lsn)
     }
 
-    /// What a query sees now. As in PostgreSQL, the snapshot lists no transaction behind the latest one that has ended.
+    /// What a query sees now. As in PostgreSQL, the snapshot lists no transaction after the latest completed one.
     pub(super) fn view(&self) -> View {
         let mut next = self.latest_ended + 1;
         let mut running = self.running();
@@ -365,7 +365,7 @@ impl Server {
 #[derive(Debug, Default)]
 pub(super) struct Sender {
     from: u64,
-    /// How many commits it has looked at.
+    /// How many commits it has processed.
     commits: usize,
     /// The added columns with which each table was announced.
     announced: HashMap<u32, usize>,

@@ -1,5 +1,5 @@
-//! A shell for tests: it carries out the machine's commands on the made-up server, one step at a time. Like the real shell it has no
-//! order of its own.
+//! A test shell that executes the machine's commands on the fake server, one step at a time. Like the real shell, it
+//! makes no decisions about order.
 
 use super::{
     runtime::Runtime,
@@ -32,7 +32,7 @@ const VERSION: u32 = 160_000;
 pub(super) enum Step {
     /// The commands of the start, up to the first snapshot, the stream or a pause.
     Start,
-    /// A part of a whole read.
+    /// A part of a full read.
     Copy,
     Message,
     /// The server had nothing to send, time has passed, and a round has begun.
@@ -43,7 +43,7 @@ pub(super) enum Step {
     OtherCommand,
 }
 
-/// What a case can arrange beyond the server's tables.
+/// What a test can configure besides the server's tables.
 #[derive(Default)]
 pub(super) struct Setup {
     /// Whether each command of a start or a snapshot is a step of its own.
@@ -52,14 +52,14 @@ pub(super) struct Setup {
     pub sends_parts: bool,
     /// Another session that reads the slot.
     pub holder: Option<Holder>,
-    /// Captured tables that somebody has taken out of the publication.
+    /// Captured tables that were removed from the publication.
     pub unpublished: Vec<String>,
     /// The transactions whose commit waits for a standby.
     pub held_commits: Vec<u32>,
-    /// What the server answers to the next tries to open the stream.
-    pub stream_refusals: VecDeque<Error>,
-    /// What the server answers to the next queries for lacking values.
-    pub reselect_refusals: VecDeque<Error>,
+    /// The errors for the next attempts to open the stream.
+    pub stream_errors: VecDeque<Error>,
+    /// The errors for the next reselect queries.
+    pub reselect_errors: VecDeque<Error>,
     /// The text that such a query finds in each column that was added, before the row's id.
     pub added_text: String,
     /// Time that a range of a table takes.
@@ -85,7 +85,7 @@ impl Reading {
 struct Streaming {
     machine: Stream,
     sender: Sender,
-    /// Messages that the sender's last one has become.
+    /// The parts that the sender's last message was split into.
     parts: VecDeque<(u64, Bytes)>,
     /// The transaction whose parts are sent.
     in_parts: Option<u32>,
@@ -126,7 +126,7 @@ impl Reader {
     }
 }
 
-/// The least id that a condition `id > N` lets through. The server refuses any other condition.
+/// The lowest id that a condition `id > N` selects. The server rejects any other condition.
 fn least_id(filter: Option<&str>) -> Result<i32> {
     let Some(filter) = filter else { return Ok(i32::MIN) };
     let bound = filter.strip_prefix("id > ").and_then(|bound| bound.parse::<i32>().ok());
@@ -174,8 +174,8 @@ impl Shell<'_> {
             command = match command {
                 StartCommand::Idle => return Ok((Phase::Start(start, command), Step::Idle)),
                 StartCommand::ReadWhole(slot) => return self.open_snapshot(start, slot),
-                StartCommand::OpenStream(from) => match self.setup.stream_refusals.pop_front() {
-                    Some(error) => start.stream_refused(error)?,
+                StartCommand::OpenStream(from) => match self.setup.stream_errors.pop_front() {
+                    Some(error) => start.stream_rejected(error)?,
                     None => return Ok((self.open_stream(*start, from.0), Step::Start)),
                 },
                 other => self.serve_start(&mut start, other)?,
@@ -194,11 +194,11 @@ impl Shell<'_> {
                 let unpublished = self.setup.unpublished.clone();
                 let server = ServerFacts { system, timeline: 1, end, unpublished, ..ServerFacts::default() };
                 let (slot, captured) = (self.server.slot.map(SlotState::at), captured(&start.capture));
-                start.surveyed(Inspection { server, slot, captured, version: VERSION }, time)?
+                start.inspected(Inspection { server, slot, captured, version: VERSION }, time)?
             }
-            StartCommand::LoadShapes(_) => {
+            StartCommand::LoadSchemas(_) => {
                 let stored = |(oid, _): (u32, TableId)| self.runtime.stored_shapes.get(&oid).cloned();
-                start.shapes_loaded(captured(&start.capture).into_iter().map(stored).collect(), time)?
+                start.schemas_loaded(captured(&start.capture).into_iter().map(stored).collect(), time)?
             }
             StartCommand::ReadHistory(_) => start.history_read("", time)?,
             StartCommand::FindHolder => start.holder_found(self.setup.holder.clone())?,
@@ -207,7 +207,7 @@ impl Shell<'_> {
                 start.published(PublicationFacts { number: Some(1), has_generated: false, is_by_root }, time)
             }
             StartCommand::ListHeldCommits => start.held_commits_listed(&self.setup.held_commits, time),
-            StartCommand::MakeSlot { .. } => start.slot_made(Lsn(self.server.make_slot()), time),
+            StartCommand::CreateSlot { .. } => start.slot_created(Lsn(self.server.create_slot()), time),
             StartCommand::PlanTables(oids) => {
                 let infos = oids.into_iter().map(|oid| self.server.view().info(oid));
                 start.tables_planned(infos.map(|info| (info.clone(), plan(&start.capture, &info))).collect())
@@ -229,7 +229,7 @@ impl Shell<'_> {
     fn open_snapshot(&mut self, mut start: Box<Start>, slot: SnapshotSlot) -> Result<(Phase, Step)> {
         let (from, exported) = match slot {
             SnapshotSlot::Existing(confirmed) => (confirmed, None),
-            SnapshotSlot::New => (Lsn(self.server.make_slot()), Some(self.server.view())),
+            SnapshotSlot::New => (Lsn(self.server.create_slot()), Some(self.server.view())),
             SnapshotSlot::Unused => (Lsn(self.server.lsn), None),
         };
         let overlaps_stream = matches!(slot, SnapshotSlot::Existing(_));
@@ -239,7 +239,8 @@ impl Shell<'_> {
         Ok((Phase::Snapshot(start, reading), Step::Start))
     }
 
-    /// One step of a snapshot: a row, the end of a range, or the commands before or behind the rows. `None` when it is over.
+    /// One step of a snapshot: a row, the end of a range, or the commands before or after the rows. `None` when it is
+    /// finished.
     fn read(&mut self, capture: &mut Capture, mut reading: Box<Reading>) -> Result<Option<Box<Reading>>> {
         if self.copy(capture, &mut reading)? {
             return Ok(Some(reading));
@@ -277,7 +278,7 @@ impl Shell<'_> {
         }
     }
 
-    /// One step of copying. Says whether there was one left.
+    /// One step of copying. Returns whether there was one left.
     fn copy(&mut self, capture: &mut Capture, reading: &mut Reading) -> Result<bool> {
         let Reading { command: SnapshotCommand::Copy(read, _), view: Some(view), .. } = reading else {
             return Ok(false);
@@ -328,12 +329,12 @@ impl Shell<'_> {
         if let Some(reading) = streaming.blocking.take() {
             match self.read(&mut streaming.machine.capture, reading) {
                 Ok(Some(reading)) => streaming.blocking = Some(reading),
-                end => streaming.machine.answer(Response::ReadWhole(end.map(drop)), *self.now)?,
+                end => streaming.machine.handle_response(Response::ReadWhole(end.map(drop)), *self.now)?,
             }
             return Ok(Step::Copy);
         }
         if let Some(command) = streaming.machine.next_command(*self.now)? {
-            return self.carry_out(streaming, command);
+            return self.execute(streaming, command);
         }
         if let Some((start, message)) = self.next_message(streaming)? {
             streaming.machine.frame(Frame::Data { start, sent: 0, message }, *self.now)?;
@@ -369,8 +370,8 @@ impl Shell<'_> {
         Ok(Some((lsn, message)))
     }
 
-    fn carry_out(&mut self, streaming: &mut Streaming, command: Command) -> Result<Step> {
-        let (mut step, mut answer) = (Step::OtherCommand, None);
+    fn execute(&mut self, streaming: &mut Streaming, command: Command) -> Result<Step> {
+        let (mut step, mut response) = (Step::OtherCommand, None);
         match command {
             Command::Deliver | Command::Checkpoint => {
                 self.runtime.deliver(streaming.machine.take_delivery(&command, None, *self.now));
@@ -378,9 +379,9 @@ impl Shell<'_> {
             Command::DeliverAhead(delivery) => self.runtime.deliver(Some(*delivery)),
             Command::Sleep(time) => self.now.elapsed += time,
             Command::FetchSignals(Channel::Worker) if !self.runtime.inbox.is_empty() => {
-                answer = Some(Response::Signals(Channel::Worker, self.runtime.inbox.clone()));
+                response = Some(Response::Signals(Channel::Worker, self.runtime.inbox.clone()));
             }
-            Command::Yield | Command::Reply | Command::AskPosition | Command::FetchSignals(_) => {}
+            Command::Yield | Command::Reply | Command::RequestPosition | Command::FetchSignals(_) => {}
             Command::ForgetSignals(_) => {
                 self.runtime.inbox.clear();
                 step = Step::ForgetSignals;
@@ -389,7 +390,8 @@ impl Shell<'_> {
                 streaming.files.entry(xid).or_default().extend(block);
             }
             Command::Spill(SpillCommand::Read { xid, at, length }) => {
-                answer = Some(Response::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
+                response =
+                    Some(Response::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
             }
             Command::Spill(SpillCommand::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
             Command::Query(query) => {
@@ -398,14 +400,14 @@ impl Shell<'_> {
                     Query::ReadChunk(_) => Step::ReadChunk,
                     _ => Step::OtherCommand,
                 };
-                answer = self.ask(streaming, query);
+                response = self.request_snapshot(streaming, query);
             }
         }
-        answer.map_or(Ok(()), |answer| streaming.machine.answer(answer, *self.now))?;
+        response.map_or(Ok(()), |response| streaming.machine.handle_response(response, *self.now))?;
         Ok(step)
     }
 
-    fn ask(&mut self, streaming: &mut Streaming, query: Query) -> Option<Response> {
+    fn request_snapshot(&mut self, streaming: &mut Streaming, query: Query) -> Option<Response> {
         let capture = &mut streaming.machine.capture;
         Some(match query {
             Query::Parents(oid) => Response::Parents(
@@ -459,12 +461,12 @@ impl Shell<'_> {
 
     /// Reads added columns, the last row first: a join has no order.
     fn reselect(&mut self, request: &ReselectRequest) -> Result<Reselected> {
-        self.setup.reselect_refusals.pop_front().map_or(Ok(()), Err)?;
+        self.setup.reselect_errors.pop_front().map_or(Ok(()), Err)?;
         let (oid, _) = all_tables().find(|(_, id)| *id == request.table.id).unwrap();
         let (mut read, mut bytes) = (Reselected::default(), 0);
         let exists = |key: &[String]| self.server.tables[&oid].rows.contains_key(&key[0].parse().unwrap());
         for (place, key) in request.keys.iter().enumerate().rev().filter(|(_, key)| exists(key)) {
-            if bytes > request.most_bytes {
+            if bytes > request.max_bytes {
                 read.unread.push(place);
                 continue;
             }
@@ -479,10 +481,11 @@ impl Shell<'_> {
         if self.is_locked {
             return Err(Error::server("a chunk can't be read", "55P03", "lock timeout"));
         }
-        let Some((oid, _)) = captured(capture).into_iter().find(|(_, id)| id.to_string() == request.asked.table) else {
+        let Some((oid, _)) = captured(capture).into_iter().find(|(_, id)| id.to_string() == request.requested.table)
+        else {
             return Ok(ChunkOutcome::Gone);
         };
-        let (info, least) = (view.info(oid), least_id(request.asked.filter.as_deref())?);
+        let (info, least) = (view.info(oid), least_id(request.requested.filter.as_deref())?);
         let table = plan(capture, &info);
         if !capture.planner.has_order(&info, &table) {
             return Ok(ChunkOutcome::Unordered);

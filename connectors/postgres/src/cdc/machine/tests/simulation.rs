@@ -29,7 +29,7 @@ impl Random {
 struct Simulation {
     world: World,
     random: Random,
-    /// Whether a crash takes the events behind the stored offset with it, as with an exactly-once worker.
+    /// Whether a crash discards the events after the stored offset, as with an exactly-once worker.
     is_exactly_once: bool,
     /// The last value that was written. Each write has a new one.
     value: i32,
@@ -54,16 +54,16 @@ impl Simulation {
         world.setup.range_time = Duration::from_millis(random.below(2) * 400);
         if random.below(3) == 0 {
             // A slot that is older than the snapshot.
-            world.server.make_slot();
+            world.server.create_slot();
         }
         for oid in [A, B, KEYLESS] {
             world.server.fill(oid, 9);
         }
         if entrance.1 == "no_data" {
-            // Only signals have the rows read.
+            // Rows are read only on a signal.
             world.settle();
-            world.server.ask("incremental", "[ab]");
-            world.server.ask("blocking", "keyless");
+            world.server.request_snapshot("incremental", "[ab]");
+            world.server.request_snapshot("blocking", "keyless");
         }
         Self { world, is_exactly_once: random.below(2) == 0, random, value: 0 }
     }
@@ -84,7 +84,7 @@ impl Simulation {
         self.world.server.write(xid, oid, write);
     }
 
-    /// Something happens on the server.
+    /// Applies a random action to the server.
     fn disturb(&mut self) {
         let running = self.world.server.running();
         match (self.random.below(20), self.random.pick(&running)) {
@@ -100,7 +100,7 @@ impl Simulation {
             (8..=12, Some((xid, true))) => self.world.server.reveal(xid),
             (16..=17, _) => {
                 let kind = self.random.pick(&["incremental", "incremental", "blocking"]).unwrap();
-                self.world.server.ask(kind, self.random.pick(&["a", "b", "[ab]"]).unwrap());
+                self.world.server.request_snapshot(kind, self.random.pick(&["a", "b", "[ab]"]).unwrap());
             }
             (18, _) => {
                 let kind = self.random.pick(&["pause-snapshot", "resume-snapshot", "resume-snapshot"]).unwrap();
@@ -118,7 +118,7 @@ impl Simulation {
         self.world.crash();
     }
 
-    /// Runs the history, lets the reader catch up, and says what is wrong.
+    /// Runs the history, lets the reader catch up, and returns any violation.
     fn run(&mut self) -> Result<(), String> {
         // Some histories are calm enough to get through long reads, and others crash all the time.
         let crashes = self.random.pick(&[1, 4, 16]).unwrap();

@@ -1,4 +1,4 @@
-//! The first snapshot, and the other entrances at a start.
+//! The initial snapshot, and the other reads that a start triggers.
 
 use super::{
     server::{A, B, KEYLESS, PAGES, Server, Write, put},
@@ -64,7 +64,7 @@ fn a_slow_snapshot_of_small_tables_has_offsets_between_them_and_a_quick_one_has_
 }
 
 #[test]
-fn an_interrupted_snapshot_goes_on_behind_its_pages_and_finds_rows_that_moved_into_them() {
+fn an_interrupted_snapshot_resumes_after_its_pages_and_finds_rows_that_moved_into_them() {
     let mut world = interrupted();
     world.server.run(A, [Write::Put { id: 9, v: 1, page: 0 }, Write::Delete(2)]);
     assert_eq!(world.settle(), ["r a 9=1", "r a 5=0", "r a 6=0", "r a 7=0", "r a 8=0", "u a 9=1", "d a 2"]);
@@ -100,12 +100,12 @@ fn a_snapshot_does_not_move_the_slot() {
 fn changes_that_the_snapshot_has_do_not_come_again_and_a_late_commit_does() {
     let keys = [("snapshot.include.collection.list", "public.a"), ONE_BY_ONE];
     let mut world = World::new(&keys);
-    world.server.make_slot();
+    world.server.create_slot();
     world.server.fill(A, 2);
     world.server.fill(B, 1);
     let late = world.server.pending(A, [put(3, 3)]);
     world.until(Step::Copy);
-    assert_eq!(world.state("b"), TableState::LeftOut);
+    assert_eq!(world.state("b"), TableState::Skipped);
     world.server.reveal(late);
     assert_eq!(world.take(2), ["r a 1=0", "r a 2=0"]);
     world.until(Step::Start);
@@ -119,9 +119,9 @@ fn changes_that_the_snapshot_has_do_not_come_again_and_a_late_commit_does() {
 }
 
 /// A snapshot that has the changes of an older slot, and whose first range of table `a` is read.
-fn half_read_behind_an_older_slot() -> World {
+fn half_read_with_an_older_slot() -> World {
     let mut world = World::new(&[]);
-    world.server.make_slot();
+    world.server.create_slot();
     world.server.fill(A, 5);
     world.server.fill(B, 1);
     assert_eq!(world.take(4).len(), 4);
@@ -129,8 +129,8 @@ fn half_read_behind_an_older_slot() -> World {
 }
 
 #[test]
-fn a_snapshot_that_is_given_up_hides_no_change() {
-    let mut world = half_read_behind_an_older_slot();
+fn an_abandoned_snapshot_hides_no_change() {
+    let mut world = half_read_with_an_older_slot();
     world.restart_with(&[NO_DATA]);
     world.settle();
     world.assert_copied(A);
@@ -140,7 +140,7 @@ fn a_snapshot_that_is_given_up_hides_no_change() {
 #[test]
 fn a_table_that_a_resumed_snapshot_no_longer_reads_whole_has_its_changes_sent() {
     let changes_after = |keys: &[(&str, &str)]| {
-        let mut world = half_read_behind_an_older_slot();
+        let mut world = half_read_with_an_older_slot();
         world.restart_with(keys);
         let mut events = world.settle();
         events.retain(|text| !text.starts_with('r'));
@@ -157,7 +157,7 @@ fn a_table_that_a_resumed_snapshot_no_longer_reads_whole_has_its_changes_sent() 
 
 #[test]
 fn a_snapshot_of_another_server_hides_no_change() {
-    let mut world = half_read_behind_an_older_slot();
+    let mut world = half_read_with_an_older_slot();
     world.restart_with(&[("snapshot.mode", "when_needed"), ("snapshot.while.streaming", "true")]);
     world.server = Server::new();
     "2".clone_into(&mut world.server.system);
@@ -192,7 +192,7 @@ fn a_later_snapshot_hides_no_deletion_and_a_broken_connection_does_not_repeat_it
 }
 
 #[test]
-fn a_snapshot_that_nothing_follows_makes_no_slot_and_is_read_once() {
+fn a_snapshot_without_streaming_creates_no_slot_and_is_read_once() {
     let keys = [("snapshot.mode", "initial_only")];
     let mut world = World::new(&keys);
     world.server.fill(A, 1);
@@ -240,11 +240,11 @@ fn a_longer_list_has_the_new_table_read_once_and_no_other() {
 
 /// The keys and their forms are those that the released version stores.
 #[test]
-fn a_stored_offset_with_both_kinds_of_reading_goes_on_and_is_written_as_it_was() {
+fn an_offset_with_both_kinds_of_snapshot_resumes_and_is_stored_unchanged() {
     let mut world = World::new(&[]);
     world.server.fill(A, 9);
     world.server.fill(B, 9);
-    let lsn = world.server.make_slot();
+    let lsn = world.server.create_slot();
     let asked = |table: &str| json!({"table": table, "filter": null});
     let whole = json!({
         "done": ["public.b"], "current": [{"table": "public.a", "file": 0, "page": 16_384, "xmin": 99}],

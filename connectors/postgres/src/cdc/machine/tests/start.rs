@@ -1,4 +1,4 @@
-//! What a start waits for, and what it gives up on.
+//! What a start waits for, and when it fails.
 
 use super::{
     server::{A, put},
@@ -12,7 +12,7 @@ fn session_of(connector: &str) -> Holder {
     Holder { pid: "5".to_owned(), application: application(connector), ..Holder::default() }
 }
 
-fn refusal(code: &str, message: &str) -> Error {
+fn rejection(code: &str, message: &str) -> Error {
     Error::server("slot s can't be streamed", code, message)
 }
 
@@ -33,20 +33,20 @@ fn no_row_is_read_while_another_connector_reads_the_slot() {
 
 #[test]
 fn the_stream_is_tried_again_while_its_slot_is_in_use() {
-    let after_refusals = |count| {
+    let after_rejections = |count| {
         let mut world = World::new(&[NO_DATA, TWO_RETRIES]);
-        world.setup.stream_refusals = (0..count).map(|_| refusal("55006", "active")).collect();
+        world.setup.stream_errors = (0..count).map(|_| rejection("55006", "active")).collect();
         world.try_settle().map_err(|error| error.code().map(str::to_owned))
     };
-    assert_eq!(after_refusals(2), Ok(()));
-    assert_eq!(after_refusals(3), Err(Some("55006".to_owned())));
+    assert_eq!(after_rejections(2), Ok(()));
+    assert_eq!(after_rejections(3), Err(Some("55006".to_owned())));
 }
 
 #[test]
-fn a_slot_that_is_lost_behind_the_survey_is_a_gap() {
-    for lost in [refusal("42704", "does not exist"), refusal("55000", "this slot has been invalidated")] {
+fn a_slot_lost_after_the_inspection_is_a_gap() {
+    for lost in [rejection("42704", "does not exist"), rejection("55000", "this slot has been invalidated")] {
         let mut world = World::new(&[NO_DATA]);
-        world.setup.stream_refusals.push_back(lost);
+        world.setup.stream_errors.push_back(lost);
         assert!(matches!(world.try_settle(), Err(Error::Gap(text)) if text.contains("snapshot.mode=when_needed")));
     }
 }
@@ -74,7 +74,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
 }
 
 #[test]
-fn a_slot_that_nothing_is_streamed_from_is_warned_of() {
+fn warns_about_an_unused_slot() {
     for (mode, has_slot) in [("initial_only", true), ("configuration_based", true), ("initial_only", false)] {
         let mut world = World::new(&[("snapshot.mode", mode)]);
         world.server.slot = has_slot.then_some(world.server.lsn);

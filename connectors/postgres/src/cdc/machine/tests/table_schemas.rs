@@ -1,4 +1,4 @@
-//! Tables that change. A record of the topic `p` announces a shape.
+//! Schema changes. A record in the topic `p` announces a table schema.
 
 use super::{
     server::{A, B, KEYLESS, LABELLED, Write, put},
@@ -41,7 +41,7 @@ fn a_change_while_the_task_is_stopped_is_announced_before_its_first_row_and_only
 }
 
 #[test]
-fn a_shape_that_was_stored_before_its_rows_is_not_announced_backwards() {
+fn a_schema_stored_before_its_rows_is_not_announced_in_reverse() {
     let mut world = after_first_row(&[ANNOUNCED]);
     let before = world.runtime.stored.clone();
     alter_between_rows(&mut world);
@@ -53,7 +53,7 @@ fn a_shape_that_was_stored_before_its_rows_is_not_announced_backwards() {
 }
 
 #[test]
-fn a_refused_change_stops_the_stream_behind_the_rows_before_it_until_it_is_accepted() {
+fn a_rejected_change_stops_the_stream_after_earlier_rows_until_it_is_accepted() {
     for (policy, waits) in [("fail", false), ("pause", true)] {
         let policy = ("schema.change.policy", policy);
         let mut world = after_first_row(&[policy]);
@@ -82,7 +82,7 @@ fn a_harmless_change_passes_a_policy_for_breaking_ones() {
 }
 
 #[test]
-fn the_catalog_is_read_once_queries_see_the_transaction_but_not_waited_for_without_end() {
+fn the_catalog_is_read_once_the_transaction_is_visible_or_after_a_timeout() {
     let mut world = World::streaming(&[], 0);
     let pending = world.server.pending(A, [put(1, 0)]);
     for _ in 0..100 {

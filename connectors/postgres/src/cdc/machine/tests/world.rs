@@ -1,5 +1,5 @@
-//! What a case sees and does: the server, the runtime with its topics and offsets, and a reader that takes one step at a time, so
-//! that the case can write, commit or crash between any two steps.
+//! The test fixture: the server, the runtime with its topics and offsets, and a reader that takes one step at a time,
+//! so that a test can write, commit or crash between any two steps.
 
 use super::{
     runtime::Runtime,
@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) use super::shell::Step;
 
 pub(super) const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
-/// A delivery, and with it an offset, behind each record.
+/// Makes each record a separate delivery with its own offset.
 pub(crate) const ONE_BY_ONE: (&str, &str) = ("max.batch.size", "1");
 
 pub(super) struct World {
@@ -27,7 +27,7 @@ pub(super) struct World {
     /// Whether another session has locked every table.
     pub is_locked: bool,
     pub now: Now,
-    /// What else a case can arrange.
+    /// Further settings of a test.
     pub setup: Setup,
     raw: Config,
     config: SourceConfig,
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// A stream without a snapshot, on tables `a` and `b` with so many rows each.
+    /// A stream without a snapshot, on tables `a` and `b` with `rows` rows each.
     pub(super) fn streaming(keys: &[(&str, &str)], rows: i32) -> Self {
         let mut world = Self::new(&[&[NO_DATA], keys].concat());
         world.server.fill(super::server::A, rows);
@@ -105,7 +105,7 @@ impl World {
         Position::from_offset(self.runtime.stored.as_ref().expect("a stored offset")).unwrap()
     }
 
-    /// The connection breaks. The task lives on, and its next reader goes on behind what it has handed over.
+    /// Breaks the connection. The task survives, and its next reader resumes after what was handed over.
     pub(crate) fn break_reader(&mut self) {
         (self.reader, self.runtime.stored_lsn) = (None, 0);
     }
@@ -136,12 +136,12 @@ impl World {
         self.reader.as_mut().expect("a reader").capture().ledger.tables.state(&format!("public.{table}")).clone()
     }
 
-    /// Steps until one has done this.
+    /// Steps until a step of this kind has run.
     pub(super) fn until(&mut self, step: Step) {
         assert!((0..10_000).any(|_| self.step().unwrap() == step), "no step is {step:?}");
     }
 
-    /// Steps until there are so many events more.
+    /// Steps until there are `count` more events.
     pub(super) fn take(&mut self, count: usize) -> Vec<String> {
         let before = self.runtime.events.len();
         let has_all = |world: &mut Self| world.step().map(|_| world.runtime.events.len() >= before + count).unwrap();
@@ -149,7 +149,7 @@ impl World {
         self.texts(before)
     }
 
-    /// Steps until the reader has been idle for some seconds, and gives the events that came.
+    /// Steps until the reader has been idle for some seconds, and returns the new events.
     pub(super) fn settle(&mut self) -> Vec<String> {
         let before = self.runtime.events.len();
         self.try_settle().unwrap();
@@ -178,7 +178,7 @@ impl World {
         self.runtime.warnings.iter().filter(|text| text.contains(words)).count()
     }
 
-    /// A table as a consumer has it that applies every event in order, and as the server has it.
+    /// A table as a consumer that applies every event in order has it, and as the server has it.
     pub(super) fn both(&self, oid: u32) -> (BTreeMap<i32, i32>, BTreeMap<i32, i32>) {
         let mut copy = BTreeMap::new();
         let rows = self.runtime.events.iter().filter_map(|event| event.row.as_ref());
