@@ -1,9 +1,9 @@
-//! Permissions by ACLs, with the rules of Kafka's StandardAuthorizer.
+//! Authorization by ACLs, with the rules of Kafka's StandardAuthorizer.
 //!
-//! Super users and nodes may do everything. Else a deny that matches refuses, then an allow that matches allows. A resource that no ACL
-//! is about, of anybody, is open or closed by `allow.everyone.if.no.acl.found`.
+//! Super users and nodes may do everything. Otherwise a matching deny rejects the request, and then a matching allow
+//! permits it. `allow.everyone.if.no.acl.found` decides for a resource that has no ACLs at all.
 //!
-//! Every record that is read or written is asked about here: only logging a denial allocates.
+//! This runs for every produce and fetch, so it allocates only to log a denial.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,27 +16,27 @@ use super::log_limit::LogLimit;
 use super::principal::Principal;
 use levada_broker_quorum::{AclBinding, AclSet, MetadataQuorum};
 
-/// `permission` of a binding that refuses.
+/// The `permission` code of a deny binding.
 pub(crate) const DENY: i8 = 2;
-/// `permission` of a binding that allows.
+/// The `permission` code of an allow binding.
 pub(crate) const ALLOW: i8 = 3;
-/// `operation` of a binding about all of them.
+/// The `operation` code that matches all operations.
 pub(super) const ALL: i8 = 2;
 
-/// Characters of a resource's name in the log; the caller chooses the name.
+/// Maximum number of characters of a resource name that are logged, since the client chooses the name.
 const LOGGED_NAME_LENGTH: usize = 255;
 
-/// Asks the newest metadata.
+/// Authorizes against the ACLs in the newest metadata.
 pub struct AclAuthorizer {
     quorum: Arc<dyn MetadataQuorum>,
-    /// As `User:alice`.
+    /// In the form `User:alice`.
     super_users: BTreeSet<String>,
     open_without_acls: bool,
     denials: LogLimit,
 }
 
 impl AclAuthorizer {
-    /// With the users of `super.users`, and `allow.everyone.if.no.acl.found`.
+    /// Takes the values of `super.users` and `allow.everyone.if.no.acl.found`.
     pub fn new(quorum: Arc<dyn MetadataQuorum>, super_users: BTreeSet<String>, open_without_acls: bool) -> Self {
         Self { quorum, super_users, open_without_acls, denials: LogLimit::default() }
     }
@@ -84,12 +84,12 @@ impl Authorizer for AclAuthorizer {
     }
 }
 
-/// What the ACLs say; `None` where none is about the resource.
+/// Whether the ACLs allow the operation, or `None` if no ACL matches the resource.
 fn decide(acls: &AclSet, principal: &Principal, operation: Operation, resource: Resource<'_>) -> Option<bool> {
     let (mut any, mut allowed) = (false, false);
     for acl in acls.about(resource.kind as i8, resource.name) {
         any = true;
-        if is_meant(principal, acl) {
+        if applies_to(principal, acl) {
             if acl.permission == DENY && denies(acl.operation, operation) {
                 return Some(false);
             }
@@ -99,9 +99,10 @@ fn decide(acls: &AclSet, principal: &Principal, operation: Operation, resource: 
     any.then_some(allowed)
 }
 
-/// Whether there is some resource of a type with which the caller may do this: an allow that no deny covers whole.
+/// Whether the principal may perform the operation on some resource of a type: there is an allow that no deny fully
+/// covers.
 fn decide_any(acls: &AclSet, principal: &Principal, operation: Operation, kind: ResourceType) -> Option<bool> {
-    let mine = || acls.of_type(kind as i8).filter(|acl| is_meant(principal, acl));
+    let mine = || acls.of_type(kind as i8).filter(|acl| applies_to(principal, acl));
     let denials = || mine().filter(|acl| acl.permission == DENY && denies(acl.operation, operation));
     if denials().any(|deny| !deny.is_prefix && deny.resource_name == "*") {
         return Some(false);
@@ -117,41 +118,42 @@ fn decide_any(acls: &AclSet, principal: &Principal, operation: Operation, kind: 
     if allows.any(|allow| !denials().any(|deny| covers(deny, allow))) {
         return Some(true);
     }
-    // Without any allow there is no way but an open cluster.
+    // Without a matching allow, only `allow.everyone.if.no.acl.found` can grant access.
     None
 }
 
-/// Whether an ACL is about this caller, at the address where it is.
-fn is_meant(principal: &Principal, acl: &AclBinding) -> bool {
+/// Whether an ACL matches the principal and its host.
+fn applies_to(principal: &Principal, acl: &AclBinding) -> bool {
     let is_here = || {
-        // IPv6 has several texts for one address, and listeners on all interfaces see IPv4 addresses inside of IPv6 ones.
+        // An IPv6 address has several spellings, and listeners on all interfaces see IPv4 clients as IPv4-mapped IPv6
+        // addresses.
         let named = acl.host.parse::<IpAddr>().ok().map(|host| host.to_canonical());
         named.is_some() && named == principal.host.map(|host| host.to_canonical())
     };
     (acl.principal == "User:*" || principal.is_named(&acl.principal)) && (acl.host == "*" || is_here())
 }
 
-/// Whether an ACL about `given` refuses `asked`: only what it names.
-fn denies(given: i8, asked: Operation) -> bool {
-    given == ALL || given == asked as i8
+/// Whether a deny for `given` covers `requested`. A deny implies no other operation.
+fn denies(given: i8, requested: Operation) -> bool {
+    given == ALL || given == requested as i8
 }
 
-/// Whether an ACL about `given` allows `asked`: who may read, write, delete or alter may also see, and who may alter a configuration may
-/// also see that.
-fn grants(given: i8, asked: Operation) -> bool {
-    let implied: &[Operation] = match asked {
+/// Whether an allow for `given` covers `requested`. Read, Write, Delete and Alter imply Describe, and AlterConfigs
+/// implies DescribeConfigs.
+fn grants(given: i8, requested: Operation) -> bool {
+    let implied: &[Operation] = match requested {
         Operation::Describe => &[Operation::Read, Operation::Write, Operation::Delete, Operation::Alter],
         Operation::DescribeConfigs => &[Operation::AlterConfigs],
         _ => &[],
     };
-    denies(given, asked) || implied.iter().any(|operation| given == *operation as i8)
+    denies(given, requested) || implied.iter().any(|operation| given == *operation as i8)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// `allow alice read topic ord*`.
+    /// Parses lines such as `allow alice read topic ord*`.
     fn acls(lines: &[&str]) -> AclSet {
         let mut image = levada_broker_quorum::MetadataImage::default();
         for line in lines {
@@ -182,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deny_wins_and_what_nobody_spoke_of_is_undecided() {
+    fn deny_wins_and_a_resource_without_acls_is_undecided() {
         let acls = acls(&[
             "allow alice read ord*",
             "deny alice read orders-secret",

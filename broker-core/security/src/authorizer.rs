@@ -1,8 +1,8 @@
-//! The question every handler asks per resource.
+//! The [`Authorizer`] trait, which handlers call for each resource.
 
 use super::Principal;
 
-/// What is acted on; the numbers are those of Kafka's ACL APIs.
+/// The type of a resource. The numbers are those of Kafka's ACL APIs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ResourceType {
     /// A topic, by name.
@@ -29,22 +29,25 @@ impl<'a> Resource<'a> {
     pub const CLUSTER: Resource<'static> = Resource { kind: ResourceType::Cluster, name: "kafka-cluster" };
 
     /// A topic.
+    #[inline]
     pub fn topic(name: &'a str) -> Self {
         Self { kind: ResourceType::Topic, name }
     }
 
     /// A group.
+    #[inline]
     pub fn group(name: &'a str) -> Self {
         Self { kind: ResourceType::Group, name }
     }
 
     /// A transactional id.
+    #[inline]
     pub fn transactional_id(name: &'a str) -> Self {
         Self { kind: ResourceType::TransactionalId, name }
     }
 }
 
-/// What is done; the numbers are those of Kafka's ACL APIs and of the authorized-operations bit fields.
+/// An operation on a resource. The numbers are those of Kafka's ACL APIs and of the authorized-operations bit fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Operation {
     /// Fetch records, read group state.
@@ -100,7 +103,7 @@ impl Operation {
     }
 }
 
-/// Decides; must not block.
+/// Decides whether a principal may perform an operation. Must not block.
 pub trait Authorizer: Send + Sync {
     /// May `principal` do `operation` on `resource`? A denial is logged.
     fn allows(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool;
@@ -120,7 +123,8 @@ pub trait Authorizer: Send + Sync {
         false
     }
 
-    /// The bit field of all operations `principal` may do on `resource`; none on a cluster that it may not see.
+    /// The bit field of all operations that `principal` may perform on `resource`. It is empty for a cluster that the
+    /// principal may not describe.
     fn authorized_operations(&self, principal: &Principal, resource: Resource<'_>) -> i32 {
         if resource.kind == ResourceType::Cluster && !self.would_allow(principal, Operation::Describe, resource) {
             return 0;

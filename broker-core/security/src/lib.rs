@@ -1,4 +1,4 @@
-//! Who may do what and how much: asked by every handler, in-process callers included.
+//! Authentication, authorization and quotas. Every handler uses them, also for in-process callers.
 
 mod acls;
 mod authorizer;
@@ -22,21 +22,20 @@ use levada_broker_config::security::SecurityConfig;
 use levada_broker_quorum::MetadataQuorum;
 
 pub use acls::AclAuthorizer;
-pub(crate) use authorizer::AllowAll;
+use authorizer::AllowAll;
 pub use authorizer::{Authorizer, Operation, Resource, ResourceType};
 pub use log_limit::LogLimit;
-pub use principal::is_reserved;
-pub use principal::{NODE_USER, Principal};
+pub use principal::{NODE_USER, Principal, is_reserved};
 pub use quotas::{Quota, QuotaKind, QuotaManager};
 pub use sasl::{Credentials, Logins};
 
-/// How often certificates are looked at: a renewed one counts for connections made after that.
+/// How often certificate files are checked for changes. A renewed certificate applies to later connections.
 pub const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// Larger files hold no certificates.
-const LARGEST_FILE: u64 = 16 << 20;
+/// Maximum size of a certificate file.
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// The authorizer that a configuration asks for.
+/// Creates the configured authorizer.
 pub fn authorizer(config: &SecurityConfig, quorum: Arc<dyn MetadataQuorum>) -> Arc<dyn Authorizer> {
     if config.has_acls {
         Arc::new(AclAuthorizer::new(quorum, config.super_users.clone(), config.open_without_acls))
@@ -45,15 +44,15 @@ pub fn authorizer(config: &SecurityConfig, quorum: Arc<dyn MetadataQuorum>) -> A
     }
 }
 
-/// How a node encrypts its connections to others, if at all: they listen as it does itself, on the first of its listeners. The error names the
-/// key that is wrong.
+/// The TLS settings for connections to other nodes, if any. They come from this node's first listener, since all nodes
+/// listen alike. The error names the invalid key.
 pub fn node_tls(env: &Env, config: &BrokerConfig) -> Result<Option<Arc<ClientTls>>, String> {
     let first = config.listeners.first().and_then(|listener| config.security.listener(&listener.name));
     let Some(ssl) = first.and_then(|security| security.ssl.clone()) else { return Ok(None) };
     ClientTls::open(ssl, &|path| read(&*env.disk, path)).map(|tls| Some(Arc::new(tls)))
 }
 
-/// Reads the certificates for connections to other nodes again when their files have changed, until `stop` says true.
+/// Reloads the certificates for connections to other nodes whenever their files change, until `stop` is true.
 pub async fn renew_node_tls(disk: Arc<dyn Disk>, tls: Arc<ClientTls>, mut stop: watch::Receiver<bool>) {
     while timeout(LOOK_EVERY, stop.wait_for(|stop| *stop)).await.is_err() {
         let (files, renewing) = (disk.clone(), tls.clone());
@@ -71,5 +70,5 @@ pub async fn renew_node_tls(disk: Arc<dyn Disk>, tls: Arc<ClientTls>, mut stop: 
 }
 
 fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
-    disk.read_file(Path::new(path), LARGEST_FILE)
+    disk.read_file(Path::new(path), MAX_FILE_BYTES)
 }

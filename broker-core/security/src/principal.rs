@@ -1,4 +1,4 @@
-//! Who makes a request.
+//! The identity of a request's sender.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ const PROCESS_USER: &str = "levada";
 /// The name of callers on listeners without authentication.
 const ANONYMOUS: &str = "ANONYMOUS";
 
-/// The user name with which the nodes of a cluster log in to each other.
+/// The user name with which the nodes of a cluster authenticate to each other.
 pub const NODE_USER: &str = "levada-node";
 
 /// Type and name of the caller, printed as `User:alice`.
@@ -19,7 +19,7 @@ pub struct Principal {
     pub kind: Arc<str>,
     /// The name.
     pub name: Arc<str>,
-    /// Where the caller is, for permissions that depend on it; `None` inside this process.
+    /// The caller's address, for ACLs with a host. `None` for in-process callers.
     pub host: Option<IpAddr>,
 }
 
@@ -34,7 +34,8 @@ impl Principal {
         Self::user(ANONYMOUS)
     }
 
-    /// Whether nobody has logged in.
+    /// Whether the caller is unauthenticated.
+    #[inline]
     pub fn is_anonymous(&self) -> bool {
         *self.kind == *"User" && *self.name == *ANONYMOUS
     }
@@ -49,26 +50,27 @@ impl Principal {
         Self::user(NODE_USER)
     }
 
-    /// The same caller, seen to come from an address.
+    /// Sets the caller's address.
     #[must_use]
     pub fn at_host(self, host: IpAddr) -> Self {
         Self { host: Some(host), ..self }
     }
 
-    /// Whether a text such as `User:alice` names this caller.
-    pub fn is_named(&self, text: &str) -> bool {
+    /// Whether a string such as `User:alice` names this caller.
+    pub(crate) fn is_named(&self, text: &str) -> bool {
         let name = text.strip_prefix(&*self.kind).and_then(|rest| rest.strip_prefix(':'));
         name == Some(&*self.name)
     }
 
-    /// Whether this is a node of the cluster, or a caller inside this process. No login of a user can get such a name
+    /// Whether this is a node of the cluster or an in-process caller. No user can authenticate with such a name
     /// ([`is_reserved`]).
+    #[inline]
     pub fn is_node(&self) -> bool {
         *self.kind == *"User" && is_reserved(&self.name)
     }
 }
 
-/// Whether a name is Levada's own: no user may log in with it or be made with it.
+/// Whether a name is reserved for Levada. No user may be created with it or authenticate with it.
 pub fn is_reserved(name: &str) -> bool {
     name == PROCESS_USER || name == NODE_USER
 }

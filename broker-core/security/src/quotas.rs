@@ -1,4 +1,4 @@
-//! Counts what clients use against their quotas, and says how long a client over its quota must pause. Each node counts for itself.
+//! Tracks clients' usage against their quotas, and computes how long to throttle them. Each node counts separately.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -17,7 +17,7 @@ const MAX_PAUSE_SECONDS: f64 = 300.0;
 /// Clients choose their ids freely, so their number needs a limit (invariant 9).
 const MAX_BUCKETS: usize = 100_000;
 
-/// What is being used.
+/// The resource that a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QuotaKind {
     /// Bytes produced.
@@ -35,6 +35,7 @@ impl QuotaKind {
     pub const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 
     /// Kafka's name of the quota.
+    #[inline]
     pub fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -55,6 +56,7 @@ pub struct Quota {
 
 impl Quota {
     /// How much an idle client may use without a pause.
+    #[inline]
     pub fn burst(self) -> usize {
         (self.per_second * BURST_SECONDS) as usize
     }
@@ -78,7 +80,7 @@ impl Bucket {
     }
 }
 
-/// The use of all clients of this node.
+/// Tracks the quota usage of all clients of this node.
 pub struct QuotaManager {
     quorum: Arc<dyn MetadataQuorum>,
     hasher: RandomState,
@@ -92,6 +94,7 @@ impl QuotaManager {
     }
 
     /// A client's quota. Other nodes and callers inside this process have none.
+    #[inline]
     pub fn quota(&self, kind: QuotaKind, principal: &Principal, client_id: Option<&Arc<str>>) -> Option<Quota> {
         if principal.is_node() {
             return None;

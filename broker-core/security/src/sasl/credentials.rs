@@ -1,8 +1,8 @@
-//! What the nodes of a cluster log in to each other with.
+//! The credentials with which the nodes of a cluster authenticate to each other.
 
 use levada_client::scram::ScramCredential;
 
-/// Knows the nodes' credentials; must not block.
+/// Provides the nodes' credentials. Must not block.
 pub trait Credentials: Send + Sync {
     /// The SCRAM-SHA-256 credential of a node's user name ([`crate::NODE_USER`]).
     fn scram(&self, user: &str) -> Option<ScramCredential>;

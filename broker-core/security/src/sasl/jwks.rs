@@ -1,5 +1,6 @@
-//! The keys by which tokens are checked: read from a file once, or fetched from a server again and again.
+//! The keys that verify tokens. They are read once from a file, or fetched periodically from a server.
 
+use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,31 +10,48 @@ use levada_env::{Env, Instant, IoClass};
 use levada_tls::distrustful_client_config;
 use parking_lot::Mutex;
 
-use super::token::{Claims, Key, Token};
+use super::token::{Claims, Key, KeySetError, Token};
 use levada_broker_config::security::{JwksClient, OauthConfig};
 
-/// Longest document that is taken.
-const LONGEST: u64 = 1 << 20;
+/// Maximum size of a JWKS document.
+const MAX_DOCUMENT_BYTES: u64 = 1 << 20;
 
-/// How long a login waits for fresh keys when an old one may have signed its token.
-const REFRESH_PATIENCE: Duration = Duration::from_secs(1);
+/// How long authentication waits for fresh keys when a cached key may have signed the token.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the module. Cheap to clone.
+/// A cached JSON Web Key Set. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Jwks {
     env: Env,
     config: Arc<OauthConfig>,
     client: Option<Arc<dyn JwksClient>>,
-    known: Arc<Mutex<Known>>,
-    /// Held while keys are fetched, so that one request serves all logins that need it.
+    known: Arc<Mutex<KeyCache>>,
+    /// Held during a fetch, so that concurrent authentications share one request.
     fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
+/// Why the keys cannot be fetched.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("the broker is shutting down")]
+    ShuttingDown,
+    #[error("this broker has no HTTP client; use a file: URL")]
+    NoHttpClient,
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    #[error(transparent)]
+    Tls(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    Download(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    KeySet(#[from] KeySetError),
+}
+
 #[derive(Default)]
-struct Known {
+struct KeyCache {
     keys: Arc<[Key]>,
     fetched: Option<Instant>,
-    /// When the last try ended.
+    /// When the last attempt ended.
     tried: Option<Instant>,
 }
 
@@ -42,7 +60,7 @@ impl Jwks {
         Self { env, config: Arc::new(config), client, known: Arc::default(), fetching: Arc::default() }
     }
 
-    /// What a token says, if it is to be believed.
+    /// Verifies a token and returns its claims.
     pub(super) async fn check(&self, token: &str) -> Result<Claims, String> {
         let token = Token::parse(token)?;
         let keys = self.keys(&token).await;
@@ -52,8 +70,8 @@ impl Jwks {
         token.check(&keys, &self.config, self.env.clock.wall_ms())
     }
 
-    /// The keys, fetched anew where they are old or none of them can have signed the token. A server that does not answer holds up only
-    /// the logins whose key is unknown.
+    /// Returns the keys, and refreshes them if they are stale or none can have signed the token. An unresponsive server
+    /// blocks only the tokens whose key is unknown.
     async fn keys(&self, token: &Token) -> Arc<[Key]> {
         let now = self.env.clock.now();
         let (keys, fetched) = {
@@ -62,25 +80,26 @@ impl Jwks {
         };
         let is_file = self.config.jwks_url.starts_with("file:");
         let is_fresh = fetched.is_some_and(|at| is_file || now.duration_since(at) < self.config.refresh);
-        let has_key = keys.iter().any(|key| token.may_be_of(key));
+        let has_key = keys.iter().any(|key| token.may_be_signed_by(key));
         if is_fresh && (has_key || is_file) {
             return keys;
         }
-        // On a task of its own, so that it goes on when this login does. However it ends, the login takes the keys that are known then.
+        // A separate task, so that the fetch continues if this authentication stops waiting. Whatever its result, the
+        // keys cached by then are used.
         let refreshed = tokio::spawn(self.clone().refresh(now));
         if has_key {
-            let _ = timeout(REFRESH_PATIENCE, refreshed).await;
+            let _ = timeout(REFRESH_TIMEOUT, refreshed).await;
         } else {
             let _ = refreshed.await;
         }
         self.known.lock().keys.clone()
     }
 
-    /// Fetches the keys, unless a try has ended shortly before `asked`, or since.
-    async fn refresh(self, asked: Instant) {
+    /// Fetches the keys, unless an attempt ended after `requested` or shortly before it.
+    async fn refresh(self, requested: Instant) {
         let _one_at_a_time = self.fetching.lock().await;
         let tried = self.known.lock().tried;
-        if tried.is_some_and(|at| at > asked || asked.duration_since(at) < self.config.retry) {
+        if tried.is_some_and(|at| at > requested || requested.duration_since(at) < self.config.retry) {
             return;
         }
         let fetched = self.fetch().await;
@@ -88,31 +107,40 @@ impl Jwks {
         known.tried = Some(now);
         match fetched {
             Ok(keys) => (known.keys, known.fetched) = (keys.into(), Some(now)),
-            Err(cause) => tracing::error!(url = self.config.jwks_url, cause, "the OAUTHBEARER keys cannot be read"),
+            Err(cause) => tracing::error!(
+                url = self.config.jwks_url,
+                cause = cause.to_string(),
+                "the OAUTHBEARER keys cannot be read"
+            ),
         }
     }
 
-    async fn fetch(&self) -> Result<Vec<Key>, String> {
+    async fn fetch(&self) -> Result<Vec<Key>, FetchError> {
         let url = &self.config.jwks_url;
         let document = match url.strip_prefix("file:") {
             Some(path) => {
                 let path = if path.starts_with("//") { path.trim_start_matches('/') } else { path };
                 let path = if url.starts_with("file://") { format!("/{path}") } else { path.to_owned() };
                 let disk = self.env.disk.clone();
-                let read = run(&*self.env.disk, IoClass::Read, move || disk.read_file(Path::new(&path), LONGEST)).await;
-                read.map_err(|_| "the broker is shutting down".to_owned())?.map_err(|cause| cause.to_string())?
+                let read =
+                    run(&*self.env.disk, IoClass::Read, move || disk.read_file(Path::new(&path), MAX_DOCUMENT_BYTES))
+                        .await;
+                read.map_err(|_| FetchError::ShuttingDown)??
             }
             None => {
-                let client = self.client.as_ref().ok_or("this broker has no HTTP client; use a file: URL")?;
+                let client = self.client.as_ref().ok_or(FetchError::NoHttpClient)?;
                 let tls = if url.starts_with("https:") {
-                    self.config.ssl.client(&|path| self.env.disk.read_file(Path::new(path), LONGEST))?
+                    self.config
+                        .ssl
+                        .client(&|path| self.env.disk.read_file(Path::new(path), MAX_DOCUMENT_BYTES))
+                        .map_err(|error| FetchError::Tls(error.into()))?
                 } else {
                     distrustful_client_config()
                 };
-                client.get(url, tls, LONGEST as usize).await.map_err(|cause| cause.to_string())?
+                client.get(url, tls, MAX_DOCUMENT_BYTES as usize).await.map_err(FetchError::Download)?
             }
         };
-        Key::parse_set(&document)
+        Ok(Key::parse_set(&document)?)
     }
 }
 
@@ -163,21 +191,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_server_does_not_stop_logins_with_known_keys() {
+    async fn an_unresponsive_server_does_not_block_authentication_with_known_keys() {
         let (env, signer) = (Env::real(), Signer::new("a"));
         let mut config = config(URL);
         (config.refresh, config.retry) = (Duration::ZERO, Duration::ZERO);
         let jwks = Jwks::new(env.clone(), config, Some(Arc::new(Server::default())));
         let keys = Key::parse_set(signer.jwks().as_bytes()).unwrap().into();
-        *jwks.known.lock() = Known { keys, fetched: Some(env.clock.now()), tried: None };
+        *jwks.known.lock() = KeyCache { keys, fetched: Some(env.clock.now()), tried: None };
         for _ in 0..3 {
             let token = signer.token(&claims());
-            timeout(REFRESH_PATIENCE * 2, jwks.check(&token)).await.unwrap().unwrap();
+            timeout(REFRESH_TIMEOUT * 2, jwks.check(&token)).await.unwrap().unwrap();
         }
     }
 
     #[tokio::test]
-    async fn an_unknown_key_is_looked_for_at_the_server() {
+    async fn an_unknown_key_triggers_a_refresh() {
         let (first, second) = (Signer::new("a"), Signer::new("b"));
         let server = Arc::new(Server(Mutex::new([first.jwks(), second.jwks()].into())));
         let mut config = config(URL);

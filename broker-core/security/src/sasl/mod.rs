@@ -1,4 +1,4 @@
-//! Logins by SASL: what a token is worth. The server's `session` carries the tokens; nothing here knows a connection.
+//! SASL authentication. The server's `session` transports the tokens; this module only evaluates them.
 
 mod credentials;
 mod jwks;
@@ -23,23 +23,23 @@ use super::principal::{NODE_USER, Principal, is_reserved};
 use levada_broker_config::security::{ListenerSecurity, SecurityConfig};
 use levada_broker_quorum::MetadataQuorum;
 
-/// Checks the logins of all listeners.
+/// Authenticates the clients of all listeners.
 pub struct Logins {
     listeners: BTreeMap<Arc<str>, Arc<Listener>>,
     nodes: Arc<dyn Credentials>,
     quorum: Arc<dyn MetadataQuorum>,
     rng: Arc<dyn Rng>,
-    /// Makes the salts that unknown users are told: the same name always gets the same one.
+    /// Derives the salts for unknown users, so that a name always gets the same salt.
     salt_key: [u8; 32],
 }
 
-/// What the logins of one listener need.
+/// The authentication settings of one listener.
 struct Listener {
     security: ListenerSecurity,
     jwks: Option<Jwks>,
 }
 
-/// A login that has begun.
+/// A SASL exchange in progress.
 pub struct Exchange {
     mechanism: String,
     listener: Arc<Listener>,
@@ -48,7 +48,7 @@ pub struct Exchange {
 
 enum State {
     Plain,
-    /// `users` is false where only nodes may log in this way.
+    /// `users` is false if only nodes may use this mechanism.
     Scram {
         mechanism: ScramMechanism,
         exchange: ScramExchange,
@@ -57,39 +57,39 @@ enum State {
     Oauth(OauthExchange),
 }
 
-/// Why a login cannot begin.
+/// Why an exchange cannot begin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CannotBegin {
-    /// This listener takes no logins.
+    /// This listener does not use SASL.
     NoLogins,
-    /// The mechanism is not enabled; these are.
+    /// The mechanism is not enabled. Holds the enabled ones.
     NotEnabled(Vec<String>),
 }
 
-/// What came of a token.
+/// The result of evaluating a token.
 pub enum Step {
-    /// Another token is needed; this is for the client.
+    /// Send this challenge to the client, and expect another token.
     Continue(Vec<u8>),
-    /// The client is who it says.
+    /// Authentication succeeded.
     Done(Accepted),
-    /// It is not, or cannot show it.
+    /// Authentication failed.
     Denied(Denied),
 }
 
-/// A login that succeeded.
+/// A successful authentication.
 pub struct Accepted {
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// Last bytes for the client.
+    /// The final message for the client.
     pub answer: Vec<u8>,
-    /// How long the login counts; `None` for ever.
+    /// How long the session is valid, or `None` if it does not expire.
     pub lifetime: Option<Duration>,
 }
 
-/// A login that failed.
+/// A failed authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denied {
-    /// Who the client said it is, as far as it came to that.
+    /// The user name that the client claimed, if the exchange got that far.
     pub user: Option<String>,
     /// For this broker's log; never a secret.
     pub reason: String,
@@ -98,7 +98,7 @@ pub struct Denied {
 }
 
 impl Logins {
-    /// Of a broker whose cluster's nodes have these credentials.
+    /// Creates the authenticator. `nodes` provides the credentials of the cluster's nodes.
     pub fn new(
         env: &Env,
         config: &SecurityConfig,
@@ -115,12 +115,12 @@ impl Logins {
         Self { listeners, nodes, quorum, rng: env.rng.clone(), salt_key }
     }
 
-    /// Whether clients of a listener must log in.
+    /// Whether clients of a listener must authenticate.
     pub fn are_required(&self, listener: &str) -> bool {
         self.listeners.get(listener).is_some_and(|listener| listener.security.protocol.has_sasl())
     }
 
-    /// Begin a login. Other nodes may log in on every listener.
+    /// Begins an exchange. Other nodes may authenticate on every listener.
     pub fn begin(&self, listener: &str, mechanism: &str) -> Result<Exchange, CannotBegin> {
         let listener = self.listeners.get(listener).cloned().ok_or(CannotBegin::NoLogins)?;
         let enabled = &listener.security.mechanisms;
@@ -138,14 +138,14 @@ impl Logins {
         Ok(Exchange { mechanism: mechanism.to_owned(), listener, state })
     }
 
-    /// Look at the next token.
+    /// Evaluates the client's next token.
     pub async fn step(&self, exchange: &mut Exchange, token: &[u8]) -> Step {
         let Exchange { mechanism, listener, state } = exchange;
         let step = match state {
             State::Plain => self.plain(&listener.security, token),
             State::Scram { mechanism, exchange, users } => self.scram(*mechanism, exchange, *users, token),
             State::Oauth(exchange) => match &listener.jwks {
-                // On the heap: few connections need so much.
+                // Boxed, because the future is large and few connections need it.
                 Some(jwks) => Box::pin(exchange.step(jwks, token)).await,
                 None => Step::Denied(Denied {
                     user: None,
@@ -174,7 +174,7 @@ impl Logins {
         }
     }
 
-    /// Whether a reserved name was shown by the one way that nodes have.
+    /// Whether a reserved name was authenticated by the mechanism that nodes use.
     fn is_proven_node(&self, mechanism: &str, accepted: &Accepted) -> bool {
         *accepted.principal.name == *NODE_USER
             && mechanism == ScramMechanism::Sha256.name()
@@ -193,9 +193,9 @@ impl Logins {
         let mut nonce = [0; 18];
         self.rng.fill(&mut nonce);
         match exchange.step(mechanism, token, &nonce, &self.salt_key, find) {
-            Ok(scram::Progress::Answer(answer)) => Step::Continue(answer),
-            Ok(scram::Progress::Proven { user, answer }) => {
-                Step::Done(Accepted { principal: Principal::user(&user), answer, lifetime: None })
+            Ok(scram::Progress::Challenge(response)) => Step::Continue(response),
+            Ok(scram::Progress::Proven { user, response }) => {
+                Step::Done(Accepted { principal: Principal::user(&user), answer: response, lifetime: None })
             }
             Err(scram::Failure { user, reason }) => Step::Denied(Denied {
                 user,
@@ -208,7 +208,7 @@ impl Logins {
         }
     }
 
-    /// A name and its password: of the configuration, or of a user with a SCRAM credential.
+    /// Checks a user name and password against the configuration, or against the user's SCRAM credential.
     fn plain(&self, security: &ListenerSecurity, token: &[u8]) -> Step {
         let message = "Authentication failed: Invalid username or password".to_owned();
         let (user, password) = match plain::parse(token) {
@@ -233,7 +233,7 @@ impl Logins {
         match known {
             Some(credential) => credential.is_of(password),
             None => {
-                // Takes as long as for a user who exists.
+                // Takes as long as for an existing user, so that timing does not reveal which users exist.
                 ScramCredential::of_password(ScramMechanism::Sha256, password, &self.salt_key, USUAL_ITERATIONS);
                 false
             }

@@ -1,21 +1,22 @@
-//! OAUTHBEARER (RFC 7628): a signed token, or an error that the client answers before the login fails.
+//! OAUTHBEARER (RFC 7628). The client sends a signed token. If it is invalid, the client acknowledges an error message
+//! before the exchange fails.
 
 use super::jwks::Jwks;
 use super::{Accepted, Denied, Step};
 use crate::Principal;
 
-/// What a client is told about a bad token.
+/// The error message for an invalid token.
 const INVALID: &str = r#"{"status":"invalid_token"}"#;
 
-/// One login.
+/// One OAUTHBEARER exchange.
 #[derive(Default)]
 pub(super) struct OauthExchange {
-    /// Why it fails, once the client has taken note.
+    /// The reason to fail with, once the client has acknowledged the error.
     failed: Option<String>,
 }
 
 impl OauthExchange {
-    /// Look at a message.
+    /// Evaluates the client's next message.
     pub(super) async fn step(&mut self, jwks: &Jwks, message: &[u8]) -> Step {
         let reason = match self.failed.take() {
             Some(reason) => return denied(reason),
@@ -40,7 +41,7 @@ fn denied(reason: String) -> Step {
     Step::Denied(Denied { user: None, reason, message: INVALID.to_owned() })
 }
 
-/// The name to act as, and the token.
+/// Returns the authorization id and the token.
 fn parse(message: &[u8]) -> Result<(Option<&str>, &str), &'static str> {
     let odd = "the OAUTHBEARER message cannot be read";
     let text = std::str::from_utf8(message).map_err(|_| odd)?;

@@ -1,6 +1,6 @@
-//! The broker's half of a SCRAM login (RFC 5802), without I/O.
+//! The server side of a SCRAM exchange (RFC 5802), without I/O.
 //!
-//! A user who does not exist gets a salt like any other and fails at the proof, so that nobody can ask which users there are.
+//! An unknown user gets a salt like any other and fails only at the proof, so that clients cannot enumerate users.
 
 use std::num::NonZeroU32;
 
@@ -8,10 +8,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use levada_client::scram::{ScramCredential, ScramMechanism, attribute};
 
-/// What unknown users are told: the number that Kafka's and our tools use.
+/// The iteration count for unknown users: the default of Kafka's and Levada's tools.
 pub(super) const USUAL_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 
-/// One login: the client's first message, then its proof.
+/// One SCRAM exchange: the client's first message, then its proof.
 #[derive(Default)]
 pub(super) struct ScramExchange {
     proof_awaited: Option<Awaited>,
@@ -24,22 +24,22 @@ struct Awaited {
     /// Base64 of the first message's header, which the last one repeats.
     channel: String,
     client_nonce: String,
-    /// The client's, with ours behind it.
+    /// The client's nonce followed by the server's.
     nonce: String,
-    /// Both first messages.
-    said: String,
+    /// The first messages of the client and the server, which begin the `AuthMessage`.
+    auth_message: String,
 }
 
-/// What a token led to.
+/// The result of evaluating a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// The salt and all else that the client's proof needs.
-    Answer(Vec<u8>),
+    /// The server's first message, with the salt, nonce and iteration count.
+    Challenge(Vec<u8>),
     /// The client knows the password.
-    Proven { user: String, answer: Vec<u8> },
+    Proven { user: String, response: Vec<u8> },
 }
 
-/// Why a login failed.
+/// Why authentication failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     pub user: Option<String>,
@@ -53,7 +53,7 @@ impl From<&'static str> for Failure {
 }
 
 impl ScramExchange {
-    /// Look at a token. `nonce` are fresh random bytes, `salt_key` makes the salts of unknown users.
+    /// Evaluates a token. `nonce` holds fresh random bytes, and `salt_key` derives the salts of unknown users.
     pub(super) fn step(
         &mut self,
         mechanism: ScramMechanism,
@@ -100,18 +100,18 @@ impl ScramExchange {
         };
         let client_nonce = client_nonce.to_owned();
         let nonce = format!("{client_nonce}{}", BASE64_STANDARD.encode(nonce));
-        let answer = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
+        let response = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
         let channel = BASE64_STANDARD.encode(format!("n,{authorization},"));
-        let said = format!("{bare},{answer}");
-        self.proof_awaited = Some(Awaited { user, credentials, channel, client_nonce, nonce, said });
-        Ok(Progress::Answer(answer.into_bytes()))
+        let auth_message = format!("{bare},{response}");
+        self.proof_awaited = Some(Awaited { user, credentials, channel, client_nonce, nonce, auth_message });
+        Ok(Progress::Challenge(response.into_bytes()))
     }
 }
 
 impl Awaited {
     fn check(self, text: &str) -> Result<Progress, Failure> {
-        let Self { user, credentials, channel, client_nonce, nonce, said } = self;
-        // librdkafka before 2.8 puts the client's nonce in front once more.
+        let Self { user, credentials, channel, client_nonce, nonce, auth_message } = self;
+        // librdkafka before 2.8 prepends the client's nonce a second time.
         let is_ours = |given: &str| given == nonce || given.strip_prefix(&*client_nonce) == Some(&*nonce);
         let checked = || {
             let odd = "the last SCRAM message cannot be read";
@@ -124,13 +124,13 @@ impl Awaited {
             if credentials.is_empty() {
                 return Err("there is no such user with this mechanism");
             }
-            let auth_message = format!("{said},{without_proof}");
+            let auth_message = format!("{auth_message},{without_proof}");
             let proven = credentials.iter().find(|credential| credential.proves(&auth_message, &proof));
             let credential = proven.ok_or("wrong password")?;
             Ok(format!("v={}", BASE64_STANDARD.encode(credential.server_signature(&auth_message))).into_bytes())
         };
         match checked() {
-            Ok(answer) => Ok(Progress::Proven { user, answer }),
+            Ok(response) => Ok(Progress::Proven { user, response }),
             Err(reason) => Err(Failure { user: Some(user), reason }),
         }
     }
@@ -172,15 +172,15 @@ mod tests {
 
     fn first(exchange: &mut ScramExchange, token: &str) -> String {
         match step(exchange, token) {
-            Ok(Progress::Answer(answer)) => String::from_utf8(answer).unwrap(),
+            Ok(Progress::Challenge(response)) => String::from_utf8(response).unwrap(),
             other => panic!("{other:?}"),
         }
     }
 
     /// Numbers of RFC 7677, section 3.
     #[test]
-    fn the_rfcs_client_is_believed_and_a_changed_proof_is_not() {
-        let said = "n=user,r=rOprNGfwEbeRWgbNEkqO,\
+    fn accepts_the_rfc_example_and_rejects_a_changed_proof() {
+        let auth_message = "n=user,r=rOprNGfwEbeRWgbNEkqO,\
                     r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let awaited = || Awaited {
             user: "user".to_owned(),
@@ -188,12 +188,12 @@ mod tests {
             channel: "biws".to_owned(),
             client_nonce: "rOprNGfwEbeRWgbNEkqO".to_owned(),
             nonce: "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0".to_owned(),
-            said: said.to_owned(),
+            auth_message: auth_message.to_owned(),
         };
         let proof = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                      p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-        let answer = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=".to_vec();
-        assert_eq!(awaited().check(proof), Ok(Progress::Proven { user: "user".to_owned(), answer }));
+        let response = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=".to_vec();
+        assert_eq!(awaited().check(proof), Ok(Progress::Proven { user: "user".to_owned(), response }));
         let failure = |reason| Err(Failure { user: Some("user".to_owned()), reason });
         assert_eq!(awaited().check(&proof.replace("p=dH", "p=eH")), failure("wrong password"));
         let other = awaited().check(&proof.replace("biws", "eSws"));
@@ -203,9 +203,9 @@ mod tests {
     #[test]
     fn an_unknown_user_gets_a_steady_salt_and_fails_only_at_the_proof() {
         let mut exchange = ScramExchange::default();
-        let answer = first(&mut exchange, "n,,n=nobody,r=abc,tokenauth=false");
-        assert_eq!(answer, first(&mut ScramExchange::default(), "n,a=nobody,n=nobody,r=abc"));
-        assert!(answer.starts_with("r=abcbm9uY2U=,s=") && answer.ends_with(",i=4096"), "{answer}");
+        let response = first(&mut exchange, "n,,n=nobody,r=abc,tokenauth=false");
+        assert_eq!(response, first(&mut ScramExchange::default(), "n,a=nobody,n=nobody,r=abc"));
+        assert!(response.starts_with("r=abcbm9uY2U=,s=") && response.ends_with(",i=4096"), "{response}");
         let failure = step(&mut exchange, "c=biws,r=abcbm9uY2U=,p=AAAA").unwrap_err();
         assert_eq!(
             (failure.user.as_deref(), failure.reason),

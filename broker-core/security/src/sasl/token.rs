@@ -1,4 +1,4 @@
-//! JSON Web Tokens (RFC 7519): whose they are, and whether a known key signed them. Without I/O.
+//! Parses and verifies JSON Web Tokens (RFC 7519), without I/O.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use levada_broker_config::security::OauthConfig;
 /// A public key out of a JWKS document (RFC 7517).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Key {
-    /// Its name, if it has one.
+    /// The key id (`kid`), if any.
     pub id: Option<String>,
     material: Material,
 }
@@ -23,31 +23,42 @@ enum Material {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// A point as ring wants it, and the curve's name.
+    /// The curve's name, and a point in the format that ring expects.
     Curve {
         name: String,
         point: Vec<u8>,
     },
 }
 
-/// A token, taken apart.
+/// A parsed token.
 #[derive(Debug)]
 pub(super) struct Token {
     algorithm: String,
-    /// The key that is said to have signed it.
+    /// The id of the signing key, as the token claims it.
     pub key_id: Option<String>,
     claims: Value,
     signed: String,
     signature: Vec<u8>,
 }
 
-/// What a good token says.
+/// The claims of a valid token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Claims {
     /// The user.
     pub subject: String,
-    /// How long the token is good for.
+    /// How long the token remains valid.
     pub lifetime: Duration,
+}
+
+/// Why a JWKS document cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeySetError {
+    #[error("it is not valid JSON: {0}")]
+    Json(#[source] serde_json::Error),
+    #[error("it has no list `keys`")]
+    NoKeyList,
+    #[error("it has no key that can be used")]
+    NoUsableKey,
 }
 
 fn decode(text: &str) -> Option<Vec<u8>> {
@@ -55,13 +66,12 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 impl Key {
-    /// All keys of a document; those of unknown kinds are passed over.
-    pub(crate) fn parse_set(document: &[u8]) -> Result<Vec<Self>, String> {
-        let document: Value =
-            serde_json::from_slice(document).map_err(|cause| format!("it is not valid JSON: {cause}"))?;
-        let keys = document.get("keys").and_then(Value::as_array).ok_or("it has no list `keys`")?;
+    /// Parses all keys of a document, and skips those of unknown types.
+    pub(super) fn parse_set(document: &[u8]) -> Result<Vec<Self>, KeySetError> {
+        let document: Value = serde_json::from_slice(document).map_err(KeySetError::Json)?;
+        let keys = document.get("keys").and_then(Value::as_array).ok_or(KeySetError::NoKeyList)?;
         let keys: Vec<Self> = keys.iter().filter_map(Self::parse).collect();
-        if keys.is_empty() { Err("it has no key that can be used".to_owned()) } else { Ok(keys) }
+        if keys.is_empty() { Err(KeySetError::NoUsableKey) } else { Ok(keys) }
     }
 
     fn parse(key: &Value) -> Option<Self> {
@@ -110,7 +120,7 @@ impl Key {
 }
 
 impl Token {
-    /// Takes a token apart. Nothing of it is believed yet.
+    /// Parses a token without verifying it.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let odd = "the token is not a signed JWT";
         let (signed, signature) = text.rsplit_once('.').ok_or(odd)?;
@@ -129,14 +139,14 @@ impl Token {
         })
     }
 
-    /// Whether this may be the key that signed it.
-    pub(crate) fn may_be_of(&self, key: &Key) -> bool {
+    /// Whether `key` may have signed this token.
+    pub(crate) fn may_be_signed_by(&self, key: &Key) -> bool {
         self.key_id.is_none() || self.key_id == key.id
     }
 
-    /// What it says, if one of `keys` signed it and it is meant for this broker now.
+    /// Returns the claims if one of `keys` signed the token, it is currently valid, and it is meant for this broker.
     pub(super) fn check(&self, keys: &[Key], config: &OauthConfig, now_ms: i64) -> Result<Claims, String> {
-        if !keys.iter().filter(|key| self.may_be_of(key)).any(|key| key.signed(self)) {
+        if !keys.iter().filter(|key| self.may_be_signed_by(key)).any(|key| key.signed(self)) {
             return Err("no known key signed the token".to_owned());
         }
         let seconds = |name: &str| self.claims.get(name).and_then(Value::as_f64);
@@ -159,9 +169,9 @@ impl Token {
             Some(Value::Array(several)) => several.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         };
-        let is_meant = config.audiences.iter().any(|wanted| audience.contains(&wanted.as_str()));
+        let applies_to = config.audiences.iter().any(|wanted| audience.contains(&wanted.as_str()));
         let is_for_all = config.audiences.is_empty() && audience.is_empty();
-        if !is_meant && !is_for_all {
+        if !applies_to && !is_for_all {
             return Err(
                 "the token is for another audience: its aud has none of sasl.oauthbearer.expected.audience".to_owned()
             );
@@ -222,7 +232,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_token_is_believed_only_whole_in_time_and_for_this_broker() {
+    fn a_token_must_be_intact_current_and_meant_for_this_broker() {
         let signer = Signer::new("a");
         let keys = Key::parse_set(signer.jwks().as_bytes()).unwrap();
         let check = |token: &str, now: i64| Token::parse(token)?.check(&keys, &config("file:x"), now * 1000);
