@@ -1,4 +1,4 @@
-//! Coordinators: they keep what clients agree on (groups, committed offsets, transactions) in internal topics.
+//! The group and transaction coordinators. They store groups, committed offsets and transactions in internal topics.
 
 pub mod group;
 pub mod runtime;

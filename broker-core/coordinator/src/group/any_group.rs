@@ -1,4 +1,5 @@
-//! A group of either protocol: hands each request to the right state machine, and changes the protocol as members come and go.
+//! A group of either protocol. It routes each request to the right state machine, and switches the protocol as members
+//! join and leave.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +7,10 @@ use levada_env::Instant;
 
 use super::TopicLookup;
 use super::consumer::{
-    ConsumerGroup, ConsumerGroupState, Heartbeat, HeartbeatAnswer, JOIN_EPOCH, Partition, RecordKey,
+    ConsumerGroup, ConsumerGroupState, Heartbeat, HeartbeatOutcome, JOIN_EPOCH, Partition, RecordKey,
 };
 use super::machine::{
-    CommitRequest, Group, GroupError, GroupState, JoinAnswer, JoinRequest, LeaveMember, LeaveResults, Now, Output,
+    CommitRequest, Group, GroupError, GroupState, JoinOutcome, JoinRequest, LeaveMember, LeaveResults, Now, Output,
     PersistToken, RetentionStart, SyncRequest, Ticket,
 };
 
@@ -135,14 +136,14 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.join(request, ticket, now),
             Self::Consumer(group) => {
-                let answer = match group.classic_join(&request, topics, now) {
-                    Ok(granted) => JoinAnswer::Granted(Box::new(granted)),
+                let response = match group.classic_join(&request, topics, now) {
+                    Ok(granted) => JoinOutcome::Granted(Box::new(granted)),
                     Err(error @ GroupError::MemberIdRequired) => {
-                        JoinAnswer::Refused { error, member_id: request.fresh_member_id }
+                        JoinOutcome::Rejected { error, member_id: request.fresh_member_id }
                     }
-                    Err(error) => JoinAnswer::Refused { error, member_id: request.member_id },
+                    Err(error) => JoinOutcome::Rejected { error, member_id: request.member_id },
                 };
-                vec![Output::Join(ticket, answer)]
+                vec![Output::Join(ticket, response)]
             }
         }
     }
@@ -230,20 +231,21 @@ impl AnyGroup {
         }
     }
 
-    /// Answers ConsumerGroupHeartbeat. The first member that joins with it turns a classic group into a consumer group.
+    /// Handles ConsumerGroupHeartbeat. The first member that joins with it upgrades a classic group to a consumer
+    /// group.
     pub(crate) fn consumer_heartbeat(
         &mut self,
         beat: &Heartbeat<'_>,
         topics: &dyn TopicLookup,
         now: Now,
-    ) -> Result<HeartbeatAnswer, GroupError> {
+    ) -> Result<HeartbeatOutcome, GroupError> {
         match self {
             Self::Consumer(group) => group.heartbeat(beat, topics, now),
             Self::Classic(classic) if beat.epoch == JOIN_EPOCH => {
                 let mut group = ConsumerGroup::upgrade(classic, topics, now)?;
-                let answer = group.heartbeat(beat, topics, now)?;
+                let response = group.heartbeat(beat, topics, now)?;
                 *self = group.into();
-                Ok(answer)
+                Ok(response)
             }
             Self::Classic(classic) if classic.generation() == 0 => Err(GroupError::GroupIdNotFound),
             // The group may have become a classic one because this member's session ended. This error makes the member join again.
@@ -261,7 +263,8 @@ impl AnyGroup {
         changed
     }
 
-    /// Ends a step: downgrades a consumer group that only classic members are left in. Returns the keys of the records that changed.
+    /// Ends a step, and downgrades a consumer group that has only classic members left. Returns the keys of the changed
+    /// records.
     pub(crate) fn finish_step(&mut self, topics: &dyn TopicLookup, now: Now) -> BTreeSet<RecordKey> {
         match self {
             Self::Classic(_) => BTreeSet::new(),

@@ -15,35 +15,36 @@ use super::retention;
 use super::writes::{RewriteWrite, TopicsDeletedWrite};
 use crate::runtime::{self, CoordinatorLog, enqueue};
 
-/// Between two tries to write a log anew.
+/// Delay between attempts to rewrite a log.
 const REWRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// The group coordinator of this broker. Cheap to clone.
 ///
-/// Every method named after a request takes it and gives its answer, at the version the [`super::Caller`] names; who may ask for what has
-/// been checked before. Requests that wait (JoinGroup, SyncGroup, commits) may be dropped at any time: what they started goes on.
+/// Each method that is named after a request returns its response, for the version in [`super::Caller`]. The caller has
+/// already authorized the request. Futures of waiting requests (JoinGroup, SyncGroup, commits) may be dropped at any
+/// time; the work that they started continues.
 #[derive(Clone)]
 pub struct GroupCoordinator {
     pub(super) inner: Arc<Inner>,
 }
 
-/// A handle for those that the coordinator itself holds on to.
+/// A weak handle, for components that the coordinator itself references.
 pub struct WeakGroupCoordinator(Weak<Inner>);
 
 impl WeakGroupCoordinator {
-    /// The coordinator, while there is one.
+    /// Returns the coordinator, unless it was dropped.
     pub fn upgrade(&self) -> Option<GroupCoordinator> {
         self.0.upgrade().map(|inner| GroupCoordinator { inner })
     }
 }
 
 impl GroupCoordinator {
-    /// A handle that does not keep the coordinator.
+    /// Returns a handle that does not keep the coordinator alive.
     pub fn downgrade(&self) -> WeakGroupCoordinator {
         WeakGroupCoordinator(Arc::downgrade(&self.inner))
     }
 
-    /// A coordinator that does nothing yet.
+    /// Creates a coordinator. Call [`Self::start`] to run it.
     pub fn new(
         env: Env,
         options: GroupCoordinatorOptions,
@@ -53,33 +54,33 @@ impl GroupCoordinator {
         Self { inner: Arc::new(Inner::new(env, options, log, topics)) }
     }
 
-    /// Starts to load groups in the background, to end sessions and to expire offsets. Returns at once. Needs a tokio runtime.
+    /// Spawns the tasks that load groups, expire sessions and expire offsets. Needs a tokio runtime.
     pub fn start(&self) {
-        tokio::spawn(runtime::keep_time(Arc::clone(&self.inner)));
+        tokio::spawn(runtime::run_timers(Arc::clone(&self.inner)));
         tokio::spawn(retention::run(Arc::clone(&self.inner)));
-        tokio::spawn(runtime::keep_loading(Arc::clone(&self.inner)));
+        tokio::spawn(runtime::run_loader(Arc::clone(&self.inner)));
     }
 
-    /// Stops: requests that wait are sent away, new ones are refused. Writes already decided go on to their end; nothing is written for
-    /// members that are merely sent away, so that they find their group unchanged after a restart.
+    /// Stops the coordinator. Waiting requests fail and new ones are rejected. Queued writes still complete. Nothing is
+    /// written for the dismissed members, so they find their group unchanged after a restart.
     pub fn stop(&self) {
         self.inner.runtime.stop();
         for shard in self.inner.runtime.shards().iter() {
             for entry in shard.state.entries() {
                 let mut entry = entry.lock();
                 let outputs = entry.group.kill(self.inner.now());
-                self.inner.carry_out(&mut entry, outputs);
+                self.inner.apply_outputs(&mut entry, outputs);
             }
         }
     }
 
-    /// The metadata names another leader for a partition of `__consumer_offsets` than before, or has the topic only now. Groups of
-    /// partitions that this broker leads are loaded; members of others are sent to their new coordinator.
+    /// Call when the leader of a `__consumer_offsets` partition changed or the topic was created. Loads the partition
+    /// if this broker leads it. Otherwise its members are redirected to the new coordinator.
     pub fn leadership_changed(&self, partition: i32) {
         runtime::leadership_changed(&self.inner, partition);
     }
 
-    /// This broker leads a partition of the same `__consumer_offsets` in a later epoch than before: its groups are read again.
+    /// Call when this broker still leads a `__consumer_offsets` partition, but in a later epoch. Reloads its groups.
     pub fn leadership_renewed(&self, partition: i32) {
         runtime::leadership_renewed(&self.inner, partition);
     }
@@ -94,34 +95,34 @@ impl GroupCoordinator {
         partition_for(group, self.inner.runtime.shards().len() as i32)
     }
 
-    /// Waits until every partition that this broker leads and can read is in memory. Gives the number of those that can't be read.
+    /// Waits until every readable partition that this broker leads is loaded. Returns the number of unreadable ones.
     pub async fn all_loaded(&self) -> usize {
         runtime::all_loaded(&self.inner).await
     }
 
-    /// The log is another one, with nothing in it: writes what all groups have in memory into it. Returns when that is durable; goes on if
-    /// the caller does not wait.
+    /// Call when the log was replaced by an empty one. Rewrites all groups from memory and returns when they are
+    /// durable. The rewrite continues if the future is dropped.
     pub async fn log_replaced(&self) {
         let count = self.inner.runtime.shards().len();
         let rewrites: Vec<_> = (0..count).map(|index| tokio::spawn(rewrite(Arc::clone(&self.inner), index))).collect();
         for rewrite in rewrites {
-            // A panic there is a defect that its own log line tells of.
+            // A panic in the task has already been logged.
             let _ = rewrite.await;
         }
     }
 
-    /// Deletes the offsets that groups committed in topics that are gone, so that a new topic of the same name starts without them.
+    /// Deletes the committed offsets of deleted topics, so that a new topic of the same name starts without them.
     pub async fn topics_deleted(&self, topics: Vec<String>) -> Result<(), GroupError> {
         let topics: Arc<HashSet<String>> = Arc::new(topics.into_iter().collect());
         let mut waiting = Vec::new();
         for shard in self.inner.runtime.shards().iter() {
             match runtime::loaded(&self.inner, shard).await {
-                // Its own coordinator hears of the deletion too.
+                // The partition's own coordinator is also notified of the deletion.
                 Err(GroupError::NotCoordinator) => continue,
                 loaded => loaded?,
             }
             let (reply, done) = oneshot::channel();
-            // Looks at the groups when its turn has come: a commit may be on its way.
+            // The write selects the offsets only when its turn comes, because a commit may be in flight.
             enqueue(&self.inner, shard, Box::new(TopicsDeletedWrite::new(shard.index, topics.clone(), reply)));
             waiting.push(done);
         }
@@ -132,7 +133,7 @@ impl GroupCoordinator {
     }
 }
 
-/// Writes a partition of the log anew from memory, trying again until that is done or the coordinator stops.
+/// Rewrites a partition of the log from memory. Retries until it succeeds or the coordinator stops.
 async fn rewrite(inner: Arc<Inner>, index: usize) {
     let shards = inner.runtime.shards();
     let Some(shard) = shards.get(index) else { return };

@@ -1,4 +1,5 @@
-//! A group in memory: its state machine, its offsets, and the requests that wait on it. One lock each, never held across a wait.
+//! A group in memory: its state machine, its offsets and its waiting requests. Each entry has one lock, which is never
+//! held across an await.
 
 use std::collections::HashMap;
 
@@ -7,17 +8,16 @@ use tokio::sync::oneshot;
 
 use super::any_group::AnyGroup;
 use super::journal::Journal;
-use super::machine::{GroupError, JoinAnswer, SyncGranted, Ticket};
+use super::machine::{GroupError, JoinOutcome, SyncGranted, Ticket};
 use super::offsets::GroupOffsets;
 
-/// The answer channel of a request that waits.
+/// The response channel of a waiting request.
 #[derive(Debug)]
 pub(super) enum Parked {
-    Join(oneshot::Sender<JoinAnswer>),
+    Join(oneshot::Sender<JoinOutcome>),
     Sync(oneshot::Sender<Result<SyncGranted, GroupError>>),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub group: AnyGroup,
@@ -25,11 +25,11 @@ pub(super) struct Entry {
     pub offsets: GroupOffsets,
     parked: HashMap<Ticket, Parked>,
     next_ticket: u64,
-    /// The time the timer is set for, if it is.
+    /// The deadline that the timer is set for, if any.
     pub armed: Option<Instant>,
-    /// Memory of its members that the coordinator has counted.
+    /// The memory of its members that is included in the coordinator's total.
     pub counted: usize,
-    /// Taken out of the map: whoever still holds it must look again.
+    /// The entry was removed from the map. Holders of a reference must look the group up again.
     pub removed: bool,
 }
 
@@ -47,7 +47,7 @@ impl Entry {
         }
     }
 
-    /// Keeps the way back to a request while the machine decides.
+    /// Stores a request's response channel until the state machine completes it.
     pub(crate) fn park(&mut self, parked: Parked) -> Ticket {
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
@@ -55,21 +55,21 @@ impl Entry {
         ticket
     }
 
-    /// Answers a JoinGroup. Whoever asked may be gone; the group goes on without it until its session ends.
-    pub(crate) fn answer_join(&mut self, ticket: Ticket, answer: JoinAnswer) {
+    /// Completes a JoinGroup. If the client has disconnected, it stays a member until its session expires.
+    pub(crate) fn complete_join(&mut self, ticket: Ticket, response: JoinOutcome) {
         if let Some(Parked::Join(sender)) = self.parked.remove(&ticket) {
-            let _ = sender.send(answer);
+            let _ = sender.send(response);
         }
     }
 
-    /// Answers a SyncGroup.
-    pub(crate) fn answer_sync(&mut self, ticket: Ticket, answer: Result<SyncGranted, GroupError>) {
+    /// Completes a SyncGroup.
+    pub(crate) fn complete_sync(&mut self, ticket: Ticket, response: Result<SyncGranted, GroupError>) {
         if let Some(Parked::Sync(sender)) = self.parked.remove(&ticket) {
-            let _ = sender.send(answer);
+            let _ = sender.send(response);
         }
     }
 
-    /// True if forgetting the entry loses nothing.
+    /// Whether the entry can be dropped without loss.
     pub(crate) fn is_blank(&self) -> bool {
         self.group.is_blank() && self.offsets.is_empty() && self.journal.is_clean()
     }

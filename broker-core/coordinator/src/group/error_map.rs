@@ -5,7 +5,7 @@ use levada_wire::ErrorCode;
 use super::machine::GroupError;
 
 impl GroupError {
-    /// The code as the membership requests answer it.
+    /// The error code for membership requests.
     pub(super) fn code(self) -> i16 {
         self.error_code() as i16
     }
@@ -37,7 +37,7 @@ impl GroupError {
         }
     }
 
-    /// The code as OffsetCommit answers it: there, a record that doesn't fit is the client's to make smaller.
+    /// The error code for OffsetCommit, where the client can fix an oversized record.
     pub(super) fn commit_code(self) -> i16 {
         match self {
             Self::RecordRefused => ErrorCode::InvalidCommitOffsetSize as i16,

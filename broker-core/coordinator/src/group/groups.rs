@@ -11,13 +11,11 @@ use levada_broker_log::TransactionGuards;
 /// Groups in which each producer has offsets of its open transaction.
 pub(super) type OpenTransactions = HashMap<i64, BTreeSet<String>>;
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Groups {
-    /// By id.
     pub by_id: Mutex<HashMap<String, Arc<Mutex<Entry>>>>,
     pub transactions: Mutex<OpenTransactions>,
-    /// Producers whose transactions were asked about.
+    /// Guards of the producers whose transactions are being verified.
     pub guards: TransactionGuards,
 }
 
@@ -26,7 +24,7 @@ impl Groups {
         self.by_id.lock().get(group).cloned()
     }
 
-    /// All groups there are at the moment.
+    /// A snapshot of all groups.
     pub(super) fn entries(&self) -> Vec<Arc<Mutex<Entry>>> {
         self.by_id.lock().values().cloned().collect()
     }

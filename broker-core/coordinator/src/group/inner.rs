@@ -1,8 +1,10 @@
-//! The coordinator's shared state, and the steps all requests are made of: find the group, lock it, let the machine decide, carry out what
-//! it wants, set its timer.
+//! The coordinator's shared state, and the step that every request runs: find the group, lock it, run the state
+//! machine, apply its outputs and set its timer.
 //!
 //! Lock order: a group's entry first, then its shard's map or write queue; never an entry under either. Writes are queued under the
 //! entry's lock, which is what puts them into the log in the order they were decided.
+
+mod state_writes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,18 +14,18 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 
 use super::entry::Entry;
-use super::machine::{Group, GroupError, GroupOptions, Now, Output};
+use super::journal::Written;
+use super::machine::{Group, GroupError, Now, Output};
 use super::offsets::GroupOffsets;
-use super::options::{GroupCoordinatorOptions, ProtectedGroups, TopicLookup};
+use super::options::{GroupCoordinatorOptions, GroupOptions, ProtectedGroups, TopicLookup};
 use super::partitioner::partition_for;
 use super::records::encode_group;
-use super::writes::PersistWrite;
-use crate::runtime::{CoordinatorLog, Fault, Runtime, enqueue};
+use crate::runtime::{CoordinatorLog, Fault, Runtime, enqueue, loaded};
+use state_writes::{JournalWrite, PersistWrite};
 
 /// One partition of `__consumer_offsets`.
 pub(super) type Shard = crate::runtime::Shard<Inner>;
 
-/// See the module.
 pub(super) struct Inner {
     pub env: Env,
     pub options: GroupCoordinatorOptions,
@@ -76,24 +78,25 @@ impl Inner {
             .unwrap_or_default()
     }
 
-    /// Looks at a group, or changes it in a way that wants nothing done and ends no deadline sooner. `None` if there is no such group.
-    pub(super) fn look<R>(&self, group: &str, look: impl FnOnce(&mut Entry, Now) -> R) -> Option<R> {
+    /// Runs `access` under a group's lock. It may change the group, but must produce no outputs and move no deadline
+    /// earlier. Returns `None` if the group does not exist.
+    pub(super) fn with_entry<R>(&self, group: &str, access: impl FnOnce(&mut Entry, Now) -> R) -> Option<R> {
         loop {
             let found = self.shard_of(group).state.find(group)?;
             let mut entry = found.lock();
             if !entry.removed {
-                return Some(look(&mut entry, self.now()));
+                return Some(access(&mut entry, self.now()));
             }
         }
     }
 
-    /// Passes on what [`Self::look`] or [`Self::step`] returned for a request. A group that has left the memory with its partition is not
-    /// unknown: a consumer that hears so gives up its partitions, or resets its offsets.
+    /// Turns a missing group into NOT_COORDINATOR if its partition was unloaded. Reporting such a group as unknown
+    /// would make a consumer give up its partitions or reset its offsets.
     pub(crate) fn unless_moved<R>(&self, group: &str, found: Option<R>) -> Result<Option<R>, GroupError> {
         if found.is_some() || self.shard_of(group).is_loaded() { Ok(found) } else { Err(Fault::NotCoordinator.into()) }
     }
 
-    /// Makes a step of a group that exists.
+    /// Runs a step on an existing group.
     pub(super) fn step<R>(
         self: &Arc<Self>,
         group: &str,
@@ -108,7 +111,8 @@ impl Inner {
         }
     }
 
-    /// Makes a step of a group, which is made if it doesn't exist. An error if there are too many groups already.
+    /// Runs a step on a group, and creates the group if needed. Fails if `limited` is set and there are too many
+    /// groups.
     pub(crate) fn step_or_create<R>(
         self: &Arc<Self>,
         group: &str,
@@ -128,7 +132,7 @@ impl Inner {
         let shard = self.shard_of(group);
         let mut groups = shard.state.by_id.lock();
         if !shard.is_loaded() {
-            // This broker has let go of the partition since the request was let in.
+            // This broker unloaded the partition after the request was admitted.
             return Err(Fault::NotCoordinator.into());
         }
         if let Some(found) = groups.get(group) {
@@ -150,7 +154,7 @@ impl Inner {
         step: impl FnOnce(&mut Entry, Now) -> (R, Vec<Output>),
     ) -> R {
         let (result, outputs) = step(entry, self.now());
-        self.carry_out(entry, outputs);
+        self.apply_outputs(entry, outputs);
         self.write_changes(entry);
         self.count_members(entry);
         if entry.is_blank() {
@@ -168,17 +172,17 @@ impl Inner {
         self.member_bytes.fetch_sub(before, Ordering::Relaxed);
     }
 
-    /// Memory that members may still take.
-    pub(crate) fn member_room(&self) -> usize {
+    /// Memory still available to members.
+    pub(crate) fn available_member_bytes(&self) -> usize {
         self.options.max_member_bytes.saturating_sub(self.member_bytes.load(Ordering::Relaxed))
     }
 
-    /// Does what the machine wants, in its order.
-    pub(crate) fn carry_out(self: &Arc<Self>, entry: &mut Entry, outputs: Vec<Output>) {
+    /// Applies the state machine's outputs in order.
+    pub(crate) fn apply_outputs(self: &Arc<Self>, entry: &mut Entry, outputs: Vec<Output>) {
         for output in outputs {
             match output {
-                Output::Join(ticket, answer) => entry.answer_join(ticket, answer),
-                Output::Sync(ticket, answer) => entry.answer_sync(ticket, answer),
+                Output::Join(ticket, response) => entry.complete_join(ticket, response),
+                Output::Sync(ticket, response) => entry.complete_sync(ticket, response),
                 Output::Persist(token, snapshot) => match encode_group(entry.group.id(), Some(&snapshot)) {
                     Ok(record) => {
                         let write = PersistWrite::new(entry.group.id().to_owned(), token, record);
@@ -187,14 +191,14 @@ impl Inner {
                     Err(error) => {
                         tracing::warn!(group = entry.group.id(), %error, "the group cannot be encoded as a record");
                         let outputs = entry.group.persisted(token, Err(GroupError::RecordRefused), self.now());
-                        self.carry_out(entry, outputs);
+                        self.apply_outputs(entry, outputs);
                     }
                 },
             }
         }
     }
 
-    /// Sets the timer for a deadline that is earlier than what it is set for. A later one is seen when the timer fires.
+    /// Moves the timer to an earlier deadline. A later deadline is picked up when the timer fires.
     pub(crate) fn rearm(&self, entry: &mut Entry) {
         if let Some(deadline) = entry.group.next_deadline()
             && entry.armed.is_none_or(|armed| deadline < armed)
@@ -204,7 +208,7 @@ impl Inner {
         }
     }
 
-    /// Takes a group out of memory. What is in the log about it is the caller's business.
+    /// Removes a group from memory. The caller is responsible for its records in the log.
     pub(super) fn remove(&self, entry: &mut Entry) {
         entry.removed = true;
         self.member_bytes.fetch_sub(std::mem::take(&mut entry.counted), Ordering::Relaxed);
@@ -213,7 +217,7 @@ impl Inner {
         }
     }
 
-    /// Puts in a group that came from the log.
+    /// Inserts a group that was loaded from the log.
     pub(crate) fn insert_loaded(&self, mut entry: Entry) -> Arc<Mutex<Entry>> {
         self.count_members(&mut entry);
         let id = entry.group.id().to_owned();
@@ -221,5 +225,32 @@ impl Inner {
         self.group_count.fetch_add(1, Ordering::Relaxed);
         self.shard_of(&id).state.by_id.lock().insert(id, Arc::clone(&entry));
         entry
+    }
+
+    /// Waits briefly until the partition of `group` is loaded.
+    pub(super) async fn ready(self: &Arc<Self>, group: &str) -> Result<(), GroupError> {
+        if !self.runtime.is_active() {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        loaded(self, &self.shard_of(group)).await
+    }
+
+    /// Lets a request wait until all changes of the group so far are durable. A step calls this last.
+    pub(super) fn written(&self, entry: &mut Entry) -> Written {
+        self.note_changes(entry);
+        entry.journal.subscribe()
+    }
+
+    /// Queues a write if the group needs one.
+    fn write_changes(self: &Arc<Self>, entry: &mut Entry) {
+        self.note_changes(entry);
+        if entry.journal.schedule_write() {
+            let id = entry.group.id();
+            enqueue(self, &self.shard_of(id), Box::new(JournalWrite::new(id.to_owned())));
+        }
+    }
+
+    fn note_changes(&self, entry: &mut Entry) {
+        entry.journal.unwritten.extend(entry.group.finish_step(&*self.topics, self.now()));
     }
 }

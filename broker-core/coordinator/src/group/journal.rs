@@ -1,22 +1,21 @@
 //! Writes the changes of consumer groups to `__consumer_offsets`.
 //!
-//! A step changes the group in memory and notes the keys of the changed records. One write at a time takes all noted keys with their newest
-//! values. An answer waits until everything noted before it is durable, so no member acts on a state that a crash could undo. A write that
-//! fails leaves its keys for the next one; to a member that is the same as a lost answer.
+//! A step changes the group in memory and notes the keys of the changed records. One write at a time takes all noted
+//! keys with their newest values. A response waits until all earlier changes are durable, so no member acts on a state
+//! that a crash could undo. A failed write leaves its keys for the next one; to a member, that is the same as a lost
+//! response.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use levada_wire::EncodeError;
 use tokio::sync::oneshot;
 
 use super::any_group::AnyGroup;
 use super::consumer::RecordKey;
-use super::entry::Entry;
-use super::inner::Inner;
+
 use super::machine::GroupError;
 use super::records::encode_group;
-use crate::runtime::{EncodedRecord, Write, enqueue};
+use crate::runtime::EncodedRecord;
 
 type Outcome = Result<(), GroupError>;
 
@@ -32,13 +31,56 @@ pub(super) struct Journal {
 }
 
 impl Journal {
+    /// Lets a request wait for all changes so far.
+    pub(super) fn subscribe(&mut self) -> Written {
+        if self.is_clean() {
+            return Written(None);
+        }
+        let (reply, outcome) = oneshot::channel();
+        self.waiting.retain(|reply| !reply.is_closed());
+        self.waiting.push(reply);
+        Written(Some(outcome))
+    }
+
+    /// Returns true if the caller must queue a write. At most one is queued at a time.
+    pub(super) fn schedule_write(&mut self) -> bool {
+        let is_needed = !self.is_queued && (!self.unwritten.is_empty() || !self.waiting.is_empty());
+        self.is_queued |= is_needed;
+        is_needed
+    }
+
+    /// Starts a write, and returns the changes and the waiting requests that it covers.
+    pub(super) fn begin_write(&mut self) -> Self {
+        std::mem::replace(self, Self { is_writing: true, ..Self::default() })
+    }
+
+    /// Encodes the changed records with their current values.
+    pub(super) fn encode(&self, group: &AnyGroup) -> Result<Vec<EncodedRecord>, GroupError> {
+        encode_records(group, &self.unwritten).map_err(|error| {
+            tracing::warn!(group = group.id(), %error, "the group cannot be encoded as a record");
+            GroupError::RecordRefused
+        })
+    }
+
+    /// Ends a write and notifies its requests. `taken` is `None` if the write failed before it began.
+    pub(super) fn finish_write(&mut self, taken: Option<Self>, result: Outcome) {
+        let taken = taken.unwrap_or_else(|| std::mem::take(self));
+        self.is_writing = false;
+        if result.is_err() {
+            self.unwritten.extend(taken.unwritten);
+        }
+        for reply in taken.waiting {
+            let _ = reply.send(result);
+        }
+    }
+
     /// Whether the log has every change.
     pub(crate) fn is_clean(&self) -> bool {
         self.unwritten.is_empty() && !self.is_writing
     }
 }
 
-/// The changes that an answer rests on.
+/// The changes that must be durable before a response is sent.
 pub(super) struct Written(Option<oneshot::Receiver<Outcome>>);
 
 impl Written {
@@ -51,37 +93,7 @@ impl Written {
     }
 }
 
-impl Inner {
-    /// Lets a request wait for all changes of the group so far. A step calls this last.
-    pub(super) fn written(&self, entry: &mut Entry) -> Written {
-        self.note_changes(entry);
-        if entry.journal.is_clean() {
-            return Written(None);
-        }
-        let (reply, outcome) = oneshot::channel();
-        entry.journal.waiting.retain(|reply| !reply.is_closed());
-        entry.journal.waiting.push(reply);
-        Written(Some(outcome))
-    }
-
-    /// Queues a write if the group needs one.
-    pub(crate) fn write_changes(self: &Arc<Self>, entry: &mut Entry) {
-        self.note_changes(entry);
-        let journal = &mut entry.journal;
-        if journal.is_queued || (journal.unwritten.is_empty() && journal.waiting.is_empty()) {
-            return;
-        }
-        journal.is_queued = true;
-        let write = JournalWrite { group: entry.group.id().to_owned(), taken: None, encoded: Ok(()) };
-        enqueue(self, &self.shard_of(entry.group.id()), Box::new(write));
-    }
-
-    fn note_changes(&self, entry: &mut Entry) {
-        entry.journal.unwritten.extend(entry.group.finish_step(&*self.topics, self.now()));
-    }
-}
-
-/// The records with these keys as the group has them now; tombstones for those that it does not have.
+/// Encodes the current values of `keys`, with tombstones for the records that the group no longer has.
 pub(super) fn encode_records(group: &AnyGroup, keys: &BTreeSet<RecordKey>) -> Result<Vec<EncodedRecord>, EncodeError> {
     let id = group.id();
     match group {
@@ -96,55 +108,5 @@ pub(super) fn encode_records(group: &AnyGroup, keys: &BTreeSet<RecordKey>) -> Re
             // The classic record first, so that the log has a group at every point of the write.
             keys.iter().rev().map(record).collect()
         }
-    }
-}
-
-struct JournalWrite {
-    group: String,
-    /// The journal as it was when the write began.
-    taken: Option<Journal>,
-    encoded: Outcome,
-}
-
-impl Write<Inner> for JournalWrite {
-    fn waits_for_others(&self) -> bool {
-        true
-    }
-
-    /// The targets of a large group may not fit one batch. See [`RecordKey`].
-    fn may_be_cut(&self) -> bool {
-        true
-    }
-
-    fn records(&mut self, inner: &Arc<Inner>) -> Vec<EncodedRecord> {
-        let records = inner.look(&self.group, |entry, _now| {
-            let taken = self.taken.insert(std::mem::take(&mut entry.journal));
-            entry.journal.is_writing = true;
-            encode_records(&entry.group, &taken.unwritten)
-        });
-        records.unwrap_or(Ok(Vec::new())).unwrap_or_else(|error| {
-            tracing::warn!(group = self.group, %error, "the group cannot be encoded as a record");
-            self.encoded = Err(GroupError::RecordRefused);
-            Vec::new()
-        })
-    }
-
-    fn done(self: Box<Self>, inner: &Arc<Inner>, result: Outcome) {
-        let Self { group, taken, encoded } = *self;
-        let result = result.and(encoded);
-        if taken.is_none() && result.is_ok() {
-            // The group was deleted before the write's turn.
-            return;
-        }
-        inner.look(&group, |entry, _now| {
-            let taken = taken.unwrap_or_else(|| std::mem::take(&mut entry.journal));
-            entry.journal.is_writing = false;
-            if result.is_err() {
-                entry.journal.unwritten.extend(taken.unwritten);
-            }
-            for reply in taken.waiting {
-                let _ = reply.send(result);
-            }
-        });
     }
 }

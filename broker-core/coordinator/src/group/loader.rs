@@ -1,4 +1,4 @@
-//! Groups in and out of memory, as their partitions of `__consumer_offsets` come and go.
+//! Loads and unloads groups as this broker gains and loses partitions of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +15,13 @@ use super::inner::{Inner, Shard};
 use super::machine::{Group, GroupError, GroupSnapshot};
 use super::offsets::GroupOffsets;
 use super::records::{OffsetsRecord, decode};
-use crate::runtime::{Fault, Runtime, Service, loaded};
+use crate::runtime::{Fault, ReplayError, Runtime, Service};
 
-/// Largest decompressed batch. The coordinator's own are far smaller; this bounds what a damaged one can take (invariant 9).
+/// Maximum size of a decompressed batch. It bounds the memory for a corrupt batch; the coordinator's own are far
+/// smaller (invariant 9).
 const MAX_BATCH_BYTES: usize = 64 << 20;
 
-/// What the log says of a partition.
+/// The state replayed from one partition.
 #[derive(Default)]
 pub(super) struct Replayed {
     /// Groups by id, each with its last state and its offsets.
@@ -28,7 +29,7 @@ pub(super) struct Replayed {
     transactions: OpenTransactions,
 }
 
-/// What the log says of one group.
+/// The state replayed for one group.
 #[derive(Default)]
 struct ReplayedGroup {
     classic: Option<GroupSnapshot>,
@@ -40,20 +41,10 @@ impl From<Fault> for GroupError {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable => Self::CoordinatorNotAvailable,
-            Fault::Refused => Self::RecordRefused,
+            Fault::Rejected => Self::RecordRefused,
             Fault::NotCoordinator => Self::NotCoordinator,
             Fault::Loading => Self::CoordinatorLoadInProgress,
         }
-    }
-}
-
-impl Inner {
-    /// Waits a moment for the partition of `group`.
-    pub(super) async fn ready(self: &Arc<Self>, group: &str) -> Result<(), GroupError> {
-        if !self.runtime.is_active() {
-            return Err(GroupError::CoordinatorNotAvailable);
-        }
-        loaded(self, &self.shard_of(group)).await
     }
 }
 
@@ -79,7 +70,7 @@ impl Service for Inner {
         for entry in shard.state.entries() {
             let mut entry = entry.lock();
             let outputs = entry.group.dismiss(GroupError::NotCoordinator, self.now());
-            self.carry_out(&mut entry, outputs);
+            self.apply_outputs(&mut entry, outputs);
             self.remove(&mut entry);
         }
         shard.state.transactions.lock().clear();
@@ -118,13 +109,13 @@ fn replay_batch(index: i32, batch: &Batch, replayed: &mut Replayed) {
         }
     };
     for record in records {
-        let decoded = record.map_err(|error| error.to_string()).and_then(|record| {
+        let decoded = record.map_err(ReplayError::from).and_then(|record| {
             let Some(key) = record.key else { return Ok(None) };
-            if let Some((group, key)) = RecordKey::decode(key.clone()).map_err(|error| error.to_string())? {
+            if let Some((group, key)) = RecordKey::decode(key.clone())? {
                 replayed.groups.entry(group).or_default().consumer.apply(key, record.value.as_deref());
                 return Ok(None);
             }
-            decode(key, record.value).map_err(|error| error.to_string())
+            Ok(decode(key, record.value)?)
         });
         match decoded {
             Ok(Some(record)) => replay_record(record, producer, replayed),
@@ -133,7 +124,7 @@ fn replay_batch(index: i32, batch: &Batch, replayed: &mut Replayed) {
                 tracing::error!(
                     partition = index,
                     offset = batch.header.base_offset,
-                    error,
+                    error = error.to_string(),
                     "unreadable record skipped"
                 );
             }
@@ -166,7 +157,8 @@ fn install(inner: &Arc<Inner>, index: i32, replayed: BTreeMap<String, ReplayedGr
     for (id, ReplayedGroup { classic, consumer, offsets }) in replayed {
         let own = inner.shard_of(&id);
         if let Some(found) = own.state.find(&id) {
-            // The topic was given more partitions once, and the group has records in two of them. Those in its own are the newer ones.
+            // The topic's partition count was raised, so the group has records in two partitions. Those in its current
+            // partition are newer.
             if own.index != index {
                 continue;
             }
@@ -181,12 +173,12 @@ fn install(inner: &Arc<Inner>, index: i32, replayed: BTreeMap<String, ReplayedGr
         };
         let used = group.record_keys();
         let mut entry = Entry::new(group, offsets);
-        // A crash in the middle of a large write leaves records that belong to nothing. The group's next step deletes them.
+        // A crash in the middle of a large write leaves orphaned records. The group's next step deletes them.
         entry.journal.unwritten.extend(consumer.into_keys().filter(|key| !used.contains(key)));
         let loaded = inner.insert_loaded(entry);
         let mut entry = loaded.lock();
         let outputs = entry.group.after_restore(now);
-        inner.carry_out(&mut entry, outputs);
+        inner.apply_outputs(&mut entry, outputs);
         inner.rearm(&mut entry);
     }
 }

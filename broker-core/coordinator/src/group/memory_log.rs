@@ -29,7 +29,7 @@ impl Stored {
     }
 }
 
-/// One coordinator's way to [`Stored`].
+/// One coordinator's view of [`Stored`].
 pub(crate) struct MemoryLog {
     pub stored: Arc<Stored>,
     partitions: i32,
@@ -44,7 +44,7 @@ pub(crate) struct MemoryLog {
     /// Whether this coordinator's broker leads the partitions.
     pub leads: AtomicBool,
     pub leader_epoch: AtomicI32,
-    /// After this no append is stored any more, and none ends.
+    /// Once set, appends are not stored and never complete.
     crashed: watch::Sender<bool>,
 }
 
@@ -105,8 +105,8 @@ impl CoordinatorLog for MemoryLog {
 
     fn create(&self) -> BoxFuture<'_, Result<i32, LogFault>> {
         let mut partitions = self.stored.partitions.lock();
-        let made = partitions.get_or_insert_with(|| vec![Vec::new(); self.partitions as usize]);
-        let count = made.len() as i32;
+        let created = partitions.get_or_insert_with(|| vec![Vec::new(); self.partitions as usize]);
+        let count = created.len() as i32;
         Box::pin(async move { Ok(count) })
     }
 
@@ -137,7 +137,7 @@ impl CoordinatorLog for MemoryLog {
             let Some(batches) = partitions.as_ref().map(|all| &all[partition as usize]) else {
                 return Err(LogFault::Unavailable("no such topic".to_owned()));
             };
-            // One batch at a time, so that reading on is tested too.
+            // One batch at a time, so that tests cover repeated reads.
             let header = |batch: &Bytes| BatchIter::new(batch.clone()).next().unwrap().unwrap().header;
             let end = end_offset(batches);
             let found = batches.iter().find(|batch| header(batch).last_offset() >= offset);

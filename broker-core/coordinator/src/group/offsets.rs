@@ -1,21 +1,23 @@
 //! The committed offsets of one group.
 
+mod pending;
+
 use std::collections::{BTreeMap, HashSet};
 
-use super::pending_offsets::PendingOffsets;
+use pending::PendingOffsets;
 
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct OffsetAndMetadata {
     /// The next offset to read.
     pub offset: i64,
-    /// Leader epoch of the last record read; -1 if the client didn't say.
+    /// Leader epoch of the last record read, or -1 if the client sent none.
     pub leader_epoch: i32,
-    /// Whatever the client wants to remember.
+    /// Opaque metadata from the client.
     pub metadata: String,
     /// When it was committed, wall time.
     pub commit_timestamp: i64,
-    /// When it ends whatever the group does (asked for by clients before Kafka 2.1).
+    /// An explicit expiry time, which only clients before Kafka 2.1 request.
     pub expire_timestamp: Option<i64>,
 }
 
@@ -26,18 +28,18 @@ pub(super) type TopicPartition = (String, i32);
 #[derive(Debug, Clone, Default)]
 pub(super) struct GroupOffsets {
     topics: BTreeMap<String, BTreeMap<i32, OffsetAndMetadata>>,
-    /// Those of open transactions.
+    /// Offsets of open transactions.
     pending: PendingOffsets,
 }
 
 impl GroupOffsets {
-    /// Takes over a commit, or with `None` a deletion. Called in log order only.
+    /// Applies a commit, or a deletion for `None`. Must be called in log order.
     pub(super) fn apply(&mut self, topic: &str, partition: i32, value: Option<OffsetAndMetadata>) {
         self.pending.outdate(topic, partition);
         self.put(topic, partition, value);
     }
 
-    /// Takes over a commit that is part of a producer's transaction: it counts once that is committed.
+    /// Applies a transactional commit. It takes effect when the producer's transaction commits.
     pub(crate) fn apply_pending(&mut self, producer_id: i64, topic: &str, partition: i32, value: OffsetAndMetadata) {
         self.pending.add(producer_id, topic, partition, value);
     }
@@ -85,12 +87,11 @@ impl GroupOffsets {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// True without any.
     pub(super) fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.pending.is_empty()
     }
 
-    /// All topics and partitions, those of open transactions too.
+    /// All partitions with an offset, including those of open transactions.
     pub(super) fn all(&self) -> Vec<TopicPartition> {
         let mut all = self.select(|_, _, _| true);
         all.extend(self.pending.partitions());
@@ -104,14 +105,14 @@ impl GroupOffsets {
         self.topics.iter().map(|(topic, partitions)| (topic.as_str(), partitions))
     }
 
-    /// All of the given topics.
+    /// The partitions of the `wanted` topics that have an offset.
     pub(crate) fn select_topics(&self, wanted: &HashSet<String>) -> Vec<TopicPartition> {
         let mut all = self.all();
         all.retain(|(topic, _)| wanted.contains(topic));
         all
     }
 
-    /// Topics and partitions whose offset fits.
+    /// The partitions whose offset satisfies `fits`.
     pub(super) fn select(&self, fits: impl Fn(&str, i32, &OffsetAndMetadata) -> bool) -> Vec<TopicPartition> {
         let mut found = Vec::new();
         for (topic, partitions) in &self.topics {

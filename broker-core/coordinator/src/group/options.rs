@@ -1,19 +1,17 @@
-//! What the coordinator is told when it is made.
+//! The coordinator's options and dependencies.
 
 use std::sync::Arc;
 
 use levada_env::time::Duration;
 use uuid::Uuid;
 
-use super::ConsumerGroupOptions;
-use super::machine::GroupOptions;
 use levada_broker_config::BrokerConfig;
 
 /// Options of the coordinator, from the broker's configuration.
 #[derive(Debug, Clone)]
 pub struct GroupCoordinatorOptions {
     /// Options of every group.
-    pub groups: GroupOptions,
+    pub(crate) groups: GroupOptions,
     /// `offsets.topic.num.partitions`, for when the topic doesn't exist yet.
     pub partitions: i32,
     /// `offset.metadata.max.bytes`.
@@ -22,9 +20,9 @@ pub struct GroupCoordinatorOptions {
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
-    /// How long a request waits for its partition to be loaded before it is told to come again.
+    /// How long a request waits for its partition to load before it gets a retriable error.
     pub load_wait: Duration,
-    /// Bytes of commits and deletions on their way to the log, over all groups; further ones wait (invariant 9).
+    /// Maximum bytes of commits and deletions in flight, over all groups. Further ones wait (invariant 9).
     pub max_pending_write_bytes: usize,
     /// Memory that the members of all groups may take (invariant 9).
     pub max_member_bytes: usize,
@@ -49,7 +47,7 @@ impl Default for GroupCoordinatorOptions {
 }
 
 impl GroupCoordinatorOptions {
-    /// The options a broker's configuration asks for.
+    /// Reads the options from the broker's configuration.
     pub fn from_config(config: &BrokerConfig) -> Self {
         let groups = GroupOptions {
             initial_rebalance_delay: config.group_initial_rebalance_delay,
@@ -76,7 +74,7 @@ impl GroupCoordinatorOptions {
     }
 }
 
-/// What the coordinator must know about topics: names and ids, as the broker's metadata has them now.
+/// The coordinator's view of the topics in the broker's current metadata.
 pub trait TopicLookup: Send + Sync + 'static {
     /// The id of a topic, `None` if there is no such topic.
     fn id_of(&self, name: &str) -> Option<Uuid>;
@@ -92,16 +90,76 @@ pub trait TopicLookup: Send + Sync + 'static {
     fn version(&self) -> i64;
 }
 
-/// Says of a group id whether its offsets must outlive `offsets.retention.minutes`: those of existing connectors must.
+/// Returns whether a group's offsets are exempt from `offsets.retention.minutes`, as those of existing connectors are.
 pub type ProtectedGroups = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Who sends a request, as far as groups care.
+/// The sender of a group request.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
-    /// Client id, empty if it gave none.
+    /// The client id, or empty if it sent none.
     pub client_id: &'a str,
     /// Address as Kafka prints it: `/127.0.0.1`.
     pub client_host: &'a str,
-    /// Version of the request; the answer is made for the same.
+    /// The version of the request and of its response.
     pub api_version: i16,
+}
+
+/// Limits and delays of every group, from the broker's configuration (`group.*`).
+#[derive(Debug, Clone)]
+pub(crate) struct GroupOptions {
+    /// `group.initial.rebalance.delay.ms`: how long the first member of an empty group waits for others.
+    pub initial_rebalance_delay: Duration,
+    /// `group.min.session.timeout.ms`.
+    pub min_session_timeout: Duration,
+    /// `group.max.session.timeout.ms`.
+    pub max_session_timeout: Duration,
+    /// `group.max.size`: members in a group.
+    pub max_size: usize,
+    /// How long the first JoinGroup of a member may wait. The member cannot heartbeat meanwhile.
+    pub new_member_join_timeout: Duration,
+    /// Maximum unused member ids (MEMBER_ID_REQUIRED) per group. Beyond it, the oldest is evicted (invariant 9).
+    pub max_pending_members: usize,
+    /// Protocol metadata of one member, over all its protocols (invariant 9).
+    pub max_member_metadata_bytes: usize,
+    /// Memory that all members of a group take (invariant 9).
+    pub max_group_metadata_bytes: usize,
+    /// Settings for groups of the consumer protocol.
+    pub consumer: ConsumerGroupOptions,
+}
+
+impl Default for GroupOptions {
+    fn default() -> Self {
+        Self {
+            initial_rebalance_delay: Duration::from_secs(3),
+            min_session_timeout: Duration::from_secs(6),
+            max_session_timeout: Duration::from_secs(1800),
+            max_size: usize::MAX,
+            new_member_join_timeout: Duration::from_secs(300),
+            max_pending_members: 1000,
+            max_member_metadata_bytes: 1 << 20,
+            max_group_metadata_bytes: 32 << 20,
+            consumer: ConsumerGroupOptions::default(),
+        }
+    }
+}
+
+/// Settings of groups of the consumer protocol (`group.consumer.*`).
+#[derive(Debug, Clone)]
+pub(crate) struct ConsumerGroupOptions {
+    /// `group.consumer.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// `group.consumer.heartbeat.interval.ms`.
+    pub heartbeat_interval: Duration,
+    /// `group.consumer.max.size`.
+    pub max_size: usize,
+}
+
+impl Default for ConsumerGroupOptions {
+    fn default() -> Self {
+        Self {
+            session_timeout: Duration::from_secs(45),
+            heartbeat_interval: Duration::from_secs(5),
+            max_size: usize::MAX,
+        }
+    }
 }

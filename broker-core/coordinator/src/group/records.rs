@@ -18,15 +18,14 @@ use crate::runtime::EncodedRecord;
 const GROUP_METADATA_VERSION: i16 = 3;
 /// Written for offsets.
 const OFFSET_COMMIT_VERSION: i16 = 3;
-/// Written for offsets that carry their own end: the only version with that field.
+/// Written for offsets with an explicit expiry time: the only version with that field.
 const OFFSET_COMMIT_EXPIRING_VERSION: i16 = 1;
 
-/// One record, understood. A value of `None` is a tombstone.
+/// A decoded record. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OffsetsRecord {
     /// A committed offset.
     Offset {
-        /// Group id.
         group: String,
         /// Topic.
         topic: String,
@@ -35,9 +34,8 @@ pub(super) enum OffsetsRecord {
         /// The offset.
         value: Option<OffsetAndMetadata>,
     },
-    /// A group's state.
+    /// Writes the state of a classic group.
     Group {
-        /// Group id.
         group: String,
         /// The state.
         value: Option<GroupSnapshot>,
@@ -222,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn records_round_trip() {
         let expiring = OffsetAndMetadata { expire_timestamp: Some(9), leader_epoch: -1, ..offset() };
         for value in [Some(offset()), Some(expiring), None] {
             let record = encode_offset("g", "t", 5, value.as_ref()).unwrap();

@@ -1,4 +1,4 @@
-//! Writes to `__consumer_offsets` that belong to producers' transactions: commits that count later, and the markers that end them.
+//! Transactional writes to `__consumer_offsets`: pending offset commits, and the markers that commit or abort them.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) struct TransactionalCommitWrite {
     pub offsets: Vec<Commit>,
     pub encoded: Vec<EncodedRecord>,
     pub reply: oneshot::Sender<Result<(), GroupError>>,
-    /// Room in the budget of pending commits, given back when the write is done.
+    /// This write's share of the budget for pending commits. It is released when the write is done.
     pub _permit: OwnedSemaphorePermit,
 }
 
@@ -38,7 +38,7 @@ impl Write<Inner> for TransactionalCommitWrite {
 
     fn records(&mut self, _inner: &Arc<Inner>) -> Vec<EncodedRecord> {
         if !self.guard.is_valid() {
-            // The transaction ended while this was on its way: nothing would ever decide about it.
+            // The transaction ended while this write was queued, so no marker would ever follow it.
             self.offsets.clear();
             self.encoded.clear();
         }
@@ -53,7 +53,7 @@ impl Write<Inner> for TransactionalCommitWrite {
             }
             let transactions = &inner.shard_of(&group).state.transactions;
             transactions.lock().entry(producer.id).or_default().insert(group.clone());
-            // The group may have been removed meanwhile; as in a replay, a commit after that makes it anew.
+            // The group may have been removed meanwhile. As in a replay, a later commit recreates it.
             inner.step_or_create(&group, false, |entry, _now| {
                 for ((topic, partition), value) in offsets {
                     entry.offsets.apply_pending(producer.id, &topic, partition, value);

@@ -1,4 +1,5 @@
-//! What can be written to `__consumer_offsets`: the records of each kind of write, and what changes in memory once they are durable.
+//! Writes of offsets and deletions to `__consumer_offsets`: their records, and what changes in memory once they are
+//! durable.
 //!
 //! In-memory offsets change here only, in log order, so that memory is always what a replay would give.
 
@@ -11,42 +12,11 @@ use super::consumer::RecordKey;
 use super::entry::Entry;
 use super::inner::Inner;
 use super::journal::encode_records;
-use super::machine::{GroupError, PersistToken};
+use super::machine::GroupError;
 use super::offsets::{OffsetAndMetadata, TopicPartition};
 use super::records::encode_offset;
-use super::retention;
+use super::retention_policy::evaluate_retention;
 use crate::runtime::{EncodedRecord, Write};
-
-/// A group's state.
-pub(super) struct PersistWrite {
-    group: String,
-    token: PersistToken,
-    record: EncodedRecord,
-}
-
-impl PersistWrite {
-    pub(super) fn new(group: String, token: PersistToken, record: EncodedRecord) -> Self {
-        Self { group, token, record }
-    }
-}
-
-impl Write<Inner> for PersistWrite {
-    fn waits_for_others(&self) -> bool {
-        false
-    }
-
-    fn size(&self) -> usize {
-        self.record.len()
-    }
-
-    fn records(&mut self, _inner: &Arc<Inner>) -> Vec<EncodedRecord> {
-        vec![self.record.clone()]
-    }
-
-    fn done(self: Box<Self>, inner: &Arc<Inner>, result: Result<(), GroupError>) {
-        inner.step(&self.group, |entry, now| ((), entry.group.persisted(self.token, result, now)));
-    }
-}
 
 /// An offset to commit.
 pub(super) type Commit = (TopicPartition, OffsetAndMetadata);
@@ -57,7 +27,7 @@ pub(super) struct CommitWrite {
     pub offsets: Vec<Commit>,
     pub encoded: Vec<EncodedRecord>,
     pub reply: oneshot::Sender<Result<(), GroupError>>,
-    /// Room in the budget of pending commits, given back when the write is done.
+    /// This write's share of the budget for pending commits. It is released when the write is done.
     pub _permit: OwnedSemaphorePermit,
 }
 
@@ -77,7 +47,7 @@ impl Write<Inner> for CommitWrite {
     fn done(self: Box<Self>, inner: &Arc<Inner>, result: Result<(), GroupError>) {
         let Self { group, offsets, reply, .. } = *self;
         let applied = result.and_then(|()| {
-            // The group may have been removed meanwhile; as in a replay, a commit after that makes it anew.
+            // The group may have been removed meanwhile. As in a replay, a later commit recreates it.
             inner.step_or_create(&group, false, |entry, _now| {
                 for ((topic, partition), value) in offsets {
                     entry.offsets.apply(&topic, partition, Some(value));
@@ -113,9 +83,9 @@ impl Write<Inner> for DeleteGroupWrite {
     }
 
     fn records(&mut self, inner: &Arc<Inner>) -> Vec<EncodedRecord> {
-        let prepared = inner.look(&self.group, |entry, now| {
+        let prepared = inner.with_entry(&self.group, |entry, now| {
             entry.group.validate_delete()?;
-            // Nobody may join until the outcome is known. An empty group has nobody to answer.
+            // No member may join until the outcome is known. An empty group has no waiting requests.
             entry.group.kill(now);
             Ok(group_tombstones(entry, &entry.offsets.all()))
         });
@@ -172,7 +142,7 @@ impl Write<Inner> for DeleteOffsetsWrite {
             };
             selection.into_iter().filter(is_there).collect()
         };
-        self.selection = inner.look(&self.group, present).unwrap_or_default();
+        self.selection = inner.with_entry(&self.group, present).unwrap_or_default();
         offset_tombstones(&self.group, &self.selection)
     }
 
@@ -184,7 +154,7 @@ impl Write<Inner> for DeleteOffsetsWrite {
     }
 }
 
-/// Deletion of the offsets that the groups of one partition have in topics that are gone.
+/// Deletes the offsets of deleted topics from all groups of one partition.
 pub(super) struct TopicsDeletedWrite {
     shard: i32,
     topics: Arc<HashSet<String>>,
@@ -231,7 +201,7 @@ impl Write<Inner> for TopicsDeletedWrite {
     }
 }
 
-/// Retention of one group: offsets past it go, and the group itself once it is empty of members and offsets.
+/// Deletes a group's expired offsets, and the group itself once it has no members and no offsets.
 pub(super) struct RetentionWrite {
     group: String,
     expired: Vec<TopicPartition>,
@@ -250,17 +220,17 @@ impl Write<Inner> for RetentionWrite {
     }
 
     fn records(&mut self, inner: &Arc<Inner>) -> Vec<EncodedRecord> {
-        let verdict = inner.look(&self.group, |entry, now| {
-            let verdict = retention::judge(entry, now.wall_ms, inner.options.offsets_retention);
-            if verdict.removes_group {
+        let outcome = inner.with_entry(&self.group, |entry, now| {
+            let outcome = evaluate_retention(entry, now.wall_ms, inner.options.offsets_retention);
+            if outcome.removes_group {
                 entry.group.kill(now);
             }
-            verdict
+            outcome
         });
-        let Some(verdict) = verdict else { return Vec::new() };
-        (self.expired, self.removes_group) = (verdict.expired, verdict.removes_group);
+        let Some(outcome) = outcome else { return Vec::new() };
+        (self.expired, self.removes_group) = (outcome.expired, outcome.removes_group);
         if self.removes_group {
-            inner.look(&self.group, |entry, _now| group_tombstones(entry, &self.expired)).unwrap_or_default()
+            inner.with_entry(&self.group, |entry, _now| group_tombstones(entry, &self.expired)).unwrap_or_default()
         } else {
             offset_tombstones(&self.group, &self.expired)
         }
@@ -283,7 +253,7 @@ impl Write<Inner> for RetentionWrite {
     }
 }
 
-/// Everything that the groups of one partition have in memory, for a log that lost it.
+/// Rewrites all groups of one partition from memory, after the log was lost.
 pub(super) struct RewriteWrite {
     shard: i32,
     reply: oneshot::Sender<Result<(), GroupError>>,
@@ -300,7 +270,7 @@ impl Write<Inner> for RewriteWrite {
         true
     }
 
-    fn may_be_cut(&self) -> bool {
+    fn may_be_split(&self) -> bool {
         true
     }
 
@@ -309,7 +279,7 @@ impl Write<Inner> for RewriteWrite {
         for entry in inner.entries_of(self.shard) {
             let entry = entry.lock();
             let group = entry.group.id();
-            // All of these had a record form when they were written first.
+            // Encoding cannot fail: all of these were encoded when they were first written.
             for (topic, partitions) in entry.offsets.topics() {
                 let offsets = partitions.iter().map(|(index, value)| encode_offset(group, topic, *index, Some(value)));
                 records.extend(offsets.flatten());
@@ -333,20 +303,20 @@ fn forget_offsets(inner: &Arc<Inner>, group: &str, gone: &[TopicPartition]) {
     });
 }
 
-/// Ends a removal that began with [`super::machine::Group::kill`].
+/// Finishes a removal that began with `AnyGroup::kill`.
 fn finish_removal(inner: &Arc<Inner>, group: &str, result: Result<(), GroupError>) {
-    inner.look(group, |entry, now| match result {
+    inner.with_entry(group, |entry, now| match result {
         Ok(()) => inner.remove(entry),
         Err(_) => entry.group.revive(now),
     });
 }
 
-/// Tombstones of offsets. What was committed has a record form, so nothing is left out here.
+/// Tombstones of offsets. Every committed offset can be encoded, so none is skipped.
 fn offset_tombstones(group: &str, offsets: &[TopicPartition]) -> Vec<EncodedRecord> {
     offsets.iter().filter_map(|(topic, partition)| encode_offset(group, topic, *partition, None).ok()).collect()
 }
 
-/// Tombstones of offsets and, last, of the group: what is cut off by a crash can be removed again.
+/// Tombstones of the offsets and then of the group, so that a removal interrupted by a crash can be repeated.
 fn group_tombstones(entry: &Entry, offsets: &[TopicPartition]) -> Vec<EncodedRecord> {
     let group = entry.group.id();
     let mut keys = entry.group.record_keys();

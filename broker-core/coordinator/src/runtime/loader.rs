@@ -1,4 +1,4 @@
-//! Reads partitions into memory when this broker leads them, and lets go of them when it does not any more.
+//! Loads partitions when this broker becomes their leader, and unloads them when it loses the leadership.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,13 +9,13 @@ use levada_wire::records::BatchIter;
 use super::shard::{LoadState, shards};
 use super::{Fault, LogFault, Service, Shard};
 
-/// Between two tries to read a partition that can't be read.
+/// Delay between attempts to load an unreadable partition.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Between two looks at a high watermark that a new leader waits for. Followers move it with their next fetches.
+/// How often a new leader polls the high watermark, which the followers' next fetches advance.
 const WATERMARK_DELAY: Duration = Duration::from_millis(10);
 
-/// Whether a partition can be used, without waiting; it is being loaded after this if it must be.
-pub fn check<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Result<(), S::Error> {
+/// Checks without waiting whether a partition is usable, and starts to load it if needed.
+pub(crate) fn check<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Result<(), S::Error> {
     let runtime = service.runtime();
     if !runtime.is_active() {
         return Err(Fault::Unavailable.into());
@@ -27,8 +27,8 @@ pub fn check<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Result<(), 
     if shard.is_loaded() { Ok(()) } else { Err(Fault::Loading.into()) }
 }
 
-/// Waits a moment for a partition to be loaded.
-pub async fn loaded<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Result<(), S::Error> {
+/// Waits briefly for a partition to be loaded.
+pub(crate) async fn loaded<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Result<(), S::Error> {
     let runtime = service.runtime();
     if !runtime.log.leads(shard.index) || !runtime.log.is_current() {
         return Err(Fault::NotCoordinator.into());
@@ -44,7 +44,7 @@ pub async fn loaded<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) -> Resu
     }
 }
 
-/// Sees to it that a partition of this broker is loaded or being loaded.
+/// Starts to load a partition that this broker leads, unless it is loaded or loading.
 fn begin_loading<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
     let runtime = service.runtime();
     if *shard.load.borrow() != LoadState::Unloaded || !runtime.log.leads(shard.index) {
@@ -57,7 +57,7 @@ fn begin_loading<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
         let begins = *state == LoadState::Unloaded;
         if begins {
             shard.leader_epoch.store(leader_epoch, Ordering::Release);
-            // Without a topic there is nothing to read, and what comes to be written later is in memory then.
+            // Without the topic there is nothing to load, and all later writes pass through memory.
             *state = if exists { LoadState::Loading } else { LoadState::Loaded };
         }
         begins
@@ -67,9 +67,9 @@ fn begin_loading<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
     }
 }
 
-/// Loads the partitions that this broker leads, one after the other, since nobody waits for them yet: now, and whenever it comes to lead
-/// others. An empty one costs one read of nothing.
-pub(crate) async fn keep_loading<S: Service>(service: Arc<S>) {
+/// Loads the partitions that this broker leads, at startup and whenever it gains more. It loads one at a time, since no
+/// request waits for them yet. An empty partition costs one empty read.
+pub(crate) async fn run_loader<S: Service>(service: Arc<S>) {
     let mut active = service.runtime().watch_active();
     tokio::select! {
         () = load_in_turn(&service) => {}
@@ -90,8 +90,8 @@ async fn load_in_turn<S: Service>(service: &Arc<S>) {
     }
 }
 
-/// Waits until every partition of this broker that can be read is in memory. Gives the number of those that can't.
-pub async fn all_loaded<S: Service>(service: &Arc<S>) -> usize {
+/// Waits until every readable partition that this broker leads is loaded. Returns the number of unreadable ones.
+pub(crate) async fn all_loaded<S: Service>(service: &Arc<S>) -> usize {
     let runtime = service.runtime();
     let mut failing = 0;
     let shards = runtime.shards();
@@ -104,9 +104,9 @@ pub async fn all_loaded<S: Service>(service: &Arc<S>) -> usize {
     failing
 }
 
-/// To be called when another broker may lead the partition than before, or the topic was made. Says what the metadata says now, so that
-/// calls may come late, twice, or in another order.
-pub fn leadership_changed<S: Service>(service: &Arc<S>, partition: i32) {
+/// Call when the partition's leader may have changed or the topic was created. It acts on the current metadata, so
+/// calls may be late, repeated or reordered.
+pub(crate) fn leadership_changed<S: Service>(service: &Arc<S>, partition: i32) {
     let runtime = service.runtime();
     adopt(service);
     let all = runtime.shards();
@@ -114,33 +114,33 @@ pub fn leadership_changed<S: Service>(service: &Arc<S>, partition: i32) {
     if runtime.log.leads(partition) {
         runtime.to_load.notify_one();
     } else {
-        let_go(service, shard);
+        resign(service, shard);
     }
 }
 
-/// To be called when this broker leads the partition in a later epoch than before and nobody was told of another leader in between, as after a
-/// pause of the process: what is in memory may be older than the log.
-pub fn leadership_renewed<S: Service>(service: &Arc<S>, partition: i32) {
+/// Call when this broker leads the partition in a later epoch but saw no other leader in between, for example after a
+/// process pause. The state in memory may be older than the log, so it is reloaded.
+pub(crate) fn leadership_renewed<S: Service>(service: &Arc<S>, partition: i32) {
     let all = service.runtime().shards();
     if let Some(shard) = usize::try_from(partition).ok().and_then(|index| all.get(index)) {
-        let_go(service, shard);
+        resign(service, shard);
         service.runtime().to_load.notify_one();
     }
 }
 
-/// Takes over the number of partitions from a topic that another broker has made.
+/// Adopts the partition count of a topic that another broker created.
 fn adopt<S: Service>(service: &Arc<S>) {
     let runtime = service.runtime();
     let Some(count) = runtime.log.partition_count() else { return };
     let all = runtime.shards();
     if !runtime.created.swap(true, Ordering::AcqRel) && all.len() as i32 != count {
-        all.iter().for_each(|shard| let_go(service, shard));
+        all.iter().for_each(|shard| resign(service, shard));
         runtime.shards.store(Arc::new(shards(count)));
     }
 }
 
-/// Ends this broker's say over a partition.
-fn let_go<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
+/// Stops coordinating a partition: unloads it and fails its queued writes.
+fn resign<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
     let mut term = shard.term.lock();
     if shard.load.send_replace(LoadState::Unloaded) == LoadState::Unloaded {
         return;
@@ -154,9 +154,10 @@ fn let_go<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
     tracing::info!(partition = shard.index, "another broker is now the coordinator");
 }
 
-/// Loads one partition, trying again while it can't be read. Ends when it is loaded, is another broker's, or the coordinator stops.
+/// Loads one partition and retries on errors. Ends when it is loaded, another broker leads it, or the coordinator
+/// stops.
 async fn load<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>, term: u64) {
-    // What was decided in an earlier term is on its way to the log or refused: only after that does the log say all.
+    // Writes of an earlier term may still be in flight. The log is complete only after they have ended.
     let _ = shard.idle.subscribe().wait_for(|idle| *idle).await;
     while service.runtime().is_active() {
         let replayed = replay(&service, &shard, term).await;
@@ -167,7 +168,7 @@ async fn load<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>, term: u64) {
     }
 }
 
-/// Takes over what was read, unless this broker has let go of the partition meanwhile. False if it is to be read again.
+/// Installs the replayed state, unless this broker has resigned meanwhile. Returns false if the load must be retried.
 fn settle<S: Service>(
     service: &Arc<S>,
     shard: &Arc<Shard<S>>,
@@ -209,10 +210,10 @@ async fn replay<S: Service>(service: &Arc<S>, shard: &Shard<S>, term: u64) -> Re
         if chunk.next_offset > position {
             position = chunk.next_offset;
         } else if chunk.end_offset <= position {
-            // The rest is not on enough replicas yet.
+            // The remaining records are not yet on enough replicas.
             sleep(WATERMARK_DELAY).await;
         } else {
-            // Half a partition must not pass for the whole: the entities in the rest would start over.
+            // A partial load must not succeed: the groups or transactions in the remainder would lose their state.
             return Err(LogFault::Unavailable(format!("nothing to read at offset {position}")));
         }
     }

@@ -1,4 +1,4 @@
-//! What a coordinator needs of the log: a topic of the cluster's own.
+//! The coordinator's interface to its internal topic.
 //!
 //! The layer that owns topics and partitions implements [`CoordinatorLog`] over them; nothing else connects a coordinator to storage.
 
@@ -8,17 +8,19 @@ use thiserror::Error;
 
 /// Access to the partitions of one compacted topic, for example `__consumer_offsets`.
 ///
-/// For who implements it:
-/// - The topic is made on first use: [`CoordinatorLog::create`] is called before the first append. The hash of names depends on the number
-///   of partitions, so it must not change afterwards. Clients may neither create nor write the topic (`is_internal` in Metadata).
-/// - The coordinator calls [`CoordinatorLog::append`] for one partition again only after the call before it has ended, so order needs no care.
-/// - An append goes on to its end even if the future is dropped.
+/// Notes for implementers:
+/// - The topic is created on first use: [`CoordinatorLog::create`] is called before the first append. Ids are hashed by
+///   the partition count, so it must not change afterwards. Clients may neither create nor write the topic
+///   (`is_internal` in Metadata).
+/// - The coordinator never has two calls of [`CoordinatorLog::append`] in flight for one partition, so implementations
+///   need not order them.
+/// - An append runs to completion even if its future is dropped.
 pub trait CoordinatorLog: Send + Sync + 'static {
-    /// Number of partitions, or `None` while the topic doesn't exist. Asked often: must not wait.
+    /// The partition count, or `None` while the topic does not exist. Called often; must not block.
     fn partition_count(&self) -> Option<i32>;
 
-    /// Whether this broker has the say over a partition: it leads it, or the topic doesn't exist yet and there is no other broker that could
-    /// come to lead it. By the newest metadata; asked for each request: must not wait.
+    /// Whether this broker coordinates a partition according to the newest metadata: it leads the partition, or the
+    /// topic does not exist yet and no other broker could become the leader. Called for each request; must not block.
     fn leads(&self, partition: i32) -> bool {
         self.led_epoch(partition).is_some()
     }
@@ -26,13 +28,13 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// The leader epoch in which this broker [leads](Self::leads) a partition; 0 while the topic doesn't exist. Must not wait.
     fn led_epoch(&self, partition: i32) -> Option<i32>;
 
-    /// Whether what this broker has in memory is the newest for certain: false while it is cut off from the others, who may have another
-    /// coordinator by now. Must not wait.
+    /// Whether this broker's state is certainly current. False while it is cut off from the other brokers, which may
+    /// have chosen another coordinator. Must not block.
     fn is_current(&self) -> bool {
         true
     }
 
-    /// Makes the topic unless it exists; gives its number of partitions.
+    /// Creates the topic unless it exists, and returns its partition count.
     fn create(&self) -> BoxFuture<'_, Result<i32, LogFault>>;
 
     /// Appends one whole record batch (base offset and leader epoch are still to be set) as `acks=all` does: resolves with the base
@@ -48,12 +50,12 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     fn read(&self, partition: i32, offset: i64) -> BoxFuture<'_, Result<LogChunk, LogFault>>;
 }
 
-/// Some of a partition.
+/// The result of one read from a partition.
 #[derive(Debug, Clone, Default)]
 pub struct LogChunk {
-    /// Batches one after another; a piece may end after a batch's header, as the log's reads do.
+    /// Consecutive batches. A buffer may end after a batch's header, as in the log's own reads.
     pub batches: Vec<Bytes>,
-    /// Where to read on.
+    /// The offset of the next read.
     pub next_offset: i64,
     /// The high watermark (exclusive) at the time of the read.
     pub end_offset: i64,
@@ -62,18 +64,18 @@ pub struct LogChunk {
 /// Why the topic could not be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LogFault {
-    /// Not now: offline, no leader, too few replicas, no space, stopping. The client tries again.
+    /// A transient failure: offline, no leader, too few replicas, no space, or shutting down. The client retries.
     #[error("the coordinator's topic is not available: {0}")]
     Unavailable(String),
     /// The batch is larger than the topic allows.
     #[error("the batch is too large for the coordinator's topic")]
     TooLarge,
-    /// The topic has not the number of partitions it was expected to have.
+    /// The topic has an unexpected partition count.
     #[error("the coordinator's topic has {actual} partitions instead of {expected}; restart to use it")]
     WrongPartitionCount {
-        /// What the coordinator works with.
+        /// The count that the coordinator uses.
         expected: i32,
-        /// What there is.
+        /// The topic's count.
         actual: i32,
     },
     /// Another broker leads the partition now.

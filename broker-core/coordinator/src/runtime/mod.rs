@@ -1,19 +1,22 @@
-//! What every coordinator needs: a topic of this cluster's own as its memory, a partition at a time.
+//! The runtime that both coordinators share. It keeps their state in the partitions of an internal topic.
 //!
-//! A [`Service`] (groups, transactions) keeps its entities by name; the name's hash gives the partition of the topic, and whoever leads that
-//! partition has the say over the entity. The runtime
-//! - loads a partition when this broker comes to lead it, and answers "loading" meanwhile ([`loader`]);
-//! - lets go of it when another broker leads: who waits is sent away with "not the coordinator", and nothing decided before is applied;
-//! - makes what the service decides durable first and has it applied then, in the order of the log ([`writer`]);
-//! - calls the service when a deadline of an entity is over ([`timers`]).
+//! A `Service` (groups or transactions) stores entities by name. The name's hash selects a partition, and the leader of
+//! that partition coordinates the entity. The runtime
+//! - loads a partition when this broker becomes its leader, and returns COORDINATOR_LOAD_IN_PROGRESS meanwhile
+//!   (`loader`);
+//! - unloads it when another broker leads: waiting requests fail with NOT_COORDINATOR, and earlier writes are not
+//!   applied;
+//! - makes the service's changes durable and then applies them, in log order (`writer`);
+//! - calls the service when an entity's deadline passes (`timers`).
 //!
-//! Lock order: a partition's term, then the service's own locks, then its write queue. Writes are queued under the lock of the entity they
-//! were decided on, which is what puts them into the log in that order. No lock is held across a wait.
+//! Lock order: a partition's term, then the service's own locks, then its write queue. Writes are queued under their
+//! entity's lock, so they reach the log in the order in which they were decided. No lock is held across an await.
 
 mod loader;
 mod log;
 mod shard;
 mod timers;
+mod write;
 mod writer;
 
 use std::sync::Arc;
@@ -22,61 +25,69 @@ use std::sync::atomic::AtomicBool;
 use arc_swap::ArcSwap;
 use levada_env::time::Duration;
 use levada_env::{Env, Instant};
-use levada_wire::records::Batch;
+use levada_wire::DecodeError;
+use levada_wire::records::{Batch, RecordError};
 use tokio::sync::{Notify, watch};
 
-pub(crate) use loader::keep_loading;
-pub use loader::{all_loaded, check, leadership_changed, leadership_renewed, loaded};
+pub(crate) use loader::{all_loaded, check, leadership_changed, leadership_renewed, loaded, run_loader};
 pub use log::{CoordinatorLog, LogChunk, LogFault};
 pub(crate) use shard::Shard;
-pub(crate) use timers::{Timers, keep_time};
-pub(crate) use writer::{EncodedRecord, enqueue};
-pub use writer::{TransactionalProducer, Write};
+pub(crate) use timers::{Timers, run_timers};
+pub use write::TransactionalProducer;
+pub(crate) use write::{EncodedRecord, Write};
+pub(crate) use writer::enqueue;
 
-/// A coordinator of one kind.
-pub trait Service: Sized + Send + Sync + 'static {
-    /// What it has in memory of one partition.
+/// A coordinator that runs on the [`Runtime`].
+pub(crate) trait Service: Sized + Send + Sync + 'static {
+    /// The in-memory state of one partition.
     type State: Default + Send + Sync;
-    /// What the log of one partition says, while it is read.
+    /// The state that accumulates while a partition is replayed.
     type Replayed: Default + Send;
-    /// What its requests fail with.
+    /// The error type of its requests.
     type Error: From<Fault> + Copy + Send;
 
-    /// The runtime that this service keeps.
     fn runtime(&self) -> &Runtime<Self>;
 
-    /// Takes in a batch of the log. What is unreadable in it is logged and left out.
+    /// Replays one batch. Unreadable records are logged and skipped.
     fn replay(partition: i32, batch: &Batch, replayed: &mut Self::Replayed);
 
-    /// Puts a whole partition into memory.
+    /// Installs a fully replayed partition.
     fn install(self: &Arc<Self>, shard: &Shard<Self>, replayed: Self::Replayed);
 
-    /// Another broker has the say over the partition: everything of it leaves the memory, and who waits for an answer is told.
+    /// Drops a partition's state and fails its waiting requests, because another broker now coordinates it.
     fn unload(self: &Arc<Self>, shard: &Shard<Self>);
 
-    /// The deadline that was set for an entity is over.
+    /// Called when an entity's deadline has passed.
     fn tick(self: &Arc<Self>, entity: &str, deadline: Instant);
 }
 
-/// Why the runtime can't do what a request needs. The client tries again after each but [`Fault::Refused`].
+/// Why the runtime cannot serve a request. All but [`Fault::Rejected`] are retriable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The log can't be written at the moment, or the coordinator stops.
     Unavailable,
-    /// What is to be written is larger than the topic allows.
-    Refused,
-    /// Another broker has the say.
+    /// The records are larger than the topic allows.
+    Rejected,
+    /// Another broker coordinates the partition.
     NotCoordinator,
     /// The partition is still being read.
     Loading,
 }
 
-/// See the module.
-pub struct Runtime<S: Service> {
+/// Why a record of the log cannot be replayed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+}
+
+pub(crate) struct Runtime<S: Service> {
     /// The clock, randomness and disk.
     pub env: Env,
     log: Arc<dyn CoordinatorLog>,
-    /// How long a request waits for its partition to be loaded before it is told to come again.
+    /// How long a request waits for its partition to load before it gets a retriable error.
     load_wait: Duration,
     /// One for each partition of the topic.
     shards: ArcSwap<Vec<Arc<Shard<S>>>>,
@@ -86,12 +97,12 @@ pub struct Runtime<S: Service> {
     pub timers: Timers,
     /// False once the coordinator stops.
     active: watch::Sender<bool>,
-    /// There may be something to load.
+    /// Wakes the loader when there may be partitions to load.
     to_load: Notify,
 }
 
 impl<S: Service> Runtime<S> {
-    /// A runtime over `log`. `partitions` is the number for a topic that is still to be made.
+    /// Creates a runtime over `log`. `partitions` is the partition count to use if the topic does not exist yet.
     pub(crate) fn new(env: Env, log: Arc<dyn CoordinatorLog>, partitions: i32, load_wait: Duration) -> Self {
         let count = log.partition_count();
         Self {
@@ -106,12 +117,12 @@ impl<S: Service> Runtime<S> {
         }
     }
 
-    /// All partitions, those of other brokers too.
+    /// All partitions, including those that other brokers lead.
     pub(crate) fn shards(&self) -> Arc<Vec<Arc<Shard<S>>>> {
         self.shards.load_full()
     }
 
-    /// The partition of an entity, by `hash` of its name and their number.
+    /// The partition of an entity. `hash` takes the entity's name and the partition count.
     pub(crate) fn shard_of(&self, entity: &str, hash: fn(&str, i32) -> i32) -> Arc<Shard<S>> {
         let shards = self.shards.load();
         Arc::clone(&shards[hash(entity, shards.len() as i32) as usize])
@@ -126,7 +137,7 @@ impl<S: Service> Runtime<S> {
         self.active.subscribe()
     }
 
-    /// Ends the background tasks, and refuses new requests. Writes that are decided go on to their end.
+    /// Ends the background tasks and rejects new requests. Queued writes still complete.
     pub(crate) fn stop(&self) {
         self.active.send_replace(false);
     }

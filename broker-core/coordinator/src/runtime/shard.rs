@@ -1,4 +1,4 @@
-//! One partition of a coordinator's topic in memory, with the writes on their way to it.
+//! The in-memory state and the write queue of one partition of a coordinator's topic.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,40 +8,39 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Service;
-use super::writer::Write;
+use super::write::Write;
 
-/// How much of a partition is in memory.
+/// Whether a partition is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LoadState {
-    /// Nothing: it is another broker's, or nobody has needed it yet.
+    /// Another broker leads it, or it has not been needed yet.
     Unloaded,
     Loading,
-    /// Still being loaded, but the last try failed.
+    /// Still loading, and the last attempt failed.
     Failing,
     Loaded,
 }
 
-/// See the module.
-pub struct Shard<S: Service> {
+pub(crate) struct Shard<S: Service> {
     /// Number of the partition.
     pub index: i32,
-    /// What the service has in memory of it.
+    /// The service's state for this partition.
     pub state: S::State,
     pub(super) load: watch::Sender<LoadState>,
-    /// Counts how often this broker has let go of the partition. Held while what was decided or read before could still be applied, so that
-    /// nothing of an earlier term gets into a later one.
+    /// Counts how often this broker has resigned from the partition. The lock is held while a write or a load is
+    /// applied, so that nothing from an earlier term is applied in a later one.
     pub(super) term: Mutex<u64>,
     /// Changes under the lock of `term`, while nothing of the partition is in memory.
     pub(super) leader_epoch: AtomicI32,
     pub(super) queue: Mutex<Queue<S>>,
-    /// True while no task is at work on the queue.
+    /// True while no task drains the queue.
     pub(super) idle: watch::Sender<bool>,
 }
 
 /// Writes in the order in which they were decided.
 pub(super) struct Queue<S: Service> {
     pub writes: VecDeque<Box<dyn Write<S>>>,
-    /// A task is at work on the queue; it ends when the queue is empty.
+    /// Whether a task is draining the queue. It ends when the queue is empty.
     pub running: bool,
 }
 

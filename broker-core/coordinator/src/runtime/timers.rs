@@ -12,13 +12,13 @@ use super::Service;
 
 /// Deadlines, soonest first. An entity may be in it more than once; the service knows which one counts.
 #[derive(Default)]
-pub struct Timers {
+pub(crate) struct Timers {
     queue: Mutex<BTreeSet<(Instant, String)>>,
     sooner: Notify,
 }
 
 impl Timers {
-    /// Has `entity` ticked at `deadline`.
+    /// Schedules a tick of `entity` at `deadline`.
     pub(crate) fn arm(&self, deadline: Instant, entity: &str) {
         let mut queue = self.queue.lock();
         queue.insert((deadline, entity.to_owned()));
@@ -42,8 +42,8 @@ impl Timers {
     }
 }
 
-/// Ticks entities when they are due, until the coordinator stops. It sleeps while nothing is.
-pub(crate) async fn keep_time<S: Service>(service: Arc<S>) {
+/// Ticks entities when they are due, until the coordinator stops.
+pub(crate) async fn run_timers<S: Service>(service: Arc<S>) {
     let runtime = service.runtime();
     let mut active = runtime.watch_active();
     loop {

@@ -1,7 +1,7 @@
-//! Takes writes to the log: for each partition one task while there is something to write, in order, as many writes to a batch as wait.
+//! Appends queued writes to the log in order. Each partition with queued writes has one task, which batches them.
 //!
-//! While one batch is being made durable the next one gathers, so writes share their syncs. What is durable is applied to memory before
-//! anything later is prepared.
+//! The next batch accumulates while the previous one is made durable, so writes share their syncs. A durable batch is
+//! applied to memory before later writes are prepared.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,70 +11,15 @@ use bytes::Bytes;
 use levada_wire::records::RecordBatchBuilder;
 use levada_wire::records::control::EndTxnMarker;
 
+use super::write::{EncodedRecord, TransactionalProducer, Write};
 use super::{Fault, LogFault, Service, Shard};
 
 /// Writes are gathered up to this much. A single write may be larger, up to what the topic allows in a batch.
 const GATHER_BYTES: usize = 256 << 10;
-/// Overhead of a record beside key and value, generously.
+/// An upper estimate of a record's size without key and value.
 const RECORD_OVERHEAD: usize = 32;
 
-/// Key and value of a record; no value is a tombstone.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EncodedRecord {
-    pub key: Bytes,
-    pub value: Option<Bytes>,
-}
-
-impl EncodedRecord {
-    /// Bytes of key and value.
-    pub(crate) fn len(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
-    }
-}
-
-/// The producer in whose transaction something is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TransactionalProducer {
-    /// The producer id.
-    pub id: i64,
-    /// The producer epoch.
-    pub epoch: i16,
-}
-
-/// Something to be written, and what changes in memory once it is durable.
-pub trait Write<S: Service>: Send {
-    /// True if its records depend on what the writes before it did: it is prepared when those are done, and goes alone.
-    fn waits_for_others(&self) -> bool;
-
-    /// True if half of its records may become durable without the rest.
-    fn may_be_cut(&self) -> bool {
-        false
-    }
-
-    /// The transaction that the records are part of. They go alone, in a batch of their own.
-    fn producer(&self) -> Option<TransactionalProducer> {
-        None
-    }
-
-    /// Set where the write ends the transaction of [`Write::producer`]. Its records are asked for and left out.
-    fn marker(&self) -> Option<EndTxnMarker> {
-        None
-    }
-
-    /// Bytes of its records, where known beforehand.
-    fn size(&self) -> usize {
-        0
-    }
-
-    /// The records to append. None means that there is nothing to write, and the write is done.
-    fn records(&mut self, service: &Arc<S>) -> Vec<EncodedRecord>;
-
-    /// The records are durable, or will never be. An error does not say that they are not in the log: it may have been on its way to other
-    /// replicas when this broker ceased to lead.
-    fn done(self: Box<Self>, service: &Arc<S>, result: Result<(), S::Error>);
-}
-
-/// Queues a write. To be called under the lock of the entity it was decided on.
+/// Queues a write. The caller must hold the lock of the write's entity.
 pub(crate) fn enqueue<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>, write: Box<dyn Write<S>>) {
     let mut queue = shard.queue.lock();
     queue.writes.push_back(write);
@@ -109,8 +54,8 @@ fn next_writes<S: Service>(shard: &Shard<S>) -> (u64, VecDeque<Box<dyn Write<S>>
     (*term, taken)
 }
 
-/// What the task at work on a queue has taken from it. A panic is a defect; it must neither stop the queue for good nor leave anyone
-/// waiting: the queue is free for the next task, and what was taken or waits is answered with an error.
+/// The writes that the draining task has taken from the queue. If the task panics, this guard releases the queue for
+/// the next task and fails all taken and queued writes, so that no request hangs.
 struct Taken<S: Service> {
     service: Arc<S>,
     shard: Arc<Shard<S>>,
@@ -131,7 +76,8 @@ impl<S: Service> Drop for Taken<S> {
         }
         tracing::error!(partition = self.shard.index, writes = writes.len(), "a coordinator's writer panicked");
         let service = Arc::clone(&self.service);
-        // Not here: answering takes locks that whoever panicked may hold until it is unwound.
+        // Complete the writes on another task: that takes locks which the panicking thread may hold until it has
+        // unwound.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
                 for write in writes {
@@ -142,7 +88,7 @@ impl<S: Service> Drop for Taken<S> {
     }
 }
 
-/// Writes until the queue is empty. It ends by itself; a stop of the coordinator lets it finish what was decided.
+/// Writes until the queue is empty, even if the coordinator stops meanwhile.
 async fn drain<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>) {
     let mut taken = Taken { service: Arc::clone(&service), shard: Arc::clone(&shard), writes: VecDeque::new() };
     loop {
@@ -159,10 +105,10 @@ async fn drain<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>) {
             continue;
         }
         let records: Vec<Vec<EncodedRecord>> = taken.writes.iter_mut().map(|write| write.records(&service)).collect();
-        let may_be_cut = taken.writes.iter().all(|write| write.may_be_cut());
-        let result = append_all(&service, &shard, term, records.iter().flatten(), may_be_cut).await;
+        let may_be_split = taken.writes.iter().all(|write| write.may_be_split());
+        let result = append_all(&service, &shard, term, records.iter().flatten(), may_be_split).await;
         if result == Err(LogFault::TooLarge) && taken.writes.len() > 1 {
-            // One of them is at fault; the others must not suffer for it.
+            // Retry the writes one by one, so that only the oversized one fails.
             for records in records {
                 let result = append_all(&service, &shard, term, records.iter(), false).await;
                 finish(&mut taken, term, 1, result);
@@ -174,12 +120,13 @@ async fn drain<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>) {
     }
 }
 
-/// Tells the first `count` writes how they ended, unless this broker has let go of the partition: then nothing of them is applied.
+/// Reports the result to the first `count` writes. If this broker has resigned meanwhile, they fail and are not
+/// applied.
 fn finish<S: Service>(taken: &mut Taken<S>, term: u64, count: usize, result: Result<(), LogFault>) {
     let result = result.map_err(|error| {
         tracing::warn!(partition = taken.shard.index, %error, "a coordinator write failed");
         match error {
-            LogFault::TooLarge => Fault::Refused,
+            LogFault::TooLarge => Fault::Rejected,
             LogFault::NotLeader => Fault::NotCoordinator,
             LogFault::Unavailable(_) | LogFault::WrongPartitionCount { .. } => Fault::Unavailable,
         }
@@ -194,19 +141,19 @@ fn finish<S: Service>(taken: &mut Taken<S>, term: u64, count: usize, result: Res
     }
 }
 
-/// Appends records as one batch, or as several where they are larger than a batch should be and are tombstones of a removal or may be cut
-/// for another reason: half of a commit must never become durable alone.
+/// Appends records as one batch. Large writes are split only at tombstones or if `may_be_split` is set, because a
+/// partial commit must never become durable.
 async fn append_all<S: Service>(
     service: &Arc<S>,
     shard: &Shard<S>,
     term: u64,
     records: impl Iterator<Item = &EncodedRecord>,
-    may_be_cut: bool,
+    may_be_split: bool,
 ) -> Result<(), LogFault> {
     let timestamp = service.runtime().env.clock.wall_ms();
     let mut builder = RecordBatchBuilder::new(Vec::new());
     for record in records {
-        let cuts = may_be_cut || record.value.is_none();
+        let cuts = may_be_split || record.value.is_none();
         if cuts && builder.size() + record.len() + RECORD_OVERHEAD > GATHER_BYTES {
             let full = std::mem::replace(&mut builder, RecordBatchBuilder::new(Vec::new()));
             append(service, shard, term, full).await?;
@@ -264,7 +211,7 @@ async fn append<S: Service>(
 async fn append_bytes<S: Service>(service: &Arc<S>, shard: &Shard<S>, term: u64, batch: Bytes) -> Result<(), LogFault> {
     create_topic(service).await?;
     if *shard.term.lock() != term {
-        // Decided before another broker had the say: the log may have gone on since.
+        // The write belongs to an earlier term, and another coordinator may have appended since.
         return Err(LogFault::NotLeader);
     }
     service.runtime().log.append(shard.index, batch).await?;

@@ -17,32 +17,32 @@ const MAX_ID: usize = i16::MAX as usize;
 
 /// The transaction coordinator of this broker. Cheap to clone.
 ///
-/// Requests may be dropped at any time: what they started goes on.
+/// Request futures may be dropped at any time; the work that they started continues.
 #[derive(Clone)]
 pub struct TransactionCoordinator {
     inner: Arc<Inner>,
 }
 
-/// A handle for those that the coordinator itself holds on to.
+/// A weak handle, for components that the coordinator itself references.
 pub struct WeakTransactionCoordinator(Weak<Inner>);
 
 impl WeakTransactionCoordinator {
-    /// The coordinator, while there is one.
+    /// Returns the coordinator, unless it was dropped.
     pub fn upgrade(&self) -> Option<TransactionCoordinator> {
         self.0.upgrade().map(|inner| TransactionCoordinator { inner })
     }
 }
 
-/// All transactional ids that this broker can tell of.
+/// The transactional ids that this broker coordinates.
 pub struct Listed {
     /// Ids with their states.
     pub transactions: Vec<(String, Transaction)>,
-    /// Some are still being read.
+    /// Whether some partitions are still loading, so that the list is incomplete.
     pub is_loading: bool,
 }
 
 impl TransactionCoordinator {
-    /// A coordinator that does nothing yet.
+    /// Creates a coordinator. Call [`Self::start`] to run it.
     pub fn new(
         env: Env,
         options: TransactionOptions,
@@ -53,36 +53,38 @@ impl TransactionCoordinator {
         Self { inner: Arc::new(Inner::new(env, options, log, producer_ids, markers)) }
     }
 
-    /// A handle that does not keep the coordinator.
+    /// Returns a handle that does not keep the coordinator alive.
     pub fn downgrade(&self) -> WeakTransactionCoordinator {
         WeakTransactionCoordinator(Arc::downgrade(&self.inner))
     }
 
-    /// Starts to load transactional ids in the background, to abort overdue transactions and to forget ids. Returns at once. Needs a tokio
+    /// Spawns the tasks that load transactional ids, abort timed-out transactions and expire unused ids. Needs a tokio
     /// runtime.
     pub fn start(&self) {
-        tokio::spawn(runtime::keep_time(Arc::clone(&self.inner)));
+        tokio::spawn(runtime::run_timers(Arc::clone(&self.inner)));
         tokio::spawn(expiry::run(Arc::clone(&self.inner)));
-        tokio::spawn(runtime::keep_loading(Arc::clone(&self.inner)));
+        tokio::spawn(runtime::run_loader(Arc::clone(&self.inner)));
     }
 
-    /// Stops: new requests are refused. Writes already decided go on to their end; markers that are missing are written after the next start.
+    /// Stops the coordinator. New requests are rejected, and queued writes still complete. Missing markers are written
+    /// after the next start.
     pub fn stop(&self) {
         self.inner.runtime.stop();
     }
 
-    /// The metadata names another leader for a partition of `__transaction_state` than before, or has the topic only now.
+    /// Call when the leader of a `__transaction_state` partition changed or the topic was created.
     pub fn leadership_changed(&self, partition: i32) {
         runtime::leadership_changed(&self.inner, partition);
     }
 
-    /// This broker leads a partition of the same `__transaction_state` in a later epoch than before: its transactional ids are read again.
+    /// Call when this broker still leads a `__transaction_state` partition, but in a later epoch. Reloads its
+    /// transactional ids.
     pub fn leadership_renewed(&self, partition: i32) {
         runtime::leadership_renewed(&self.inner, partition);
     }
 
-    /// Gives a transactional id to a producer and fences those before it (InitProducerId). A producer that has the id already says so as
-    /// `expected`. An open transaction is aborted first.
+    /// Assigns a transactional id to a producer and fences earlier producers (InitProducerId). A producer that already
+    /// has the id passes its id and epoch as `expected`. An open transaction is aborted first.
     pub async fn init(
         &self,
         id: &str,
@@ -106,7 +108,7 @@ impl TransactionCoordinator {
                 .await;
             match given {
                 Ok(Some(producer)) => return Ok(producer),
-                // The transaction before is being aborted.
+                // The previous transaction is being aborted.
                 Ok(None) => {}
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
                 Err(error) => return Err(error),
@@ -121,8 +123,8 @@ impl TransactionCoordinator {
         })
     }
 
-    /// Makes partitions part of the producer's transaction, beginning one if none is open. `version` is the `transaction.version` that the
-    /// producer speaks.
+    /// Adds partitions to the producer's transaction, and begins one if none is open. `version` is the producer's
+    /// `transaction.version`.
     pub async fn add(
         &self,
         id: &str,
@@ -135,7 +137,7 @@ impl TransactionCoordinator {
         self.inner.change(id, || Err(TransactionError::UnknownProducer), add).await
     }
 
-    /// Says of each partition whether it is part of the producer's open transaction.
+    /// Checks for each partition whether it is part of the producer's open transaction.
     pub async fn verify(
         &self,
         id: &str,
@@ -144,24 +146,25 @@ impl TransactionCoordinator {
     ) -> Result<BTreeMap<(String, i32), Result<(), TransactionError>>, TransactionError> {
         check_id(id)?;
         let verify = |transaction: &Transaction, _now_ms| {
-            let mut verdicts = BTreeMap::new();
+            let mut outcomes = BTreeMap::new();
             for (topic, index) in
                 partitions.iter().flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index)))
             {
                 match transaction.verify(producer, topic, index) {
-                    Ok(()) => _ = verdicts.insert((topic.clone(), index), Ok(())),
+                    Ok(()) => _ = outcomes.insert((topic.clone(), index), Ok(())),
                     Err(TransactionError::NotInTransaction) => {
-                        verdicts.insert((topic.clone(), index), Err(TransactionError::NotInTransaction));
+                        outcomes.insert((topic.clone(), index), Err(TransactionError::NotInTransaction));
                     }
                     Err(error) => return Err(error),
                 }
             }
-            Ok(Step::Answer(verdicts))
+            Ok(Step::Respond(outcomes))
         };
         self.inner.change(id, || Err(TransactionError::UnknownProducer), verify).await
     }
 
-    /// Commits or aborts the producer's transaction. The answer, once the outcome is durable, is the producer to go on as.
+    /// Commits or aborts the producer's transaction. Once the outcome is durable, returns the id and epoch that the
+    /// producer must use next.
     pub async fn end(
         &self,
         id: &str,
@@ -180,11 +183,11 @@ impl TransactionCoordinator {
         }
     }
 
-    /// What is known of a transactional id.
+    /// Returns the state of a transactional id.
     pub async fn describe(&self, id: &str) -> Result<Transaction, TransactionError> {
         check_id(id)?;
         self.inner.ready(id).await?;
-        let found = self.inner.look(id, |entry| entry.current().clone());
+        let found = self.inner.with_entry(id, |entry| entry.current().clone());
         self.inner.exists(id)?;
         found.ok_or(TransactionError::NotFound)
     }

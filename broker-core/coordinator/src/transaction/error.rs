@@ -1,10 +1,10 @@
-//! Why the coordinator refuses.
+//! The errors of the transaction coordinator.
 
 use thiserror::Error;
 
 use crate::runtime::Fault;
 
-/// See the module. `api::error_map` gives the Kafka code of each.
+/// Why a transaction request fails. `api::error_map` maps each to a Kafka error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TransactionError {
     /// The transactional id is empty or too long.
@@ -19,13 +19,13 @@ pub enum TransactionError {
     /// A newer producer has the transactional id, or the coordinator aborted the transaction.
     #[error("a newer producer has the transactional id")]
     Fenced,
-    /// An earlier operation is under way; try again.
+    /// An earlier operation is in progress; try again.
     #[error("an earlier operation of the transactional id is not finished")]
     Concurrent,
     /// The transaction's state does not allow it.
     #[error("the state of the transaction does not allow this")]
     InvalidState,
-    /// The partition is not part of the transaction; the producer may abort it and go on.
+    /// The partition is not part of the transaction. The producer may abort the transaction and continue.
     #[error("the partition is not part of the transaction")]
     NotInTransaction,
     /// No such transactional id.
@@ -37,7 +37,7 @@ pub enum TransactionError {
     /// The coordinator is stopping or cannot write; try again.
     #[error("the coordinator is not available")]
     Unavailable,
-    /// Another broker coordinates the transactional id; ask for it.
+    /// Another broker coordinates the transactional id; look up the coordinator again.
     #[error("another broker coordinates the transactional id")]
     NotCoordinator,
     /// The coordinator is reading its log; try again.
@@ -52,7 +52,7 @@ impl From<Fault> for TransactionError {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable => Self::Unavailable,
-            Fault::Refused => Self::RecordRefused,
+            Fault::Rejected => Self::RecordRefused,
             Fault::NotCoordinator => Self::NotCoordinator,
             Fault::Loading => Self::Loading,
         }

@@ -1,4 +1,4 @@
-//! Transactional ids that nobody has used for `transactional.id.expiration.ms` are forgotten.
+//! Removes transactional ids that have been unused for `transactional.id.expiration.ms`.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use levada_env::time::sleep;
 
 use super::inner::Inner;
 
-/// Looks at all transactional ids now and then, until the coordinator stops.
+/// Checks all transactional ids periodically, until the coordinator stops.
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut active = inner.runtime.watch_active();
     loop {
@@ -18,7 +18,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
     }
 }
 
-/// One round over all that are in memory.
+/// Checks all loaded transactional ids once.
 pub(super) fn check_all(inner: &Arc<Inner>) {
     let expiration_ms = i64::try_from(inner.options.expiration.as_millis()).unwrap_or(i64::MAX);
     for shard in inner.runtime.shards().iter().filter(|shard| shard.is_loaded()) {
@@ -27,7 +27,7 @@ pub(super) fn check_all(inner: &Arc<Inner>) {
             let is_idle = !entry.is_removed && !entry.is_writing;
             if is_idle && entry.transaction.is_expired(inner.wall_ms(), expiration_ms) {
                 tracing::info!(transactional_id = entry.id, "unused transactional id expired");
-                // A tombstone has a record form wherever a state had one.
+                // Encoding the tombstone cannot fail, since the id's state was encoded before.
                 let _ = inner.write(&mut entry, None, None);
             }
         }

@@ -1,7 +1,10 @@
-//! The coordinator's shared state, and the step that all requests are made of: find the transactional id, lock it, let the machine decide,
-//! write what changes, answer when that is durable.
+//! The coordinator's shared state, and the step that every request runs: find the transactional id, lock it, run the
+//! state machine, write the change, and respond when it is durable.
 //!
 //! Lock order: an id's entry first, then its shard's map or write queue.
+
+mod completion;
+mod transition;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,10 +20,10 @@ use super::machine::{Step, Transaction, TransactionState};
 use super::markers::MarkerWriter;
 use super::options::TransactionOptions;
 use super::records::encode;
-use super::transition::TransitionWrite;
 use crate::group::partition_for;
 use crate::runtime::{CoordinatorLog, Runtime, enqueue, loaded};
 use levada_broker_quorum::ProducerIdAllocator;
+use transition::TransitionWrite;
 
 /// One partition of `__transaction_state`.
 pub(super) type Shard = crate::runtime::Shard<Inner>;
@@ -42,20 +45,20 @@ impl Ids {
 /// A transactional id in memory.
 pub(super) struct Entry {
     pub id: String,
-    /// What is durable.
+    /// The durable state.
     pub transaction: Transaction,
     /// The successor of an ending `transaction` whose markers are all written. It follows from the log and the markers, so the next
     /// change may start from it before it is durable.
     pub completed: Option<Transaction>,
-    /// A change is on its way to the log: nothing else is decided before it ends.
+    /// A write is in flight. No other change is decided until it ends.
     pub is_writing: bool,
     /// When the coordinator aborts the open transaction.
     pub deadline: Option<Instant>,
-    /// The time the timer is set for, if it is.
+    /// The deadline that the timer is set for, if any.
     pub armed: Option<Instant>,
-    /// Taken out of the map: whoever still holds it must look again.
+    /// The entry was removed from the map. Holders of a reference must look the id up again.
     pub is_removed: bool,
-    /// Told of each change.
+    /// Notified of each change.
     pub changes: watch::Sender<()>,
 }
 
@@ -79,7 +82,6 @@ impl Entry {
     }
 }
 
-/// See the module.
 pub(super) struct Inner {
     pub options: TransactionOptions,
     pub runtime: Runtime<Self>,
@@ -88,7 +90,7 @@ pub(super) struct Inner {
     count: AtomicUsize,
 }
 
-/// What to wait for before an id is looked at again.
+/// The result of one attempt to change an id: done, or what to wait for.
 enum Outcome<T> {
     Done(T),
     Written(oneshot::Receiver<Result<(), TransactionError>>, T),
@@ -120,7 +122,7 @@ impl Inner {
         self.runtime.shard_of(id, partition_for)
     }
 
-    /// Waits a moment for the partition of a transactional id.
+    /// Waits briefly until the partition of a transactional id is loaded.
     pub(super) async fn ready(self: &Arc<Self>, id: &str) -> Result<(), TransactionError> {
         if !self.runtime.is_active() {
             return Err(TransactionError::Unavailable);
@@ -128,27 +130,27 @@ impl Inner {
         loaded(self, &self.shard_of(id)).await
     }
 
-    /// Looks at a transactional id. `None` if there is no such.
-    pub(super) fn look<R>(&self, id: &str, look: impl FnOnce(&mut Entry) -> R) -> Option<R> {
+    /// Runs `access` under the lock of a transactional id. Returns `None` if the id does not exist.
+    pub(super) fn with_entry<R>(&self, id: &str, access: impl FnOnce(&mut Entry) -> R) -> Option<R> {
         loop {
             let found = self.shard_of(id).state.find(id)?;
             let mut entry = found.lock();
             if !entry.is_removed {
-                return Some(look(&mut entry));
+                return Some(access(&mut entry));
             }
         }
     }
 
-    /// Whether a transactional id exists. One that has left the memory with its partition is not unknown: a producer that hears so
-    /// gives up for good.
+    /// Whether a transactional id exists. Fails with NOT_COORDINATOR if its partition was unloaded, because an unknown
+    /// id is a fatal error for a producer.
     pub(super) fn exists(&self, id: &str) -> Result<bool, TransactionError> {
         let shard = self.shard_of(id);
         let ids = shard.state.0.lock();
         if shard.is_loaded() { Ok(ids.contains_key(id)) } else { Err(TransactionError::NotCoordinator) }
     }
 
-    /// Has `decide` look at a transactional id that nobody else changes, and answers when what it decides is durable. Where something is
-    /// under way this waits for a while. `missing` makes the id where there is none.
+    /// Runs `decide` with exclusive access to a transactional id, and returns when the resulting state is durable.
+    /// Waits for a limited time if another change is in progress. `missing` creates the state of an unknown id.
     pub(super) async fn change<T>(
         self: &Arc<Self>,
         id: &str,
@@ -156,17 +158,17 @@ impl Inner {
         decide: impl Fn(&Transaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<T, TransactionError> {
         self.ready(id).await?;
-        let give_up = self.now() + self.options.patience;
+        let give_up = self.now() + self.options.completion_wait;
         loop {
             if !self.exists(id)? {
                 self.insert_new(id, missing()?)?;
             }
-            let outcome = self.look(id, |entry| self.decide(entry, &decide));
+            let outcome = self.with_entry(id, |entry| self.decide(entry, &decide));
             match outcome.unwrap_or(Err(TransactionError::NotCoordinator))? {
-                Outcome::Done(answer) => return Ok(answer),
-                Outcome::Written(done, answer) => {
+                Outcome::Done(response) => return Ok(response),
+                Outcome::Written(done, response) => {
                     done.await.unwrap_or(Err(TransactionError::Unavailable))?;
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Outcome::Busy(mut changes) => {
                     let left = give_up.saturating_duration_since(self.now());
@@ -186,18 +188,18 @@ impl Inner {
         let busy = Err(TransactionError::Concurrent);
         let decided = if entry.is_writing { busy } else { decide(entry.current(), self.wall_ms()) };
         match decided {
-            Ok(Step::Answer(answer)) => Ok(Outcome::Done(answer)),
-            Ok(Step::Write(next, answer)) => {
+            Ok(Step::Respond(response)) => Ok(Outcome::Done(response)),
+            Ok(Step::Write(next, response)) => {
                 let (reply, done) = oneshot::channel();
                 self.write(entry, Some(next), Some(reply))?;
-                Ok(Outcome::Written(done, answer))
+                Ok(Outcome::Written(done, response))
             }
             Err(TransactionError::Concurrent) => Ok(Outcome::Busy(entry.changes.subscribe())),
             Err(error) => Err(error),
         }
     }
 
-    /// Has a new state written, or the id removed. Only where nothing is being written for it.
+    /// Queues a write of a new state, or of the id's removal. No other write for the id may be in flight.
     pub(super) fn write(
         self: &Arc<Self>,
         entry: &mut Entry,
@@ -228,7 +230,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Puts in an id that came from the log.
+    /// Inserts an id that was loaded from the log.
     pub(crate) fn insert_loaded(self: &Arc<Self>, shard: &Shard, id: &str, transaction: Transaction) {
         let entry = Arc::new(Mutex::new(Entry::new(id, transaction)));
         if shard.state.0.lock().insert(id.to_owned(), entry.clone()).is_none() {
@@ -237,7 +239,7 @@ impl Inner {
         self.follow_up(&mut entry.lock());
     }
 
-    /// Takes an id out of memory. What is in the log about it is the caller's business.
+    /// Removes an id from memory. The caller is responsible for its record in the log.
     pub(super) fn remove(&self, entry: &mut Entry) {
         entry.is_removed = true;
         entry.changes.send_replace(());
@@ -246,13 +248,14 @@ impl Inner {
         }
     }
 
-    /// Sees to what a durable state asks for: the timer of an open transaction, the markers of one that is decided.
+    /// Acts on a durable state: sets the timer of an open transaction, or writes the markers of a decided one.
     pub(crate) fn follow_up(self: &Arc<Self>, entry: &mut Entry) {
         self.rearm(entry);
         if entry.transaction.state.is_ending() {
-            // Not the newest metadata's epoch: with that, a deposed coordinator's markers would pass for its successor's.
+            // Do not use the newest metadata's epoch: a deposed coordinator's markers would then be accepted as its
+            // successor's.
             let epoch = self.shard_of(&entry.id).leader_epoch();
-            tokio::spawn(super::markers::finish(self.clone(), entry.id.clone(), entry.transaction.clone(), epoch));
+            tokio::spawn(completion::finish(self.clone(), entry.id.clone(), entry.transaction.clone(), epoch));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Transactional ids in and out of memory, as their partitions of `__transaction_state` come and go.
+//! Loads and unloads transactional ids as this broker gains and loses partitions of `__transaction_state`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +10,10 @@ use super::TransactionError;
 use super::inner::{Ids, Inner, Shard};
 use super::machine::Transaction;
 use super::records::decode;
-use crate::runtime::{Runtime, Service};
+use crate::runtime::{ReplayError, Runtime, Service};
 
-/// Largest decompressed batch. The coordinator's own are far smaller; this bounds what a damaged one can take (invariant 9).
+/// Maximum size of a decompressed batch. It bounds the memory for a corrupt batch; the coordinator's own are far
+/// smaller (invariant 9).
 const MAX_BATCH_BYTES: usize = 64 << 20;
 
 impl Service for Inner {
@@ -37,15 +38,20 @@ impl Service for Inner {
             }
         };
         for record in records {
-            let decoded = record.map_err(|error| error.to_string()).and_then(|record| {
+            let decoded = record.map_err(ReplayError::from).and_then(|record| {
                 let Some(key) = record.key else { return Ok(None) };
-                decode(key, record.value).map_err(|error| error.to_string())
+                Ok(decode(key, record.value)?)
             });
             match decoded {
                 Ok(Some((id, Some(transaction)))) => _ = replayed.insert(id, transaction),
                 Ok(Some((id, None))) => _ = replayed.remove(&id),
                 Ok(None) => {}
-                Err(error) => tracing::error!(partition, offset, error, "unreadable record of a transaction skipped"),
+                Err(error) => tracing::error!(
+                    partition,
+                    offset,
+                    error = error.to_string(),
+                    "unreadable record of a transaction skipped"
+                ),
             }
         }
     }
@@ -63,13 +69,13 @@ impl Service for Inner {
     }
 
     fn tick(self: &Arc<Self>, id: &str, deadline: Instant) {
-        self.look(id, |entry| {
+        self.with_entry(id, |entry| {
             if entry.armed != Some(deadline) {
                 return;
             }
             entry.armed = None;
             if entry.is_writing || entry.deadline != Some(deadline) {
-                // What is being written decides whether the time still counts.
+                // The write in flight determines whether the timeout still applies.
                 return;
             }
             if let Some(next) = entry.transaction.timed_out(self.wall_ms()) {

@@ -1,32 +1,23 @@
-//! From the durable outcome of a transaction to markers in all its partitions.
-
-use std::sync::Arc;
+//! Writes the markers of a decided transaction to all its partitions.
 
 use levada_backoff::Backoff;
 use levada_client::BoxFuture;
 use levada_env::time::{Duration, sleep};
-use tokio::sync::oneshot;
 
-use super::TransactionError;
-use super::inner::Inner;
 use super::machine::{EPOCH_PER_TRANSACTION, Partitions, Producer, Transaction, TransactionState};
 
-/// Between two tries to write the markers that are missing.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), LONGEST_PAUSE);
+/// Maximum delay between attempts to write the missing markers.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), MAX_BACKOFF);
 
-/// How long the completed state stays unwritten. A producer that begins its next transaction meanwhile saves that write; after a crash
-/// meanwhile, the markers are written again.
-const COMPLETION_DELAY: Duration = Duration::from_millis(100);
-
-/// What is said at the end of a transaction.
+/// The marker that ends a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// Whose transaction it is; with an epoch for each transaction the one that begins now.
+    /// The transaction's producer. With an epoch per transaction, this has the bumped epoch.
     pub producer: Producer,
-    /// Its outcome.
+    /// True for a commit, false for an abort.
     pub commits: bool,
-    /// Leader epoch of the coordinator's partition: markers of one that was replaced are refused.
+    /// Leader epoch of the coordinator's partition. Markers of a deposed coordinator are rejected.
     pub coordinator_epoch: i32,
     /// `transaction.version` of the client.
     pub version: i16,
@@ -35,16 +26,20 @@ pub struct Marker {
 /// Writes markers into the partitions of a transaction, wherever their leaders are. The layer that knows partitions and other nodes implements
 /// it.
 pub trait MarkerWriter: Send + Sync + 'static {
-    /// Writes the marker into all of `partitions` and answers when it is committed there. Those where that failed are the answer; it is tried
-    /// again with them. Partitions that were deleted count as done.
+    /// Writes the marker to all `partitions` and waits until it is committed there. Returns the partitions that failed,
+    /// which the caller retries. Deleted partitions count as done.
     fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Partitions>;
 }
 
-/// Tells all partitions of a decided transaction of its outcome, until they know, then lets the transactional id go on. Ends when another
-/// broker has the say: that one does it anew.
-pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, coordinator_epoch: i32) {
-    let is_current =
-        || inner.runtime.is_active() && inner.look(&id, |entry| entry.transaction == decided) == Some(true);
+/// Writes the marker of a decided transaction to all its partitions, and retries until each has it. Returns false if
+/// `is_current` fails first: the next coordinator then writes the markers again.
+pub(super) async fn write_markers(
+    writer: &dyn MarkerWriter,
+    id: &str,
+    decided: &Transaction,
+    coordinator_epoch: i32,
+    is_current: impl Fn() -> bool,
+) -> bool {
     let marker = Marker {
         producer: decided.producer,
         commits: decided.state == TransactionState::PrepareCommit,
@@ -53,36 +48,17 @@ pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, 
     };
     let (mut left, mut retries) = (decided.partitions.clone(), 0);
     while !left.is_empty() {
-        left = inner.markers.write(marker, left).await;
+        left = writer.write(marker, left).await;
         if !is_current() {
-            return;
+            return false;
         }
         if !left.is_empty() {
-            if BACKOFF.delay(retries) == LONGEST_PAUSE {
+            if BACKOFF.delay(retries) == MAX_BACKOFF {
                 tracing::warn!(transactional_id = id, partitions = ?left, "markers of a transaction can't be written yet");
             }
             sleep(BACKOFF.delay(retries)).await;
             retries = retries.saturating_add(1);
         }
     }
-    inner.look(&id, |entry| {
-        if entry.transaction == decided {
-            entry.completed = decided.completed(inner.wall_ms());
-            entry.changes.send_replace(());
-        }
-    });
-    sleep(COMPLETION_DELAY).await;
-    let mut retries = 0;
-    while is_current() {
-        let (reply, done) = oneshot::channel();
-        let written = inner.look(&id, |entry| {
-            let next = entry.completed.clone().filter(|_| !entry.is_writing);
-            next.map_or(Err(TransactionError::Concurrent), |next| inner.write(entry, Some(next), Some(reply)))
-        });
-        if written == Some(Ok(())) && matches!(done.await, Ok(Ok(()))) {
-            return;
-        }
-        sleep(BACKOFF.delay(retries)).await;
-        retries = retries.saturating_add(1);
-    }
+    true
 }

@@ -1,22 +1,22 @@
-//! The coordinator of transactions: which producer has which transactional id, and what its transaction has written to.
+//! The transaction coordinator. It tracks the producer of each transactional id, and the partitions in its transaction.
 //!
-//! [`TransactionCoordinator`] answers the requests of producers. A transactional id is a pure state machine ([`machine`]); what it decides is
-//! written to `__transaction_state` and applied then, as for groups ([`super::runtime`]). Once the outcome of a transaction is durable, a
-//! marker with it goes to every partition that the transaction wrote to ([`markers`]), also after a crash: so its records and offsets become
-//! visible together or not at all (invariant 6).
+//! [`TransactionCoordinator`] handles the producers' requests. A transactional id is a pure state machine
+//! ([`machine`]). Its changes are written to `__transaction_state` and then applied, as for groups
+//! ([`super::runtime`]). Once the outcome of a transaction is durable, a [`Marker`] is written to every partition of
+//! the transaction, also after a crash. Its records and offsets therefore become visible together or not at all
+//! (invariant 6).
 
 mod coordinator;
 mod error;
 mod expiry;
-#[cfg(test)]
-mod handover_tests;
 mod inner;
 mod loader;
 pub mod machine;
 mod markers;
 mod options;
 mod records;
-mod transition;
+#[cfg(test)]
+mod tests;
 
 pub use coordinator::{TransactionCoordinator, WeakTransactionCoordinator};
 pub use error::TransactionError;

@@ -1,4 +1,4 @@
-//! What the coordinator is told when it is made.
+//! The coordinator's options and dependencies.
 
 use levada_env::time::Duration;
 
@@ -13,12 +13,12 @@ pub struct TransactionOptions {
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`.
     pub expiration: Duration,
-    /// Between two looks for transactional ids whose time is over.
+    /// Interval between checks for expired transactional ids.
     pub expiration_check_interval: Duration,
-    /// How long a request waits for its partition to be loaded before it is told to come again.
+    /// How long a request waits for its partition to load before it gets a retriable error.
     pub load_wait: Duration,
-    /// How long a request waits for the end of the transaction before it, so that clients need not ask again.
-    pub patience: Duration,
+    /// How long a request waits for the previous transaction to complete, so that clients need not retry.
+    pub completion_wait: Duration,
     /// Transactional ids that clients may create (invariant 9). What the log holds is always loaded.
     pub max_ids: usize,
 }
@@ -31,14 +31,14 @@ impl Default for TransactionOptions {
             expiration: Duration::from_secs(7 * 24 * 3600),
             expiration_check_interval: Duration::from_secs(3600),
             load_wait: Duration::from_secs(1),
-            patience: Duration::from_millis(500),
+            completion_wait: Duration::from_millis(500),
             max_ids: 200_000,
         }
     }
 }
 
 impl TransactionOptions {
-    /// The options a broker's configuration asks for.
+    /// Reads the options from the broker's configuration.
     pub fn from_config(config: &BrokerConfig) -> Self {
         Self {
             partitions: config.transactions_topic_partitions,

@@ -49,8 +49,8 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
     }
 }
 
-/// Reads a record: the transactional id, and its state unless it is a tombstone. `None` for records of another kind, or a state that does not
-/// last.
+/// Decodes a record into the transactional id and its state. The state is `None` for a tombstone or a dead id. Returns
+/// `None` for records of other types.
 pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<(String, Option<Transaction>)>, DecodeError> {
     if levada_wire::codec::record_type(&key)? != TransactionLogKey::RECORD_TYPE {
         return Ok(None);
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again_and_the_bytes_are_kafkas() {
+    fn records_round_trip_and_match_kafkas_bytes() {
         let mut transaction = Transaction {
             producer: Producer { id: 7, epoch: 3 },
             state: TransactionState::Ongoing,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use uuid::Uuid;
 
-use super::member::{Partition, partitions_of};
+use super::partition::{Partition, partitions_of};
 
 /// Equal subscriptions are balanced in one round. This bounds the work for unequal ones (invariant 9).
 const BALANCING_ROUNDS: usize = 10;
@@ -64,7 +64,7 @@ impl Assignor {
     }
 }
 
-/// The partitions that one member has so far.
+/// The partitions assigned to one member so far.
 #[derive(Clone, Default)]
 struct Share {
     topics: BTreeMap<Uuid, Vec<i32>>,
@@ -77,7 +77,8 @@ impl Share {
         self.count += 1;
     }
 
-    /// Takes out a partition of one of the `wanted` topics. It prefers a topic with many, so that each topic is spread too.
+    /// Removes a partition of one of the `wanted` topics. It prefers a topic with many partitions, so that each topic
+    /// is spread evenly too.
     fn take(&mut self, wanted: &BTreeSet<Uuid>) -> Option<Partition> {
         let candidates = self.topics.iter_mut().filter(|(topic, _)| wanted.contains(*topic)).take(TOPICS_COMPARED);
         let (&topic, indexes) = candidates.max_by_key(|(_, indexes)| indexes.len())?;
@@ -135,15 +136,15 @@ fn deal_uniformly(members: &[Subscriber<'_>], sizes: &Sizes, shares: &mut [Share
 fn balance(members: &[Subscriber<'_>], shares: &mut [Share]) -> bool {
     let mut by_count: BTreeSet<_> = shares.iter().enumerate().map(|(at, share)| (share.count, at)).collect();
     let mut moved = false;
-    while let Some((most, giver)) = by_count.pop_last() {
+    while let Some((highest, giver)) = by_count.pop_last() {
         let found = by_count
             .iter()
-            .take_while(|(count, _)| count + 1 < most)
+            .take_while(|(count, _)| count + 1 < highest)
             .find_map(|&(count, taker)| Some((count, taker, shares[giver].take(&members[taker].topics)?)));
         if let Some((count, taker, partition)) = found {
             shares[taker].add(partition);
             by_count.remove(&(count, taker));
-            by_count.extend([(count + 1, taker), (most - 1, giver)]);
+            by_count.extend([(count + 1, taker), (highest - 1, giver)]);
             moved = true;
         }
     }

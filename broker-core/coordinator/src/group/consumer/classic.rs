@@ -1,69 +1,26 @@
 //! Classic members in a consumer group, while an application moves from one protocol to the other.
 //!
-//! The broker assigns, so no classic member leads and no request waits for other members. JoinGroup makes the member's next step towards its
-//! target, SyncGroup returns the result, and Heartbeat asks for a new JoinGroup when another step is due. The generation is the member epoch.
+//! The broker computes assignments, so no classic member is the leader and no request waits for other members.
+//! JoinGroup moves the member one step towards its target, SyncGroup returns the result, and Heartbeat requests a new
+//! JoinGroup when another step is due. The generation is the member epoch.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use levada_wire::Message;
-use levada_wire::messages::consumer_protocol::{
-    ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition, ConsumerProtocolSubscription,
-};
-
-use super::ConsumerGroup;
-use super::member::{
-    ClassicMetadata, Member, MemberMetadata, MemberState, Partition, Subscription, by_topic, partitions_of,
-};
+use super::epochs::Epochs;
+use super::group::ConsumerGroup;
+use super::member::{ClassicMetadata, Member, MemberMetadata, MemberState};
+use super::members::Members;
+use super::migration::{ClassicSubscription, classic_snapshot, upgrade_member};
+use super::record_key::RecordKey;
+use super::target::Subscriptions;
 use crate::group::TopicLookup;
 use crate::group::machine::{
-    CONSUMER_PROTOCOL_TYPE, GroupError, JoinGranted, JoinRequest, LeaveMember, Now, SyncGranted, SyncRequest,
+    CONSUMER_PROTOCOL_TYPE, Group, GroupError, GroupState, JoinGranted, JoinRequest, LeaveMember, Now, SyncGranted,
+    SyncRequest,
 };
 
-/// What the metadata of a classic consumer says.
-pub(super) struct ClassicSubscription {
-    pub subscription: Subscription,
-    pub rack_id: Option<String>,
-    pub owned: BTreeSet<Partition>,
-}
-
-impl ClassicSubscription {
-    pub(super) fn parse(metadata: Bytes, lookup: &dyn TopicLookup) -> Option<Self> {
-        let parsed = ConsumerProtocolSubscription::from_versioned_bytes_or_newer(metadata).ok()?;
-        Some(Self {
-            subscription: Subscription { topics: parsed.topics.into_iter().collect(), ..Subscription::default() },
-            rack_id: parsed.rack_id.filter(|rack| !rack.is_empty()),
-            owned: with_ids(parsed.owned_partitions.into_iter().map(|each| (each.topic, each.partitions)), lookup),
-        })
-    }
-}
-
-/// Replaces topic names by ids. Leaves out topics that do not exist.
-pub(super) fn with_ids(
-    topics: impl Iterator<Item = (String, Vec<i32>)>,
-    lookup: &dyn TopicLookup,
-) -> BTreeSet<Partition> {
-    topics.filter_map(|(name, indexes)| Some(partitions_of(lookup.id_of(&name)?, indexes))).flatten().collect()
-}
-
-impl Member {
-    /// The assigned partitions in the format of SyncGroup and DescribeGroups.
-    pub(crate) fn classic_assignment(&self, lookup: &dyn TopicLookup) -> Bytes {
-        let named = |(id, partitions)| {
-            Some(ConsumerProtocolAssignmentTopicPartition { topic: lookup.name_of(id)?, partitions })
-        };
-        let assigned_partitions = by_topic(self.current.assigned.keys()).filter_map(named).collect();
-        // Only a name longer than any topic's could fail to encode.
-        ConsumerProtocolAssignment { assigned_partitions, user_data: None }.to_versioned_bytes(0).unwrap_or_default()
-    }
-
-    fn protocol_name(&self) -> Option<String> {
-        Some(self.metadata.classic.as_ref()?.protocols.first()?.name.clone())
-    }
-}
-
 impl ConsumerGroup {
-    /// Answers JoinGroup.
+    /// Handles JoinGroup.
     pub(crate) fn classic_join(
         &mut self,
         request: &JoinRequest,
@@ -76,7 +33,7 @@ impl ConsumerGroup {
         let ClassicSubscription { subscription, rack_id, owned } =
             parsed.ok_or(GroupError::InconsistentGroupProtocol)?;
         let id = if request.member_id.is_empty() { &request.fresh_member_id } else { &request.member_id };
-        if !request.member_id.is_empty() && !self.members.contains_key(id) && !owned.is_empty() {
+        if !request.member_id.is_empty() && self.members.get(id).is_none() && !owned.is_empty() {
             // The member was removed, and others may have its partitions by now. This error makes it drop them.
             return Err(GroupError::UnknownMemberId);
         }
@@ -92,10 +49,9 @@ impl ConsumerGroup {
                 protocols: request.protocols.clone(),
             }),
         };
-        self.admit(id, metadata, request.room)?;
-        self.update_targets(lookup, now);
-        self.reconcile(id, Some(&owned), now);
-        self.set_rebalance_deadline(id, Some(now.instant + request.rebalance_timeout));
+        self.admit(id, metadata, request.available_bytes)?;
+        self.reconcile(id, Some(&owned), lookup, now);
+        self.members.set_rebalance_deadline(id, Some(now.instant + request.rebalance_timeout));
         self.renew_session(id, now);
         let member = self.sender(id, None)?;
         Ok(JoinGranted {
@@ -117,8 +73,9 @@ impl ConsumerGroup {
         if request.member_id.len() > i16::MAX as usize {
             return Err(GroupError::UnknownMemberId);
         }
-        // The classic members need a common protocol for the day when the group becomes a classic one again.
-        if request.protocol_type != CONSUMER_PROTOCOL_TYPE || self.common_protocol(&request.protocols).is_none() {
+        // The classic members need a common protocol in case the group is downgraded again.
+        if request.protocol_type != CONSUMER_PROTOCOL_TYPE || self.members.common_protocol(&request.protocols).is_none()
+        {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         match (request.member_id.as_str(), request.group_instance_id.as_deref()) {
@@ -128,7 +85,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Answers SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) fn classic_sync(
         &mut self,
         request: &SyncRequest,
@@ -143,12 +100,12 @@ impl ConsumerGroup {
             return Err(GroupError::RebalanceInProgress);
         }
         let assignment = member.classic_assignment(lookup);
-        self.set_rebalance_deadline(id, None);
+        self.members.set_rebalance_deadline(id, None);
         self.renew_session(id, now);
         Ok(SyncGranted { protocol_type: Some(CONSUMER_PROTOCOL_TYPE.to_owned()), protocol_name, assignment })
     }
 
-    /// Answers Heartbeat.
+    /// Handles Heartbeat.
     pub(crate) fn classic_heartbeat(
         &mut self,
         id: &str,
@@ -158,25 +115,25 @@ impl ConsumerGroup {
     ) -> Result<(), GroupError> {
         let member = self.classic_sender(id, instance, generation)?;
         let current = &member.current;
-        let is_ready =
-            |partition: &Partition| current.assigned.contains_key(partition) || self.holders.is_free(partition);
-        let must_rejoin = current.epoch != self.epoch
+
+        let must_rejoin = current.epoch != self.epoch()
             || match current.state {
                 MemberState::Stable => false,
                 MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => member.target.iter().all(is_ready),
+                MemberState::UnreleasedPartitions => self.members.is_target_available(member),
             };
         if must_rejoin && member.rebalance_deadline.is_none() {
-            self.set_rebalance_deadline(id, Some(now.instant + member.metadata.rebalance_timeout));
+            let deadline = now.instant + member.metadata.rebalance_timeout;
+            self.members.set_rebalance_deadline(id, Some(deadline));
         }
         self.renew_session(id, now);
         if must_rejoin { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
     }
 
-    /// Answers LeaveGroup for one member. Administrators remove members of both protocols with it.
+    /// Handles LeaveGroup for one member. Administrators use it to remove members of both protocols.
     pub(crate) fn classic_leave(&mut self, leaving: &LeaveMember, now: Now) -> Result<(), GroupError> {
         let instance = leaving.group_instance_id.as_deref();
-        let by_instance = self.static_member(instance).filter(|_| leaving.member_id.is_empty());
+        let by_instance = self.members.static_member(instance).filter(|_| leaving.member_id.is_empty());
         let id = by_instance.map_or(&leaving.member_id, |(id, _)| id).clone();
         self.sender(&id, instance)?;
         self.remove_member(&id, now);
@@ -189,5 +146,43 @@ impl ConsumerGroup {
             member if member.current.epoch != generation => Err(GroupError::IllegalGeneration),
             member => Ok(member),
         }
+    }
+
+    /// A consumer group with the members and assignments of a classic group.
+    pub(crate) fn upgrade(classic: &Group, lookup: &dyn TopicLookup, now: Now) -> Result<Self, GroupError> {
+        if classic.state() == GroupState::Dead {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        if !classic.members().is_empty() && classic.protocol_type() != Some(CONSUMER_PROTOCOL_TYPE) {
+            return Err(GroupError::NotUpgradable);
+        }
+        if !classic.is_idle() {
+            // Partition ownership is unknown during a rebalance. Clients retry after this error.
+            return Err(GroupError::CoordinatorLoadInProgress);
+        }
+        let (options, epochs) =
+            (Arc::clone(classic.options()), Epochs::new(classic.generation(), classic.generation(), 0));
+        let mut group = Self::new(classic.id(), options, epochs, Members::default(), Subscriptions::default());
+        for (id, member) in classic.members().iter() {
+            let member = upgrade_member(classic, member, lookup).ok_or(GroupError::NotUpgradable)?;
+            group.members.insert(id.clone(), member, &mut group.changed);
+            group.renew_session(id, now);
+        }
+        group.subscriptions_changed();
+        if !classic.is_blank() {
+            group.changed.insert(RecordKey::Classic);
+        }
+        Ok(group)
+    }
+
+    /// Whether the group has members, and all of them are classic ones.
+    pub(crate) fn has_only_classic_members(&self) -> bool {
+        self.check_alive().is_ok() && !self.members.is_empty() && self.members.values().all(Member::is_classic)
+    }
+
+    /// A classic group with this group's classic members. It starts with a rebalance, in which they elect a leader.
+    pub(crate) fn downgrade(&self, lookup: &dyn TopicLookup, now: Now) -> Group {
+        let snapshot = classic_snapshot(&self.members, self.epoch(), lookup, now);
+        Group::downgraded(self.id(), snapshot, Arc::clone(&self.options), now)
     }
 }

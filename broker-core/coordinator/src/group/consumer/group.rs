@@ -1,41 +1,25 @@
-//! The state of a consumer group, and how members enter and leave it.
+//! [`ConsumerGroup`]: its state, heartbeats, timeouts and offset checks. `classic` handles its classic members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_env::time::{Duration, Instant};
+use levada_wire::EncodeError;
 
-use super::RecordKey;
+use super::assignor::Assignor;
+use super::epochs::Epochs;
+use super::heartbeat::{Heartbeat, HeartbeatOutcome, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::member::{Member, MemberMetadata, MemberState};
-use super::reconcile::Holders;
-use super::target::{ResolvedRegex, SubscribedTopics};
-use crate::group::machine::{GroupError, GroupOptions, Now};
+use super::members::Members;
+use super::partition::Partition;
+use super::record_key::{Changes, RecordKey};
+use super::records;
+use super::target::Subscriptions;
+use crate::group::machine::{CommitRequest, GroupError, Now, RetentionStart};
+use crate::group::options::{GroupOptions, TopicLookup};
 
-/// Memory that a held partition takes in targets, assignments and [`Holders`].
-const PARTITION_BYTES: usize = 128;
-
-/// Settings of groups of the consumer protocol (`group.consumer.*`).
-#[derive(Debug, Clone)]
-pub struct ConsumerGroupOptions {
-    /// `group.consumer.session.timeout.ms`.
-    pub session_timeout: Duration,
-    /// `group.consumer.heartbeat.interval.ms`.
-    pub heartbeat_interval: Duration,
-    /// `group.consumer.max.size`.
-    pub max_size: usize,
-}
-
-impl Default for ConsumerGroupOptions {
-    fn default() -> Self {
-        Self {
-            session_timeout: Duration::from_secs(45),
-            heartbeat_interval: Duration::from_secs(5),
-            max_size: usize::MAX,
-        }
-    }
-}
-
-/// Where a consumer group stands.
+/// The state of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConsumerGroupState {
     Empty,
@@ -61,45 +45,27 @@ impl ConsumerGroupState {
     }
 }
 
-/// A group of the consumer protocol.
+/// A group of the consumer protocol. Each part owns its state and notes the records that it changes in `changed`.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
-    pub(super) id: String,
+    id: String,
     pub(super) options: Arc<GroupOptions>,
-    pub(super) epoch: i32,
-    /// The group epoch for which the targets were computed.
-    pub(super) assignment_epoch: i32,
-    /// When the targets were computed or the last member left, wall time.
-    pub(super) assigned_at_ms: i64,
-    pub(super) members: BTreeMap<String, Member>,
-    pub(super) holders: Holders,
-    pub(super) regexes: BTreeMap<String, ResolvedRegex>,
-    pub(super) topics: SubscribedTopics,
-    /// Records that differ from the log.
-    pub(super) changed: BTreeSet<RecordKey>,
-    metadata_bytes: usize,
-    /// No member's deadline is earlier.
-    next_deadline: Option<Instant>,
+    epochs: Epochs,
+    pub(super) members: Members,
+    subscriptions: Subscriptions,
+    pub(super) changed: Changes,
     is_dead: bool,
 }
 
 impl ConsumerGroup {
-    pub(super) fn new(id: String, options: Arc<GroupOptions>, epoch: i32) -> Self {
-        Self {
-            id,
-            options,
-            epoch,
-            assignment_epoch: epoch,
-            assigned_at_ms: 0,
-            members: BTreeMap::new(),
-            holders: Holders::default(),
-            regexes: BTreeMap::new(),
-            topics: SubscribedTopics::default(),
-            changed: BTreeSet::new(),
-            metadata_bytes: 0,
-            next_deadline: None,
-            is_dead: false,
-        }
+    pub(super) fn new(
+        id: &str,
+        options: Arc<GroupOptions>,
+        epochs: Epochs,
+        members: Members,
+        subscriptions: Subscriptions,
+    ) -> Self {
+        Self { id: id.to_owned(), options, epochs, members, subscriptions, changed: Changes::new(), is_dead: false }
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -107,25 +73,49 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn epoch(&self) -> i32 {
-        self.epoch
+        self.epochs.group()
     }
 
     pub(crate) fn assignment_epoch(&self) -> i32 {
-        self.assignment_epoch
+        self.epochs.assignment()
     }
 
-    pub(crate) fn members(&self) -> &BTreeMap<String, Member> {
+    pub(crate) fn members(&self) -> &Members {
         &self.members
+    }
+
+    pub(crate) fn assignor(&self) -> Assignor {
+        self.members.assignor()
+    }
+
+    /// The topics that a member subscribes to, by name or by regular expression.
+    pub(crate) fn topics_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
+        self.subscriptions.topics_of(member)
+    }
+
+    /// Memory used by the members and their assignments.
+    pub(crate) fn member_bytes(&self) -> usize {
+        self.members.bytes() + self.subscriptions.bytes()
+    }
+
+    /// The keys of all records of the group.
+    pub(crate) fn record_keys(&self) -> BTreeSet<RecordKey> {
+        records::keys(&self.members, &self.subscriptions)
+    }
+
+    /// The current value of a record, or `None` if the group has no such record.
+    pub(crate) fn record_value(&self, key: &RecordKey) -> Result<Option<Bytes>, EncodeError> {
+        records::value(self.epochs, &self.members, &self.subscriptions, key)
     }
 
     pub(crate) fn state(&self) -> ConsumerGroupState {
         let is_settled =
-            |member: &Member| member.current.state == MemberState::Stable && member.current.epoch == self.epoch;
+            |member: &Member| member.current.state == MemberState::Stable && member.current.epoch == self.epoch();
         if self.is_dead {
             ConsumerGroupState::Dead
         } else if self.members.is_empty() {
             ConsumerGroupState::Empty
-        } else if self.assignment_epoch != self.epoch {
+        } else if self.epochs.is_assignment_stale() {
             ConsumerGroupState::Assigning
         } else if self.members.values().all(is_settled) {
             ConsumerGroupState::Stable
@@ -134,18 +124,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// Memory that the members and their assignments take.
-    pub(crate) fn member_bytes(&self) -> usize {
-        let matches: usize = self.regexes.values().map(|resolved| resolved.bytes).sum();
-        self.metadata_bytes + matches + self.holders.count() * PARTITION_BYTES
-    }
-
     /// The records that steps have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<RecordKey> {
         std::mem::take(&mut self.changed)
     }
 
-    /// A dead group refuses every request: it is being removed, or the coordinator stops.
+    /// A dead group rejects every request, because it is being removed or the coordinator is stopping.
     pub(crate) fn set_dead(&mut self, is_dead: bool) {
         self.is_dead = is_dead;
     }
@@ -156,7 +140,7 @@ impl ConsumerGroup {
 
     /// When [`Self::tick`] is due.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.next_deadline.filter(|_| !self.is_dead)
+        self.members.next_deadline().filter(|_| !self.is_dead)
     }
 
     /// Removes the members that missed a deadline.
@@ -164,102 +148,171 @@ impl ConsumerGroup {
         if self.is_dead {
             return;
         }
-        let late = self.members.iter().filter(|(_, member)| member.deadline().is_some_and(|at| at <= now.instant));
-        for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+        for id in self.members.expired(now) {
             tracing::info!(group = %self.id, member = %id, "member removed: its session or rebalance timed out");
             self.remove_member(&id, now);
         }
-        self.next_deadline = self.members.values().filter_map(Member::deadline).min();
+        self.members.recompute_deadline();
     }
 
-    /// Starts a member's session anew. Every step that sets a deadline of the member ends with this.
-    pub(super) fn renew_session(&mut self, id: &str, now: Now) {
-        let Some(member) = self.members.get_mut(id) else { return };
-        let own = member.metadata.classic.as_ref().map(|classic| classic.session_timeout);
-        member.session_deadline = Some(now.instant + own.unwrap_or(self.options.consumer.session_timeout));
-        self.next_deadline = self.next_deadline.into_iter().chain(member.deadline()).min();
-    }
-
-    pub(super) fn set_rebalance_deadline(&mut self, id: &str, deadline: Option<Instant>) {
-        if let Some(member) = self.members.get_mut(id) {
-            member.rebalance_deadline = deadline;
+    /// Handles a heartbeat. A rejected heartbeat changes nothing.
+    pub(crate) fn heartbeat(
+        &mut self,
+        beat: &Heartbeat<'_>,
+        lookup: &dyn TopicLookup,
+        now: Now,
+    ) -> Result<HeartbeatOutcome, GroupError> {
+        let id = beat.member_id.as_str();
+        if beat.epoch == JOIN_EPOCH {
+            self.join(beat)?;
+        } else {
+            let member = self.sender(id, beat.instance_id.as_deref())?;
+            if beat.epoch <= LEAVE_EPOCH {
+                if beat.epoch == STATIC_LEAVE_EPOCH {
+                    self.members.leave_temporarily(id, &mut self.changed);
+                } else {
+                    self.remove_member(id, now);
+                }
+                return Ok(HeartbeatOutcome { epoch: beat.epoch, assignment: None, interval: Duration::ZERO });
+            }
+            if !beat.has_epoch_of(&member.current) {
+                return Err(GroupError::FencedMemberEpoch);
+            }
+            self.admit(id, beat.update(member.metadata.clone()), beat.available_bytes)?;
         }
+        if let Some(pattern) = self.members.get(id).and_then(|member| member.metadata.subscription.regex.as_ref())
+            && self.subscriptions.resolve_regex(pattern, lookup, beat.may_describe, now, &mut self.changed)
+        {
+            self.subscriptions_changed();
+        }
+        let differs = self.reconcile(id, beat.owned.as_ref(), lookup, now);
+        self.renew_session(id, now);
+        let current = &self.sender(id, None)?.current;
+        Ok(HeartbeatOutcome {
+            epoch: current.epoch,
+            assignment: (differs || beat.is_full()).then(|| current.assigned.keys().copied().collect()),
+            interval: self.options.consumer.heartbeat_interval,
+        })
     }
 
-    /// The member that has this `group.instance.id`.
-    pub(super) fn static_member(&self, instance: Option<&str>) -> Option<(&String, &Member)> {
-        let instance = instance?;
-        self.members.iter().find(|(_, member)| member.metadata.instance_id.as_deref() == Some(instance))
-    }
-
-    /// The member that sends a request. It must own the instance id that the request names.
-    pub(super) fn sender(&self, id: &str, instance: Option<&str>) -> Result<&Member, GroupError> {
+    fn join(&mut self, beat: &Heartbeat<'_>) -> Result<(), GroupError> {
         self.check_alive()?;
-        match self.members.get(id) {
-            Some(member) if instance.is_none() || member.metadata.instance_id.as_deref() == instance => Ok(member),
-            _ if self.static_member(instance).is_some() => Err(GroupError::FencedInstanceId),
-            _ => Err(GroupError::UnknownMemberId),
+        // A classic static member stops without a request, so it can be replaced at any time.
+        if let Some((owner_id, owner)) = self.members.static_member(beat.instance_id.as_deref())
+            && *owner_id != beat.member_id
+            && owner.current.epoch != STATIC_LEAVE_EPOCH
+            && !owner.is_classic()
+        {
+            return Err(GroupError::UnreleasedInstanceId);
         }
+        self.admit(&beat.member_id, beat.update(MemberMetadata::default()), beat.available_bytes)?;
+        self.members.set_rebalance_deadline(&beat.member_id, None);
+        Ok(())
     }
 
-    /// Adds a member or changes its metadata. A static member takes over the partitions of the member that had its instance id.
-    /// `room` is the memory that members of all groups may still take.
-    pub(super) fn admit(&mut self, id: &str, metadata: MemberMetadata, room: usize) -> Result<(), GroupError> {
-        if self.members.get(id).is_some_and(|member| member.metadata == metadata) {
+    /// Checks a commit for `partitions`.
+    pub(crate) fn validate_commit(
+        &self,
+        request: &CommitRequest,
+        mut partitions: impl Iterator<Item = Partition>,
+    ) -> Result<(), GroupError> {
+        self.check_alive()?;
+        let (epoch, instance) = (request.generation, request.group_instance_id.as_deref());
+        let names_no_member = request.member_id.is_empty() && instance.is_none();
+        if epoch < 0 && (self.members.is_empty() || (request.transactional && names_no_member)) {
             return Ok(());
         }
-        let former_id = self.static_member(metadata.instance_id.as_deref()).map_or(id, |(id, _)| id).to_owned();
-        if former_id != id && self.members.contains_key(id) {
-            return Err(GroupError::FencedInstanceId);
+        let member = self.sender(&request.member_id, instance)?;
+        let current = &member.current;
+        // A heartbeat may overtake a commit. The older epoch is valid for partitions that the member has held since
+        // then (KIP-1251).
+        let is_still_held = |partition| current.held_since(&partition).is_some_and(|since| since <= epoch);
+        if epoch == current.epoch || (epoch < current.epoch && partitions.all(is_still_held)) {
+            Ok(())
+        } else if member.is_classic() || request.transactional {
+            Err(GroupError::IllegalGeneration)
+        } else {
+            Err(GroupError::StaleMemberEpoch)
         }
-        let former = self.members.get(&former_id).map(|member| &member.metadata);
-        self.check_room(former.map(|former| former.bytes(&former_id)), metadata.bytes(id), room)?;
-        let reassigns = former.is_none_or(|former| former.subscription != metadata.subscription);
-        let member = Member { metadata, ..self.take(&former_id).unwrap_or_default() };
-        self.insert(id.to_owned(), member);
-        if reassigns {
+    }
+
+    /// Checks a member's request for committed offsets.
+    pub(crate) fn validate_fetch(&self, member_id: &str, epoch: i32) -> Result<(), GroupError> {
+        if self.sender(member_id, None)?.current.epoch == epoch { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
+    }
+
+    /// Whether any member subscribes to the topic.
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.members.values().any(|member| member.metadata.subscription.topics.contains(topic))
+            || self.subscriptions.regexes().values().any(|resolved| resolved.topics.contains(topic))
+    }
+
+    /// When the retention of offsets starts to run. Offsets of subscribed topics never expire.
+    pub(crate) fn retention_start(&self) -> RetentionStart {
+        if self.members.is_empty() {
+            RetentionStart::EmptySince(self.epochs.assigned_at_ms())
+        } else {
+            RetentionStart::Commit
+        }
+    }
+
+    /// Returns the member that sent a request, unless the group is dead.
+    pub(super) fn sender(&self, id: &str, instance: Option<&str>) -> Result<&Member, GroupError> {
+        self.check_alive()?;
+        self.members.sender(id, instance)
+    }
+
+    pub(super) fn renew_session(&mut self, id: &str, now: Now) {
+        self.members.renew_session(id, self.options.consumer.session_timeout, now);
+    }
+
+    /// Adds or updates a member, and raises the group epoch if that changes the subscriptions.
+    pub(super) fn admit(
+        &mut self,
+        id: &str,
+        metadata: MemberMetadata,
+        available_bytes: usize,
+    ) -> Result<(), GroupError> {
+        if self.members.admit(id, metadata, &self.options, available_bytes, &mut self.changed)? {
             self.subscriptions_changed();
         }
         Ok(())
     }
 
-    /// Invariant 9. `before` is `None` for a new member.
-    fn check_room(&self, before: Option<usize>, after: usize, room: usize) -> Result<(), GroupError> {
-        let growth = after.saturating_sub(before.unwrap_or(0));
-        let is_full = before.is_none() && self.members.len() >= self.options.consumer.max_size;
-        if after > self.options.max_member_metadata_bytes {
-            Err(GroupError::MemberMetadataTooLarge)
-        } else if is_full || self.metadata_bytes + growth > self.options.max_group_metadata_bytes {
-            Err(GroupError::GroupMaxSizeReached)
-        } else if growth > room {
-            Err(GroupError::CoordinatorNotAvailable)
-        } else {
-            Ok(())
-        }
-    }
-
     /// Removes a member. The next heartbeat of another member computes new targets.
     pub(super) fn remove_member(&mut self, id: &str, now: Now) {
-        self.take(id);
+        self.members.remove(id, &mut self.changed);
         self.subscriptions_changed();
         if self.members.is_empty() {
-            self.topics = SubscribedTopics::default();
             self.assign(now);
         }
     }
 
-    pub(super) fn insert(&mut self, id: String, member: Member) {
-        self.metadata_bytes += member.metadata.bytes(&id);
-        self.holders.add(&member.current);
-        self.changed.extend(RecordKey::of_member(&id));
-        self.members.insert(id, member);
+    pub(super) fn subscriptions_changed(&mut self) {
+        self.subscriptions.invalidate(&self.members, &mut self.changed);
+        self.epochs.raise(&mut self.changed);
     }
 
-    fn take(&mut self, id: &str) -> Option<Member> {
-        let member = self.members.remove(id)?;
-        self.metadata_bytes -= member.metadata.bytes(id);
-        self.holders.remove(&member.current);
-        self.changed.extend(RecordKey::of_member(id));
-        Some(member)
+    /// Updates stale targets, then moves one member towards its target. Returns whether its assignment changed.
+    pub(super) fn reconcile(
+        &mut self,
+        id: &str,
+        owned: Option<&BTreeSet<Partition>>,
+        lookup: &dyn TopicLookup,
+        now: Now,
+    ) -> bool {
+        if self.subscriptions.refresh(&self.members, lookup) {
+            self.epochs.raise(&mut self.changed);
+        }
+        if self.epochs.is_assignment_stale() {
+            self.assign(now);
+        }
+        self.members.reconcile(id, self.epochs.assignment(), owned, now, &mut self.changed)
+    }
+
+    fn assign(&mut self, now: Now) {
+        let targets = self.subscriptions.compute_targets(&self.members);
+        self.members.set_targets(targets, &mut self.changed);
+        self.epochs.mark_assigned(now.wall_ms, &mut self.changed);
     }
 }

@@ -1,38 +1,19 @@
-//! A member of a consumer group: what it subscribes to, what it holds, and what it is to hold.
+//! A member of a consumer group: its subscription, its current assignment and its target assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_env::time::{Duration, Instant};
-use uuid::Uuid;
 
-use super::Assignor;
+use super::assignor::Assignor;
+use super::partition::Partition;
 use crate::group::machine::Protocol;
 
-/// Memory that a member takes beside its names.
+/// Memory that a member uses in addition to its names.
 const MEMBER_OVERHEAD: usize = 2048;
-/// Memory that a name takes beside its characters.
+/// Memory that a name uses in addition to its characters.
 pub(super) const NAME_OVERHEAD: usize = 32;
 
-/// Topic id and partition index.
-pub(crate) type Partition = (Uuid, i32);
-
-/// Lists the indexes of each topic, as requests and records do.
-pub(crate) fn by_topic<'a>(
-    partitions: impl IntoIterator<Item = &'a Partition>,
-) -> impl Iterator<Item = (Uuid, Vec<i32>)> {
-    let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(*topic).or_default().push(*index);
-    }
-    topics.into_iter()
-}
-
-/// The reverse of [`by_topic`], for one topic.
-pub(crate) fn partitions_of(topic: Uuid, indexes: Vec<i32>) -> impl Iterator<Item = Partition> {
-    indexes.into_iter().map(move |index| (topic, index))
-}
-
-/// What a member asks for. A change raises the group epoch.
+/// A member's subscription. A change raises the group epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Subscription {
     pub topics: BTreeSet<String>,
@@ -40,14 +21,14 @@ pub(crate) struct Subscription {
     pub assignor: Option<Assignor>,
 }
 
-/// What a member that uses JoinGroup and SyncGroup has in addition.
+/// Additional metadata of a member that uses JoinGroup and SyncGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClassicMetadata {
     pub session_timeout: Duration,
     pub protocols: Vec<Protocol>,
 }
 
-/// What a member says about itself.
+/// The metadata that a member sends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MemberMetadata {
     pub instance_id: Option<String>,
@@ -70,7 +51,7 @@ impl MemberMetadata {
     }
 }
 
-/// How far a member is on the way to its target. The numbers are those of Kafka's records.
+/// The reconciliation state of a member. The numbers are those of Kafka's records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum MemberState {
     /// The member has the whole target of its epoch.
@@ -82,7 +63,7 @@ pub(crate) enum MemberState {
     UnreleasedPartitions = 2,
 }
 
-/// What a member holds. Each partition has the epoch in which the member got it.
+/// The partitions that a member holds, each with the epoch in which it was assigned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment {
     pub epoch: i32,
@@ -112,7 +93,7 @@ pub(crate) struct Member {
     pub current: CurrentAssignment,
     pub target: BTreeSet<Partition>,
     pub(super) session_deadline: Option<Instant>,
-    /// By when the member must have given up partitions or, if it is a classic member, have sent its next JoinGroup or SyncGroup.
+    /// The deadline for revoking partitions or, for a classic member, for sending its next JoinGroup or SyncGroup.
     pub(super) rebalance_deadline: Option<Instant>,
 }
 
@@ -122,7 +103,7 @@ impl Member {
         self.metadata.classic.is_some()
     }
 
-    /// When the group removes the member unless it hears from it.
+    /// When the member is removed unless it sends a request.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.session_deadline.into_iter().chain(self.rebalance_deadline).min()
     }

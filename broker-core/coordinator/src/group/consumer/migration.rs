@@ -1,93 +1,63 @@
-//! Turns a classic group into a consumer group and back, while its members keep their partitions.
+//! Converts members between the formats of classic groups and of consumer groups.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_wire::Message;
-use levada_wire::messages::consumer_protocol::ConsumerProtocolAssignment;
-
-use super::classic::{ClassicSubscription, with_ids};
-use super::member::{ClassicMetadata, CurrentAssignment, Member, MemberMetadata, MemberState};
-use super::{ConsumerGroup, RecordKey};
-use crate::group::TopicLookup;
-use crate::group::machine::{
-    self, CONSUMER_PROTOCOL_TYPE, Group, GroupError, GroupSnapshot, GroupState, MemberSnapshot, Now, Protocol,
+use levada_wire::messages::consumer_protocol::{
+    ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition, ConsumerProtocolSubscription,
 };
+
+use super::member::{ClassicMetadata, CurrentAssignment, Member, MemberMetadata, MemberState, Subscription};
+use super::members::Members;
+use super::partition::{Partition, by_topic, partitions_of};
+use crate::group::TopicLookup;
+use crate::group::machine::{self, CONSUMER_PROTOCOL_TYPE, Group, GroupSnapshot, MemberSnapshot, Now};
 
 /// The clients' own assignors. Their members work without the user data of an assignment, which the broker can't provide.
 const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-impl ConsumerGroup {
-    /// A consumer group with the members and assignments of a classic group.
-    pub(crate) fn upgrade(classic: &Group, lookup: &dyn TopicLookup, now: Now) -> Result<Self, GroupError> {
-        if classic.state() == GroupState::Dead {
-            return Err(GroupError::CoordinatorNotAvailable);
-        }
-        if !classic.members().is_empty() && classic.protocol_type() != Some(CONSUMER_PROTOCOL_TYPE) {
-            return Err(GroupError::NotUpgradable);
-        }
-        if !classic.is_at_rest() {
-            // During a rebalance nobody knows who owns which partition. Clients retry after this error.
-            return Err(GroupError::CoordinatorLoadInProgress);
-        }
-        let mut group = Self::new(classic.id().to_owned(), Arc::clone(classic.options()), classic.generation());
-        for (id, member) in classic.members().iter() {
-            group.insert(id.clone(), upgrade_member(classic, member, lookup).ok_or(GroupError::NotUpgradable)?);
-            group.renew_session(id, now);
-        }
-        group.subscriptions_changed();
-        if !classic.is_blank() {
-            group.changed.insert(RecordKey::Classic);
-        }
-        Ok(group)
-    }
+/// The parsed metadata of a classic consumer.
+pub(super) struct ClassicSubscription {
+    pub subscription: Subscription,
+    pub rack_id: Option<String>,
+    pub owned: BTreeSet<Partition>,
+}
 
-    /// Whether the group has members, and all of them are classic ones.
-    pub(crate) fn has_only_classic_members(&self) -> bool {
-        self.check_alive().is_ok() && !self.members.is_empty() && self.members.values().all(Member::is_classic)
-    }
-
-    /// A classic group with this group's classic members. It starts with a rebalance, in which they elect a leader.
-    pub(crate) fn downgrade(&self, lookup: &dyn TopicLookup, now: Now) -> Group {
-        let offered = self.members.values().find_map(|member| member.metadata.classic.as_ref());
-        let protocol_name = offered.and_then(|classic| self.common_protocol(&classic.protocols));
-        let member = |(id, member): (&String, &Member)| {
-            let (metadata, classic) = (&member.metadata, member.metadata.classic.as_ref()?);
-            let protocol = classic.protocols.iter().find(|each| Some(each.name.as_str()) == protocol_name)?;
-            Some(MemberSnapshot {
-                member_id: id.clone(),
-                group_instance_id: metadata.instance_id.clone(),
-                client_id: metadata.client_id.clone(),
-                client_host: metadata.client_host.clone(),
-                session_timeout: classic.session_timeout,
-                rebalance_timeout: metadata.rebalance_timeout,
-                subscription: protocol.metadata.clone(),
-                assignment: member.classic_assignment(lookup),
-            })
-        };
-        let snapshot = GroupSnapshot {
-            protocol_type: Some(CONSUMER_PROTOCOL_TYPE.to_owned()),
-            generation: self.members.values().map(|member| member.current.epoch).max().unwrap_or(self.epoch),
-            protocol_name: protocol_name.map(str::to_owned),
-            leader: None,
-            state_since_ms: Some(now.wall_ms),
-            members: self.members.iter().filter_map(member).collect(),
-        };
-        Group::downgraded(&self.id, snapshot, Arc::clone(&self.options), now)
-    }
-
-    /// The first of the `offered` protocols that all classic members support.
-    pub(super) fn common_protocol<'a>(&self, offered: &'a [Protocol]) -> Option<&'a str> {
-        let mut common: Vec<&str> = offered.iter().map(|protocol| protocol.name.as_str()).collect();
-        for classic in self.members.values().filter_map(|member| member.metadata.classic.as_ref()) {
-            let supported: BTreeSet<&str> = classic.protocols.iter().map(|protocol| protocol.name.as_str()).collect();
-            common.retain(|name| supported.contains(name));
-        }
-        common.first().copied()
+impl ClassicSubscription {
+    pub(super) fn parse(metadata: Bytes, lookup: &dyn TopicLookup) -> Option<Self> {
+        let parsed = ConsumerProtocolSubscription::from_versioned_bytes_or_newer(metadata).ok()?;
+        Some(Self {
+            subscription: Subscription { topics: parsed.topics.into_iter().collect(), ..Subscription::default() },
+            rack_id: parsed.rack_id.filter(|rack| !rack.is_empty()),
+            owned: with_ids(parsed.owned_partitions.into_iter().map(|each| (each.topic, each.partitions)), lookup),
+        })
     }
 }
 
-fn upgrade_member(group: &Group, member: &machine::Member, lookup: &dyn TopicLookup) -> Option<Member> {
+/// Replaces topic names by ids. Leaves out topics that do not exist.
+fn with_ids(topics: impl Iterator<Item = (String, Vec<i32>)>, lookup: &dyn TopicLookup) -> BTreeSet<Partition> {
+    topics.filter_map(|(name, indexes)| Some(partitions_of(lookup.id_of(&name)?, indexes))).flatten().collect()
+}
+
+impl Member {
+    /// The assigned partitions in the format of SyncGroup and DescribeGroups.
+    pub(crate) fn classic_assignment(&self, lookup: &dyn TopicLookup) -> Bytes {
+        let named = |(id, partitions)| {
+            Some(ConsumerProtocolAssignmentTopicPartition { topic: lookup.name_of(id)?, partitions })
+        };
+        let assigned_partitions = by_topic(self.current.assigned.keys()).filter_map(named).collect();
+        // Only a name longer than any topic's could fail to encode.
+        ConsumerProtocolAssignment { assigned_partitions, user_data: None }.to_versioned_bytes(0).unwrap_or_default()
+    }
+
+    pub(super) fn protocol_name(&self) -> Option<String> {
+        Some(self.metadata.classic.as_ref()?.protocols.first()?.name.clone())
+    }
+}
+
+/// Converts a member of a classic group. Returns `None` if the broker cannot interpret its metadata or assignment.
+pub(super) fn upgrade_member(group: &Group, member: &machine::Member, lookup: &dyn TopicLookup) -> Option<Member> {
     let ClassicSubscription { subscription, rack_id, owned } =
         ClassicSubscription::parse(member.metadata(group.protocol_name()), lookup)?;
     let assignment = if member.assignment.is_empty() {
@@ -120,4 +90,32 @@ fn upgrade_member(group: &Group, member: &machine::Member, lookup: &dyn TopicLoo
         classic: Some(ClassicMetadata { session_timeout: member.session_timeout, protocols: member.protocols.clone() }),
     };
     Some(Member { metadata, current, target, ..Member::default() })
+}
+
+/// The state of a classic group with the classic ones of `members`.
+pub(super) fn classic_snapshot(members: &Members, epoch: i32, lookup: &dyn TopicLookup, now: Now) -> GroupSnapshot {
+    let offered = members.values().find_map(|member| member.metadata.classic.as_ref());
+    let protocol_name = offered.and_then(|classic| members.common_protocol(&classic.protocols));
+    let member = |(id, member): (&String, &Member)| {
+        let (metadata, classic) = (&member.metadata, member.metadata.classic.as_ref()?);
+        let protocol = classic.protocols.iter().find(|each| Some(each.name.as_str()) == protocol_name)?;
+        Some(MemberSnapshot {
+            member_id: id.clone(),
+            group_instance_id: metadata.instance_id.clone(),
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            session_timeout: classic.session_timeout,
+            rebalance_timeout: metadata.rebalance_timeout,
+            subscription: protocol.metadata.clone(),
+            assignment: member.classic_assignment(lookup),
+        })
+    };
+    GroupSnapshot {
+        protocol_type: Some(CONSUMER_PROTOCOL_TYPE.to_owned()),
+        generation: members.values().map(|member| member.current.epoch).max().unwrap_or(epoch),
+        protocol_name: protocol_name.map(str::to_owned),
+        leader: None,
+        state_since_ms: Some(now.wall_ms),
+        members: members.iter().filter_map(member).collect(),
+    }
 }

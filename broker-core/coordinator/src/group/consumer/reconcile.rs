@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::member::{CurrentAssignment, Member, MemberState, Partition};
-use super::{ConsumerGroup, RecordKey};
-use crate::group::machine::Now;
+use super::member::{CurrentAssignment, Member, MemberState};
+use super::partition::Partition;
 
-/// How many members hold each partition. Only an assignment taken over from a classic group, or a write that a crash cut, makes it two.
+/// How many members hold each partition. The count exceeds one only after an upgrade from a classic group, or after a
+/// crash in the middle of a write.
 #[derive(Debug, Default)]
 pub(super) struct Holders(HashMap<Partition, usize>);
 
@@ -35,37 +35,12 @@ impl Holders {
     }
 }
 
-impl ConsumerGroup {
-    /// Makes the member's next step. `owned` is what the member says it owns, if it says so. True if its assigned partitions changed.
-    pub(super) fn reconcile(&mut self, id: &str, owned: Option<&BTreeSet<Partition>>, now: Now) -> bool {
-        let Some(member) = self.members.get_mut(id) else { return false };
-        let stays = match member.current.state {
-            MemberState::Stable => member.current.epoch == self.assignment_epoch,
-            MemberState::UnrevokedPartitions => may_own_any(owned, &member.current.revoking),
-            MemberState::UnreleasedPartitions => false,
-        };
-        if stays {
-            return false;
-        }
-        self.holders.remove(&member.current);
-        let next = next_assignment(member, self.assignment_epoch, owned, &self.holders);
-        self.holders.add(&next);
-        let differs = next.assigned != member.current.assigned;
-        if next != member.current {
-            member.rebalance_deadline =
-                (!next.revoking.is_empty()).then(|| now.instant + member.metadata.rebalance_timeout);
-            member.current = next;
-            self.changed.insert(RecordKey::Current(id.to_owned()));
-        }
-        differs
-    }
-}
-
-fn may_own_any(owned: Option<&BTreeSet<Partition>>, partitions: &BTreeMap<Partition, i32>) -> bool {
+pub(super) fn may_own_any(owned: Option<&BTreeSet<Partition>>, partitions: &BTreeMap<Partition, i32>) -> bool {
     partitions.keys().any(|partition| owned.is_none_or(|owned| owned.contains(partition)))
 }
 
-fn next_assignment(
+/// Computes the member's next assignment on the way to its target for `epoch`.
+pub(super) fn next_assignment(
     member: &Member,
     epoch: i32,
     owned: Option<&BTreeSet<Partition>>,

@@ -3,116 +3,52 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use levada_wire::codec::record_type;
+
 use levada_wire::schemas::consumer_group_current_member_assignment::TopicPartitions;
 use levada_wire::schemas::consumer_group_member_metadata::{ClassicMemberMetadata, ClassicProtocol};
 use levada_wire::schemas::consumer_group_target_assignment_member::TopicPartition;
 use levada_wire::schemas::*;
-use levada_wire::{CoordinatorRecord, DecodeError, EncodeError, Message};
+use levada_wire::{EncodeError, Message};
 
-use super::ConsumerGroup;
-use super::member::{Member, Partition, by_topic};
-use super::target::ResolvedRegex;
+use super::epochs::Epochs;
+use super::member::Member;
+use super::members::Members;
+use super::partition::{Partition, by_topic};
+use super::record_key::RecordKey;
+use super::target::{ResolvedRegex, Subscriptions};
 use crate::group::machine::Protocol;
 use crate::group::records::millis;
 
 /// The only version that these records have.
 const VERSION: i16 = 0;
 
-/// Names one record of a group. Records are written in this order, so that any first part of a write is a group that can go on.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RecordKey {
-    /// The group epoch.
-    Group,
-    /// The metadata of the member with this id.
-    Member(String),
-    /// The topics that this regular expression matches.
-    Regex(String),
-    /// The target of the member with this id.
-    Target(String),
-    AssignmentEpoch,
-    /// The current assignment of the member with this id.
-    Current(String),
-    /// The one record of a classic group. While the log has it, the other records do not count.
-    Classic,
+/// The keys of all records that the group has.
+pub(super) fn keys(members: &Members, subscriptions: &Subscriptions) -> BTreeSet<RecordKey> {
+    let members = members.iter().flat_map(|(id, _)| RecordKey::of_member(id));
+    let regexes = subscriptions.regexes().keys().cloned().map(RecordKey::Regex);
+    members.chain(regexes).chain([RecordKey::Group, RecordKey::AssignmentEpoch]).collect()
 }
 
-impl RecordKey {
-    pub(super) fn of_member(id: &str) -> [Self; 3] {
-        [Self::Member(id.to_owned()), Self::Target(id.to_owned()), Self::Current(id.to_owned())]
-    }
-
-    /// The key's bytes in the log.
-    pub(crate) fn encode(&self, group: &str) -> Result<Bytes, EncodeError> {
-        let group_id = group.to_owned();
-        match self.clone() {
-            Self::Group => ConsumerGroupMetadataKey { group_id }.to_key_bytes(),
-            Self::Member(member_id) => ConsumerGroupMemberMetadataKey { group_id, member_id }.to_key_bytes(),
-            Self::Regex(regular_expression) => {
-                ConsumerGroupRegularExpressionKey { group_id, regular_expression }.to_key_bytes()
-            }
-            Self::Target(member_id) => ConsumerGroupTargetAssignmentMemberKey { group_id, member_id }.to_key_bytes(),
-            Self::AssignmentEpoch => ConsumerGroupTargetAssignmentMetadataKey { group_id }.to_key_bytes(),
-            Self::Current(member_id) => ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id }.to_key_bytes(),
-            Self::Classic => GroupMetadataKey { group: group_id }.to_key_bytes(),
+/// The present value of a record; `None` if the group has no such record.
+pub(super) fn value(
+    epochs: Epochs,
+    members: &Members,
+    subscriptions: &Subscriptions,
+    key: &RecordKey,
+) -> Result<Option<Bytes>, EncodeError> {
+    match key {
+        RecordKey::Group => {
+            encode(Some(ConsumerGroupMetadataValue { epoch: epochs.group(), metadata_hash: subscriptions.hash() }))
         }
-    }
-
-    /// Group id and key of a consumer group's record; `None` for other records.
-    pub(crate) fn decode(bytes: Bytes) -> Result<Option<(String, Self)>, DecodeError> {
-        let decoded = match record_type(&bytes)? {
-            ConsumerGroupMetadataKey::RECORD_TYPE => {
-                (ConsumerGroupMetadataKey::from_key_bytes(bytes)?.group_id, Self::Group)
-            }
-            ConsumerGroupMemberMetadataKey::RECORD_TYPE => {
-                let key = ConsumerGroupMemberMetadataKey::from_key_bytes(bytes)?;
-                (key.group_id, Self::Member(key.member_id))
-            }
-            ConsumerGroupRegularExpressionKey::RECORD_TYPE => {
-                let key = ConsumerGroupRegularExpressionKey::from_key_bytes(bytes)?;
-                (key.group_id, Self::Regex(key.regular_expression))
-            }
-            ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE => {
-                let key = ConsumerGroupTargetAssignmentMemberKey::from_key_bytes(bytes)?;
-                (key.group_id, Self::Target(key.member_id))
-            }
-            ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE => {
-                (ConsumerGroupTargetAssignmentMetadataKey::from_key_bytes(bytes)?.group_id, Self::AssignmentEpoch)
-            }
-            ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE => {
-                let key = ConsumerGroupCurrentMemberAssignmentKey::from_key_bytes(bytes)?;
-                (key.group_id, Self::Current(key.member_id))
-            }
-            _ => return Ok(None),
-        };
-        Ok(Some(decoded))
-    }
-}
-
-impl ConsumerGroup {
-    /// The keys of all records that the group has.
-    pub(crate) fn record_keys(&self) -> BTreeSet<RecordKey> {
-        let members = self.members.keys().flat_map(|id| RecordKey::of_member(id));
-        let regexes = self.regexes.keys().cloned().map(RecordKey::Regex);
-        members.chain(regexes).chain([RecordKey::Group, RecordKey::AssignmentEpoch]).collect()
-    }
-
-    /// The present value of a record; `None` if the group has no such record.
-    pub(crate) fn record_value(&self, key: &RecordKey) -> Result<Option<Bytes>, EncodeError> {
-        match key {
-            RecordKey::Group => {
-                encode(Some(ConsumerGroupMetadataValue { epoch: self.epoch, metadata_hash: self.topics.hash }))
-            }
-            RecordKey::Member(id) => encode(self.members.get(id).map(member_value)),
-            RecordKey::Regex(regex) => encode(self.regexes.get(regex).map(regex_value)),
-            RecordKey::Target(id) => encode(self.members.get(id).map(target_value)),
-            RecordKey::AssignmentEpoch => encode(Some(ConsumerGroupTargetAssignmentMetadataValue {
-                assignment_epoch: self.assignment_epoch,
-                assignment_timestamp: self.assigned_at_ms,
-            })),
-            RecordKey::Current(id) => encode(self.members.get(id).map(current_value)),
-            RecordKey::Classic => Ok(None),
-        }
+        RecordKey::Member(id) => encode(members.get(id).map(member_value)),
+        RecordKey::Regex(regex) => encode(subscriptions.regexes().get(regex).map(regex_value)),
+        RecordKey::Target(id) => encode(members.get(id).map(target_value)),
+        RecordKey::AssignmentEpoch => encode(Some(ConsumerGroupTargetAssignmentMetadataValue {
+            assignment_epoch: epochs.assignment(),
+            assignment_timestamp: epochs.assigned_at_ms(),
+        })),
+        RecordKey::Current(id) => encode(members.get(id).map(current_value)),
+        RecordKey::Classic => Ok(None),
     }
 }
 

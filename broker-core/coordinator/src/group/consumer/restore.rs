@@ -9,12 +9,16 @@ use levada_wire::schemas::consumer_group_current_member_assignment::TopicPartiti
 use levada_wire::schemas::consumer_group_member_metadata::ClassicProtocol;
 use levada_wire::schemas::*;
 
-use super::member::{
-    ClassicMetadata, CurrentAssignment, Member, MemberMetadata, MemberState, Subscription, partitions_of,
-};
-use super::target::ResolvedRegex;
-use super::{Assignor, ConsumerGroup, RecordKey};
-use crate::group::machine::{GroupOptions, Now, Protocol};
+use super::assignor::Assignor;
+use super::epochs::Epochs;
+use super::group::ConsumerGroup;
+use super::member::{ClassicMetadata, CurrentAssignment, Member, MemberMetadata, MemberState, Subscription};
+use super::members::Members;
+use super::partition::partitions_of;
+use super::record_key::{Changes, RecordKey};
+use super::target::{ResolvedRegex, Subscriptions};
+use crate::group::machine::{Now, Protocol};
+use crate::group::options::GroupOptions;
 use crate::group::records::duration;
 
 /// The newest value of each record of one consumer group.
@@ -22,7 +26,7 @@ use crate::group::records::duration;
 pub(crate) struct StoredGroup(BTreeMap<RecordKey, Bytes>);
 
 impl StoredGroup {
-    /// Takes in the next record of the log.
+    /// Applies the next record of the log.
     pub(crate) fn apply(&mut self, key: RecordKey, value: Option<&[u8]>) {
         match value {
             // Copied, so that a record does not keep the whole read buffer alive.
@@ -35,29 +39,27 @@ impl StoredGroup {
         self.0.into_keys()
     }
 
-    /// The group, if the log has one. Every member gets a whole session from now.
+    /// Restores the group, if the log has one. Every member starts a full session.
     pub(crate) fn restore(&self, id: &str, options: Arc<GroupOptions>, now: Now) -> Option<ConsumerGroup> {
         let metadata: ConsumerGroupMetadataValue = self.read(id, &RecordKey::Group)?;
         let assigned: ConsumerGroupTargetAssignmentMetadataValue =
             self.read(id, &RecordKey::AssignmentEpoch).unwrap_or_default();
-        let mut group = ConsumerGroup::new(id.to_owned(), options, metadata.epoch);
-        group.topics.hash = metadata.metadata_hash;
-        (group.assignment_epoch, group.assigned_at_ms) = (assigned.assignment_epoch, assigned.assignment_timestamp);
+        let epochs = Epochs::new(metadata.epoch, assigned.assignment_epoch, assigned.assignment_timestamp);
+        let (mut members, mut regexes) = (Members::default(), BTreeMap::new());
         for key in self.0.keys() {
             if let RecordKey::Member(member_id) = key
                 && let Some(member) = self.member(id, member_id, now)
             {
-                group.insert(member_id.clone(), member);
-                group.renew_session(member_id, now);
+                members.insert(member_id.clone(), member, &mut Changes::new());
+                members.renew_session(member_id, options.consumer.session_timeout, now);
             } else if let RecordKey::Regex(regex) = key
                 && let Some(value) = self.read::<ConsumerGroupRegularExpressionValue>(id, key)
             {
                 let resolved = ResolvedRegex::new(value.topics.into_iter().collect(), value.version, value.timestamp);
-                group.regexes.insert(regex.clone(), resolved);
+                regexes.insert(regex.clone(), resolved);
             }
         }
-        group.changed.clear();
-        Some(group)
+        Some(ConsumerGroup::new(id, options, epochs, members, Subscriptions::restore(regexes, metadata.metadata_hash)))
     }
 
     fn member(&self, group: &str, id: &str, now: Now) -> Option<Member> {

@@ -6,9 +6,11 @@ use regex::{Regex, RegexBuilder};
 use ring::digest;
 use uuid::Uuid;
 
-use super::assignor::{Assignor, Subscriber};
+use super::assignor::Subscriber;
 use super::member::{Member, NAME_OVERHEAD};
-use super::{ConsumerGroup, RecordKey};
+use super::members::Members;
+use super::partition::Partition;
+use super::record_key::{Changes, RecordKey};
 use crate::group::TopicLookup;
 use crate::group::machine::Now;
 
@@ -18,7 +20,7 @@ const REGEX_BYTES: usize = 4 << 20;
 /// Compiles a subscription's regular expression. It must match a topic's whole name.
 pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, regex::Error> {
     let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(REGEX_BYTES).build();
-    // Alone first: the brackets around it would make `a)(b` valid.
+    // Compile the pattern alone first: the enclosing group would make `a)(b` valid.
     compile(pattern)?;
     compile(&format!("^(?:{pattern})$"))
 }
@@ -41,112 +43,106 @@ impl ResolvedRegex {
     }
 }
 
-/// The existing topics that any member subscribes to.
+/// The members' subscriptions, resolved against the topics that exist.
 #[derive(Debug, Default)]
-pub(super) struct SubscribedTopics {
-    /// Id and number of partitions.
-    by_name: BTreeMap<String, (Uuid, i32)>,
-    /// The [`TopicLookup::version`] that they were read at; `None` if they must be read again.
+pub(super) struct Subscriptions {
+    regexes: BTreeMap<String, ResolvedRegex>,
+    /// Id and partition count of each subscribed topic.
+    topics: BTreeMap<String, (Uuid, i32)>,
+    /// The [`TopicLookup::version`] at which `topics` was read, or `None` if it is stale.
     version: Option<i64>,
-    /// Stored with the group epoch, so that the next coordinator sees whether the topics have changed.
-    pub hash: i64,
+    /// A hash of `topics`. It is stored with the group epoch, so that the next coordinator detects changed topics.
+    hash: i64,
 }
 
-impl ConsumerGroup {
-    /// The assignor that most members ask for.
-    pub(crate) fn assignor(&self) -> Assignor {
-        let votes = |assignor| {
-            self.members.values().filter(|member| member.metadata.subscription.assignor == Some(assignor)).count()
-        };
-        if votes(Assignor::Range) > votes(Assignor::Uniform) { Assignor::Range } else { Assignor::Uniform }
+impl Subscriptions {
+    pub(super) fn restore(regexes: BTreeMap<String, ResolvedRegex>, hash: i64) -> Self {
+        Self { regexes, hash, ..Self::default() }
+    }
+
+    pub(super) fn regexes(&self) -> &BTreeMap<String, ResolvedRegex> {
+        &self.regexes
+    }
+
+    pub(super) fn hash(&self) -> i64 {
+        self.hash
+    }
+
+    /// Memory used by the matches of the regular expressions.
+    pub(super) fn bytes(&self) -> usize {
+        self.regexes.values().map(|resolved| resolved.bytes).sum()
     }
 
     /// The names that a member subscribes to, directly or through its regular expression.
-    pub(crate) fn topics_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
+    pub(super) fn topics_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
         let subscription = &member.metadata.subscription;
         let resolved = subscription.regex.as_ref().and_then(|regex| self.regexes.get(regex));
         subscription.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics))
     }
 
-    pub(super) fn subscriptions_changed(&mut self) {
+    /// Marks the topics as stale and drops the regular expressions that no member uses.
+    pub(super) fn invalidate(&mut self, members: &Members, changed: &mut Changes) {
         let used: BTreeSet<_> =
-            self.members.values().filter_map(|member| member.metadata.subscription.regex.as_ref()).collect();
+            members.values().filter_map(|member| member.metadata.subscription.regex.as_ref()).collect();
         let unused = self.regexes.keys().filter(|regex| !used.contains(regex));
-        self.changed.extend(unused.cloned().map(RecordKey::Regex));
+        changed.extend(unused.cloned().map(RecordKey::Regex));
         self.regexes.retain(|regex, _| used.contains(regex));
-        self.topics.version = None;
-        self.raise_epoch();
+        self.version = None;
+        if members.is_empty() {
+            self.topics.clear();
+            self.hash = 0;
+        }
     }
 
-    /// All changes between two assignments share one epoch.
-    fn raise_epoch(&mut self) {
-        self.epoch = self.epoch.max(self.assignment_epoch.saturating_add(1));
-        self.changed.insert(RecordKey::Group);
-    }
-
-    /// Matches a member's regular expression against the topics that it may describe, if topics or permissions may have changed.
+    /// Matches `pattern` against the topics that the member may describe, if topics or permissions may have changed.
+    /// Returns whether the matches changed.
     pub(super) fn resolve_regex(
         &mut self,
-        id: &str,
+        pattern: &str,
         lookup: &dyn TopicLookup,
         may_describe: &dyn Fn(&str) -> bool,
         now: Now,
-    ) {
-        let Some(pattern) = self.members.get(id).and_then(|member| member.metadata.subscription.regex.clone()) else {
-            return;
-        };
-        let (version, before) = (lookup.version(), self.regexes.get(&pattern));
+        changed: &mut Changes,
+    ) -> bool {
+        let (version, before) = (lookup.version(), self.regexes.get(pattern));
         if before.is_some_and(|before| before.version == version) {
-            return;
+            return false;
         }
-        let Ok(regex) = compile_regex(&pattern) else { return };
+        let Ok(regex) = compile_regex(pattern) else { return false };
         let topics: BTreeSet<_> =
             lookup.names().into_iter().filter(|name| regex.is_match(name) && may_describe(name)).collect();
-        if before.is_none_or(|before| before.topics != topics) {
-            self.changed.insert(RecordKey::Regex(pattern.clone()));
-            self.subscriptions_changed();
+        let differs = before.is_none_or(|before| before.topics != topics);
+        if differs {
+            changed.insert(RecordKey::Regex(pattern.to_owned()));
         }
-        self.regexes.insert(pattern, ResolvedRegex::new(topics, version, now.wall_ms));
+        self.regexes.insert(pattern.to_owned(), ResolvedRegex::new(topics, version, now.wall_ms));
+        differs
     }
 
-    /// Computes new targets if members, subscriptions or topics have changed.
-    pub(super) fn update_targets(&mut self, lookup: &dyn TopicLookup, now: Now) {
+    /// Reads the subscribed topics again if they are stale. Returns whether they changed.
+    pub(super) fn refresh(&mut self, members: &Members, lookup: &dyn TopicLookup) -> bool {
         let version = Some(lookup.version());
-        if self.topics.version != version {
-            let names: BTreeSet<_> = self.members.values().flat_map(|member| self.topics_of(member)).collect();
-            let by_name =
-                names.into_iter().filter_map(|name| Some((name.clone(), lookup.id_and_size(name)?))).collect();
-            let hash = hash_of(&by_name);
-            if hash != self.topics.hash {
-                self.raise_epoch();
-            }
-            self.topics = SubscribedTopics { by_name, version, hash };
+        if self.version == version {
+            return false;
         }
-        if self.assignment_epoch != self.epoch {
-            self.assign(now);
-        }
+        let names: BTreeSet<_> = members.values().flat_map(|member| self.topics_of(member)).collect();
+        self.topics = names.into_iter().filter_map(|name| Some((name.clone(), lookup.id_and_size(name)?))).collect();
+        self.version = version;
+        let before = std::mem::replace(&mut self.hash, hash_of(&self.topics));
+        self.hash != before
     }
 
-    pub(super) fn assign(&mut self, now: Now) {
-        let known = &self.topics.by_name;
-        let subscribers: Vec<_> = self
-            .members
+    /// Runs the assignor. The targets are in the order of [`Members::iter`].
+    pub(super) fn compute_targets(&self, members: &Members) -> Vec<BTreeSet<Partition>> {
+        let subscribers: Vec<_> = members
             .iter()
             .map(|(id, member)| Subscriber {
                 name: member.metadata.instance_id.as_ref().unwrap_or(id),
-                topics: self.topics_of(member).filter_map(|name| Some(known.get(name)?.0)).collect(),
+                topics: self.topics_of(member).filter_map(|name| Some(self.topics.get(name)?.0)).collect(),
                 before: &member.target,
             })
             .collect();
-        let targets = self.assignor().assign(&subscribers, &known.values().copied().collect());
-        for ((id, member), target) in self.members.iter_mut().zip(targets) {
-            if member.target != target {
-                member.target = target;
-                self.changed.insert(RecordKey::Target(id.clone()));
-            }
-        }
-        (self.assignment_epoch, self.assigned_at_ms) = (self.epoch, now.wall_ms);
-        self.changed.insert(RecordKey::AssignmentEpoch);
+        members.assignor().assign(&subscribers, &self.topics.values().copied().collect())
     }
 }
 

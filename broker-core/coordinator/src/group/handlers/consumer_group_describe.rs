@@ -25,8 +25,9 @@ impl GroupCoordinator {
     async fn find_described(&self, group: &str) -> Result<DescribedGroup, GroupError> {
         check_member_group_id(group)?;
         self.inner.ready(group).await?;
-        let found =
-            self.inner.look(group, |entry, _now| Some(described(entry.group.as_consumer()?, &*self.inner.topics)));
+        let found = self
+            .inner
+            .with_entry(group, |entry, _now| Some(described(entry.group.as_consumer()?, &*self.inner.topics)));
         found.flatten().ok_or(GroupError::GroupIdNotFound)
     }
 }

@@ -6,7 +6,7 @@ use levada_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbea
 use uuid::Uuid;
 
 use super::super::consumer::{
-    Assignor, Heartbeat, HeartbeatAnswer, JOIN_EPOCH, STATIC_LEAVE_EPOCH, by_topic, compile_regex, partitions_of,
+    Assignor, Heartbeat, HeartbeatOutcome, JOIN_EPOCH, STATIC_LEAVE_EPOCH, by_topic, compile_regex, partitions_of,
 };
 use super::super::machine::GroupError;
 use super::super::records::{duration, millis};
@@ -14,11 +14,12 @@ use super::{Caller, Entry, GroupCoordinator, MAX_STRING};
 
 /// First version in which a new member brings its id.
 const OWN_MEMBER_ID: i16 = 1;
-/// Characters of an error message. A message may quote the request.
+/// Maximum number of characters in an error message, which may quote the request.
 const MAX_MESSAGE: usize = 1000;
 
 impl GroupCoordinator {
-    /// Answers a member of the consumer protocol. A regular expression matches only topics for which `may_describe` is true.
+    /// Handles a heartbeat of the consumer protocol. A regular expression matches only topics for which `may_describe`
+    /// is true.
     pub async fn consumer_group_heartbeat(
         &self,
         caller: &Caller<'_>,
@@ -29,7 +30,7 @@ impl GroupCoordinator {
             request.member_id = Uuid::from_bytes(self.inner.env.rng.uuid_bytes()).to_string();
         }
         if let Err((code, message)) = validate(&request) {
-            return refused(code, &message);
+            return rejected(code, &message);
         }
         let beat = Heartbeat {
             member_id: request.member_id,
@@ -46,21 +47,21 @@ impl GroupCoordinator {
                 .topic_partitions
                 .map(|all| all.into_iter().flat_map(|each| partitions_of(each.topic_id, each.partitions)).collect()),
             may_describe,
-            room: self.inner.member_room(),
+            available_bytes: self.inner.available_member_bytes(),
         };
         match self.consumer_beat(&request.group_id, &beat).await {
-            Ok(answer) => response(beat.member_id, answer),
-            Err(error) => refused(error.error_code(), &error.to_string()),
+            Ok(outcome) => response(beat.member_id, outcome),
+            Err(error) => rejected(error.error_code(), &error.to_string()),
         }
     }
 
-    async fn consumer_beat(&self, group: &str, beat: &Heartbeat<'_>) -> Result<HeartbeatAnswer, GroupError> {
+    async fn consumer_beat(&self, group: &str, beat: &Heartbeat<'_>) -> Result<HeartbeatOutcome, GroupError> {
         self.inner.ready(group).await?;
         let step = |entry: &mut Entry, now| {
-            let answer = entry.group.consumer_heartbeat(beat, &*self.inner.topics, now);
-            ((answer, self.inner.written(entry)), Vec::new())
+            let response = entry.group.consumer_heartbeat(beat, &*self.inner.topics, now);
+            ((response, self.inner.written(entry)), Vec::new())
         };
-        let (answer, written) = if beat.epoch == JOIN_EPOCH {
+        let (response, written) = if beat.epoch == JOIN_EPOCH {
             self.inner.step_or_create(group, true, step)?
         } else if let Some(stepped) = self.inner.step(group, step) {
             stepped
@@ -70,7 +71,7 @@ impl GroupCoordinator {
             return Err(GroupError::GroupIdNotFound);
         };
         written.wait().await?;
-        answer
+        response
     }
 }
 
@@ -110,18 +111,18 @@ fn validate(request: &ConsumerGroupHeartbeatRequest) -> Result<(), (ErrorCode, S
     }
 }
 
-fn refused(code: ErrorCode, message: &str) -> ConsumerGroupHeartbeatResponse {
+fn rejected(code: ErrorCode, message: &str) -> ConsumerGroupHeartbeatResponse {
     let error_message = Some(message.chars().take(MAX_MESSAGE).collect());
     ConsumerGroupHeartbeatResponse { error_code: code.code(), error_message, ..Default::default() }
 }
 
-fn response(member_id: String, answer: HeartbeatAnswer) -> ConsumerGroupHeartbeatResponse {
+fn response(member_id: String, outcome: HeartbeatOutcome) -> ConsumerGroupHeartbeatResponse {
     let topic = |(topic_id, partitions)| ConsumerGroupHeartbeatResponseTopicPartitions { topic_id, partitions };
     ConsumerGroupHeartbeatResponse {
         member_id: Some(member_id),
-        member_epoch: answer.epoch,
-        heartbeat_interval_ms: millis(answer.interval),
-        assignment: answer.assignment.map(|all| Assignment { topic_partitions: by_topic(&all).map(topic).collect() }),
+        member_epoch: outcome.epoch,
+        heartbeat_interval_ms: millis(outcome.interval),
+        assignment: outcome.assignment.map(|all| Assignment { topic_partitions: by_topic(&all).map(topic).collect() }),
         ..Default::default()
     }
 }

@@ -12,10 +12,10 @@ use super::super::consumer::{self, ConsumerGroup};
 use super::super::machine::{CONSUMER_PROTOCOL_TYPE, Group, GroupState, Member};
 use super::{Caller, GroupCoordinator};
 
-/// First version that says that a group doesn't exist; before it is described as dead.
+/// First version that reports a missing group. Earlier versions describe it as dead.
 const NOT_FOUND: i16 = 6;
-/// What `authorized_operations` is where nobody asked.
-const NOT_ASKED: i32 = i32::MIN;
+/// The value of `authorized_operations` if the client did not request it.
+const NOT_REQUESTED: i32 = i32::MIN;
 
 impl GroupCoordinator {
     /// Describes groups. `authorized_operations` is given per group where the request wants it (a bit field of ACL operations).
@@ -26,12 +26,12 @@ impl GroupCoordinator {
         authorized_operations: impl Fn(&str) -> i32,
     ) -> DescribeGroupsResponse {
         let mut groups = Vec::new();
-        // Each once: an answer is much larger than what asks for it.
+        // Describe each group once, because a description is much larger than the id that requests it.
         let mut seen = HashSet::new();
         for group in request.groups.iter().filter(|group| seen.insert(group.as_str())) {
             let mut described = self.describe(caller, group).await;
             described.authorized_operations =
-                if request.include_authorized_operations { authorized_operations(group) } else { NOT_ASKED };
+                if request.include_authorized_operations { authorized_operations(group) } else { NOT_REQUESTED };
             groups.push(described);
         }
         DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }
@@ -45,7 +45,7 @@ impl GroupCoordinator {
                 ..DescribedGroup::default()
             };
         }
-        let found = self.inner.look(group, |entry, _now| match &entry.group {
+        let found = self.inner.with_entry(group, |entry, _now| match &entry.group {
             AnyGroup::Classic(group) => described(group),
             AnyGroup::Consumer(group) => self.described_as_classic(group, entry.group.state()),
         });

@@ -16,13 +16,13 @@ impl GroupCoordinator {
     fn beat(&self, request: &HeartbeatRequest) -> Result<(), GroupError> {
         check_member_group_id(&request.group_id)?;
         match check(&self.inner, &self.inner.shard_of(&request.group_id)) {
-            // Members of a group that is being loaded have done nothing wrong and should stay where they are.
+            // Members of a group that is being loaded need not rejoin.
             Err(GroupError::CoordinatorLoadInProgress) => return Ok(()),
             checked => checked?,
         }
         let instance = request.group_instance_id.as_deref();
         // In a consumer group this may set a deadline for rejoining. The timer sees it within one session timeout.
-        let beat = self.inner.look(&request.group_id, |entry, now| {
+        let beat = self.inner.with_entry(&request.group_id, |entry, now| {
             entry.group.heartbeat(&request.member_id, instance, request.generation_id, now)
         });
         self.inner.unless_moved(&request.group_id, beat)?.unwrap_or(Err(GroupError::UnknownMemberId))

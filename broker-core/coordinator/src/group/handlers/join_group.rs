@@ -1,5 +1,5 @@
-//! JoinGroup (11), versions 0 to 9: 1 rebalance timeout, 4 member id required, 5 static members, 7 protocol type in the answer, 8 reason,
-//! 9 skip assignment.
+//! JoinGroup (11), versions 0 to 9: 1 rebalance timeout, 4 member id required, 5 static members, 7 protocol type in the
+//! response, 8 reason, 9 skip assignment.
 
 use bytes::Bytes;
 use levada_env::time::Duration;
@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::super::entry::Parked;
-use super::super::inner::Inner;
-use super::super::machine::{GroupError, GroupState, JoinAnswer, JoinGranted, JoinRequest, Protocol};
+
+use super::super::machine::{GroupError, GroupState, JoinGranted, JoinOutcome, JoinRequest, Protocol};
 use super::{Caller, GroupCoordinator, MAX_STRING, check_member_group_id};
 
 /// First version in which a new member must come back with its id (KIP-394).
@@ -21,21 +21,22 @@ const NULLABLE_PROTOCOL: i16 = 7;
 const SKIP_ASSIGNMENT: i16 = 9;
 
 impl GroupCoordinator {
-    /// Takes a member into a group. Waits until all members have joined: up to the rebalance timeout, beyond any usual request timeout.
+    /// Adds a member to a group and waits until all members have joined. That can take the whole rebalance timeout,
+    /// which exceeds the usual request timeout.
     pub async fn join_group(&self, caller: &Caller<'_>, request: JoinGroupRequest) -> JoinGroupResponse {
         let member_id = request.member_id.clone();
-        let refused = |error| JoinAnswer::Refused { error, member_id };
-        let answer = self.join(caller, request).await.unwrap_or_else(refused);
-        response(answer, caller.api_version)
+        let rejected = |error| JoinOutcome::Rejected { error, member_id };
+        let response = self.join(caller, request).await.unwrap_or_else(rejected);
+        to_wire(response, caller.api_version)
     }
 
-    async fn join(&self, caller: &Caller<'_>, request: JoinGroupRequest) -> Result<JoinAnswer, GroupError> {
+    async fn join(&self, caller: &Caller<'_>, request: JoinGroupRequest) -> Result<JoinOutcome, GroupError> {
         check_member_group_id(&request.group_id)?;
         self.inner.ready(&request.group_id).await?;
         let group = request.group_id.clone();
         let is_new = request.member_id.is_empty();
-        let request = self.inner.join_request(caller, request)?;
-        let (reply, answer) = oneshot::channel();
+        let request = self.join_request(caller, request)?;
+        let (reply, response) = oneshot::channel();
         let step = |entry: &mut super::Entry, now| {
             let ticket = entry.park(Parked::Join(reply));
             let topics = &*self.inner.topics;
@@ -51,11 +52,9 @@ impl GroupCoordinator {
             self.inner.unless_moved(&group, self.inner.step(&group, step))?.ok_or(GroupError::UnknownMemberId)?
         };
         written.wait().await?;
-        answer.await.map_err(|_| GroupError::CoordinatorNotAvailable)
+        response.await.map_err(|_| GroupError::CoordinatorNotAvailable)
     }
-}
 
-impl Inner {
     fn join_request(&self, caller: &Caller<'_>, request: JoinGroupRequest) -> Result<JoinRequest, GroupError> {
         let instance = request.group_instance_id;
         let names = [caller.client_id, caller.client_host, instance.as_deref().unwrap_or_default()];
@@ -69,7 +68,7 @@ impl Inner {
             name: protocol.name,
             metadata: Bytes::copy_from_slice(&protocol.metadata),
         };
-        let uuid = Uuid::from_bytes(self.env.rng.uuid_bytes());
+        let uuid = Uuid::from_bytes(self.inner.env.rng.uuid_bytes());
         Ok(JoinRequest {
             member_id: request.member_id,
             fresh_member_id: format!("{}-{uuid}", instance.as_deref().unwrap_or(caller.client_id)),
@@ -77,13 +76,13 @@ impl Inner {
             client_id: caller.client_id.to_owned(),
             client_host: caller.client_host.to_owned(),
             session_timeout,
-            // Version 0 has none; its clients expect the session timeout to do for both.
+            // Version 0 has no rebalance timeout and uses the session timeout for both.
             rebalance_timeout: if rebalance < 0 { session_timeout } else { millis(rebalance) },
             protocol_type: request.protocol_type,
             protocols: request.protocols.into_iter().map(protocol).collect(),
             require_known_member_id: caller.api_version >= KNOWN_MEMBER_ID,
             supports_skip_assignment: caller.api_version >= SKIP_ASSIGNMENT,
-            room: self.member_room(),
+            available_bytes: self.inner.available_member_bytes(),
         })
     }
 }
@@ -92,10 +91,10 @@ fn millis(value: i32) -> Duration {
     Duration::from_millis(u64::try_from(value).unwrap_or_default())
 }
 
-fn response(answer: JoinAnswer, version: i16) -> JoinGroupResponse {
-    let response = match answer {
-        JoinAnswer::Granted(granted) => granted_response(*granted),
-        JoinAnswer::Refused { error, member_id } => JoinGroupResponse {
+fn to_wire(response: JoinOutcome, version: i16) -> JoinGroupResponse {
+    let response = match response {
+        JoinOutcome::Granted(granted) => granted_response(*granted),
+        JoinOutcome::Rejected { error, member_id } => JoinGroupResponse {
             error_code: error.code(),
             member_id,
             protocol_name: None,

@@ -11,7 +11,7 @@ use super::{Caller, GroupCoordinator};
 use crate::runtime::loaded;
 
 impl GroupCoordinator {
-    /// Lists all groups that fit the filters; the caller leaves out those it may not show.
+    /// Lists all groups that match the filters. The caller removes those that the client may not describe.
     pub async fn list_groups(&self, _caller: &Caller<'_>, request: &ListGroupsRequest) -> ListGroupsResponse {
         match self.list(request).await {
             Ok(groups) => ListGroupsResponse { groups, ..ListGroupsResponse::default() },
@@ -27,7 +27,7 @@ impl GroupCoordinator {
         let mut groups = Vec::new();
         for shard in self.inner.runtime.shards().iter() {
             match loaded(&self.inner, shard).await {
-                // Each broker lists its own; clients ask all of them.
+                // Each broker lists its own groups, and clients query all brokers.
                 Err(GroupError::NotCoordinator) => continue,
                 loaded => loaded?,
             }
@@ -44,7 +44,7 @@ impl GroupCoordinator {
     }
 }
 
-/// An empty filter fits all. Kafka's tools write the names in any case.
+/// An empty filter matches everything. Matching ignores case, as Kafka's tools expect.
 struct Filter(HashSet<String>);
 
 impl Filter {

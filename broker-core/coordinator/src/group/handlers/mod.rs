@@ -1,4 +1,5 @@
-//! One file per request: read it, ask the group, answer. What the answer's version lacks is left at its default.
+//! One file per request. Each translates the request, steps the group and builds the response. Fields that the
+//! response's version lacks keep their defaults.
 
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -18,7 +19,7 @@ use super::entry::Entry;
 use super::machine::GroupError;
 use super::{Caller, GroupCoordinator};
 
-/// What an entry of a write takes in memory beside its names.
+/// Memory that an entry of a write uses in addition to its names.
 const WRITE_OVERHEAD: usize = 64;
 
 /// Longest string the record formats can hold.

@@ -21,10 +21,11 @@ use levada_broker_log::TransactionGuard;
 
 /// First version with topic ids instead of names.
 const TOPIC_IDS: i16 = 10;
-/// First version that says that a group doesn't exist.
+/// First version that reports a missing group.
 const GROUP_NOT_FOUND: i16 = 9;
 
-/// A request's topics by name, with the verdict on each partition; what has none yet depends on the group and the log.
+/// A request's topics by name, with the validation result of each partition. The result of a valid partition depends on
+/// the group and the log.
 pub(super) struct Checked {
     accepted: Vec<Commit>,
     topics: Vec<OffsetCommitResponseTopic>,
@@ -37,7 +38,7 @@ pub(super) struct Transaction {
 }
 
 impl GroupCoordinator {
-    /// Commits offsets. Answers when they are durable (invariant 7).
+    /// Commits offsets, and responds when they are durable (invariant 7).
     pub async fn offset_commit(&self, caller: &Caller<'_>, request: OffsetCommitRequest) -> OffsetCommitResponse {
         self.commit_in(None, caller, request).await
     }
@@ -67,13 +68,13 @@ impl GroupCoordinator {
         let mut checked = Checked { accepted: Vec::new(), topics: Vec::with_capacity(request.topics.len()) };
         for topic in &request.topics {
             let name = self.name_of(caller, topic);
-            let mut answered = OffsetCommitResponseTopic {
+            let mut topic_response = OffsetCommitResponseTopic {
                 name: topic.name.clone(),
                 topic_id: topic.topic_id,
                 partitions: Vec::with_capacity(topic.partitions.len()),
             };
             for partition in &topic.partitions {
-                let verdict = match &name {
+                let outcome = match &name {
                     Err(error) => *error,
                     Ok(name) if !self.inner.topics.has_partition(name, partition.partition_index) => {
                         ErrorCode::UnknownTopicOrPartition
@@ -85,12 +86,12 @@ impl GroupCoordinator {
                         ErrorCode::None
                     }
                 };
-                answered.partitions.push(OffsetCommitResponsePartition {
+                topic_response.partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: verdict as i16,
+                    error_code: outcome as i16,
                 });
             }
-            checked.topics.push(answered);
+            checked.topics.push(topic_response);
         }
         checked
     }
@@ -159,8 +160,8 @@ impl GroupCoordinator {
         done.await.unwrap_or(Err(GroupError::CoordinatorNotAvailable))
     }
 
-    /// Waits for room among what clients have on its way to the log (invariant 9): a write goes on when its client is gone,
-    /// so nothing else bounds how many there are.
+    /// Waits for capacity in the budget of pending writes (invariant 9). A write continues after its client
+    /// disconnects, so nothing else bounds their number.
     pub(super) async fn write_permit(&self, bytes: usize) -> Result<OwnedSemaphorePermit, GroupError> {
         let permits = bytes.clamp(1, self.inner.options.max_pending_write_bytes);
         let budget = Arc::clone(&self.inner.write_budget);
@@ -184,7 +185,7 @@ fn encode(group: &str, accepted: &[Commit]) -> Result<Vec<EncodedRecord>, GroupE
     accepted.iter().map(encode).collect::<Result<_, _>>().map_err(|_| GroupError::RecordRefused)
 }
 
-/// A member commits to a group that is gone. Older clients only know that their generation is over.
+/// The error for a commit to a missing group. Older clients understand only ILLEGAL_GENERATION.
 fn no_group(version: i16) -> GroupError {
     if version >= GROUP_NOT_FOUND { GroupError::GroupIdNotFound } else { GroupError::IllegalGeneration }
 }

@@ -31,9 +31,9 @@ impl GroupCoordinator {
         let size = |topic: &OffsetDeleteRequestTopic| topic.partitions.len() * (topic.name.len() + WRITE_OVERHEAD);
         let permit = self.write_permit(request.topics.iter().map(size).sum()).await?;
         let (reply, done) = oneshot::channel();
-        let checked = self.inner.look(group, |entry, _now| {
+        let checked = self.inner.with_entry(group, |entry, _now| {
             entry.group.validate_offset_delete()?;
-            let verdict = |topic: &OffsetDeleteRequestTopic| {
+            let outcome = |topic: &OffsetDeleteRequestTopic| {
                 if self.inner.topics.id_of(&topic.name).is_none() {
                     ErrorCode::UnknownTopicOrPartition
                 } else if entry.group.is_subscribed_to(&topic.name) {
@@ -42,23 +42,23 @@ impl GroupCoordinator {
                     ErrorCode::None
                 }
             };
-            let verdicts: Vec<ErrorCode> = request.topics.iter().map(verdict).collect();
+            let outcomes: Vec<ErrorCode> = request.topics.iter().map(outcome).collect();
             let mut selection = Vec::new();
-            for (topic, _) in request.topics.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == ErrorCode::None) {
+            for (topic, _) in request.topics.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == ErrorCode::None) {
                 selection.extend(topic.partitions.iter().map(|p| (topic.name.clone(), p.partition_index)));
             }
             let write = DeleteOffsetsWrite::new(group.clone(), selection, reply, permit);
             enqueue(&self.inner, &self.inner.shard_of(group), Box::new(write));
-            Ok(verdicts)
+            Ok(outcomes)
         });
-        let verdicts = checked.unwrap_or(Err(GroupError::GroupIdNotFound))?;
+        let outcomes = checked.unwrap_or(Err(GroupError::GroupIdNotFound))?;
         done.await.unwrap_or(Err(GroupError::CoordinatorNotAvailable))?;
-        Ok(request.topics.iter().zip(verdicts).map(|(topic, verdict)| answered(topic, verdict)).collect())
+        Ok(request.topics.iter().zip(outcomes).map(|(topic, outcome)| topic_response(topic, outcome)).collect())
     }
 }
 
-fn answered(topic: &OffsetDeleteRequestTopic, verdict: ErrorCode) -> OffsetDeleteResponseTopic {
-    let partition = |partition_index| OffsetDeleteResponsePartition { partition_index, error_code: verdict as i16 };
+fn topic_response(topic: &OffsetDeleteRequestTopic, outcome: ErrorCode) -> OffsetDeleteResponseTopic {
+    let partition = |partition_index| OffsetDeleteResponsePartition { partition_index, error_code: outcome as i16 };
     OffsetDeleteResponseTopic {
         name: topic.name.clone(),
         partitions: topic.partitions.iter().map(|p| partition(p.partition_index)).collect(),

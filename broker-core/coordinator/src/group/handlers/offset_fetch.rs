@@ -1,6 +1,6 @@
 //! OffsetFetch (9), versions 1 to 10: 2 all topics, 5 leader epoch, 7 require stable, 8 several groups, 9 member epoch, 10 topic ids.
 //!
-//! `require_stable` asks to hold back offsets that an undecided transaction is about to change (UNSTABLE_OFFSET_COMMIT).
+//! `require_stable` withholds offsets that an open transaction may change (UNSTABLE_OFFSET_COMMIT).
 
 use std::collections::{HashMap, HashSet};
 
@@ -26,8 +26,8 @@ const TOPIC_IDS: i16 = 10;
 const NO_OFFSET: i64 = -1;
 
 impl GroupCoordinator {
-    /// Tells committed offsets: those asked for, or all of a group. A group that doesn't exist has none, which is no error. Of topics that
-    /// the caller may not see nothing is told; `may_see` says which it may.
+    /// Returns the requested committed offsets, or all offsets of a group. A missing group has none, which is not an
+    /// error. Offsets of topics for which `may_see` is false are not revealed.
     pub async fn offset_fetch(
         &self,
         caller: &Caller<'_>,
@@ -66,18 +66,18 @@ impl GroupCoordinator {
         may_see: &(dyn Fn(&str) -> bool + Sync),
     ) -> OffsetFetchResponseGroup {
         let group_id = request.group_id.clone();
-        request.topics.iter_mut().for_each(keep_each_once);
+        request.topics.iter_mut().for_each(deduplicate);
         if let Err(error) = self.fetchable(&request).await {
             return failed(request, error, caller.api_version);
         }
         let options = FetchOptions { by_id: caller.api_version >= TOPIC_IDS, stable, may_see };
-        let answer = |offsets: &GroupOffsets| match &request.topics {
-            None => self.answer_all(offsets, &options),
-            Some(asked) => asked.iter().map(|topic| self.answer_topic(offsets, topic, &options)).collect(),
+        let response = |offsets: &GroupOffsets| match &request.topics {
+            None => self.all_offsets(offsets, &options),
+            Some(requested) => requested.iter().map(|topic| self.topic_offsets(offsets, topic, &options)).collect(),
         };
-        let found = self.inner.look(&group_id, |entry, _now| answer(&entry.offsets));
+        let found = self.inner.with_entry(&group_id, |entry, _now| response(&entry.offsets));
         let topics = match self.inner.unless_moved(&group_id, found) {
-            Ok(found) => found.unwrap_or_else(|| answer(&GroupOffsets::default())),
+            Ok(found) => found.unwrap_or_else(|| response(&GroupOffsets::default())),
             Err(error) => return failed(request, error, caller.api_version),
         };
         OffsetFetchResponseGroup { group_id, topics, ..OffsetFetchResponseGroup::default() }
@@ -89,11 +89,11 @@ impl GroupCoordinator {
         self.inner.ready(group).await?;
         let Some(member) = request.member_id.as_ref().filter(|_| epoch >= 0) else { return Ok(()) };
         let checked =
-            self.inner.look(group, |entry, _now| Some(entry.group.as_consumer()?.validate_fetch(member, epoch)));
+            self.inner.with_entry(group, |entry, _now| Some(entry.group.as_consumer()?.validate_fetch(member, epoch)));
         checked.flatten().unwrap_or(Ok(()))
     }
 
-    fn answer_all(&self, offsets: &GroupOffsets, options: &FetchOptions<'_>) -> Vec<OffsetFetchResponseTopics> {
+    fn all_offsets(&self, offsets: &GroupOffsets, options: &FetchOptions<'_>) -> Vec<OffsetFetchResponseTopics> {
         let mut topics = Vec::new();
         for (name, partitions) in offsets.topics().filter(|(name, _)| (options.may_see)(name)) {
             let topic_id = if options.by_id { self.inner.topics.id_of(name) } else { Some(Uuid::nil()) };
@@ -102,42 +102,43 @@ impl GroupCoordinator {
             topics.push(OffsetFetchResponseTopics {
                 name: name.to_owned(),
                 topic_id,
-                partitions: partitions.keys().map(|index| options.answer(offsets, name, *index)).collect(),
+                partitions: partitions.keys().map(|index| options.response(offsets, name, *index)).collect(),
             });
         }
         topics
     }
 
-    fn answer_topic(
+    fn topic_offsets(
         &self,
         offsets: &GroupOffsets,
-        asked: &OffsetFetchRequestTopics,
+        requested: &OffsetFetchRequestTopics,
         options: &FetchOptions<'_>,
     ) -> OffsetFetchResponseTopics {
-        let name = if options.by_id { self.inner.topics.name_of(asked.topic_id) } else { Some(asked.name.clone()) };
+        let name =
+            if options.by_id { self.inner.topics.name_of(requested.topic_id) } else { Some(requested.name.clone()) };
         let partition = |index: &i32| match &name {
             None => missing(*index, ErrorCode::UnknownTopicId as i16),
             Some(name) if !(options.may_see)(name) => missing(*index, ErrorCode::TopicAuthorizationFailed as i16),
-            Some(name) => options.answer(offsets, name, *index),
+            Some(name) => options.response(offsets, name, *index),
         };
         OffsetFetchResponseTopics {
-            name: asked.name.clone(),
-            topic_id: asked.topic_id,
-            partitions: asked.partition_indexes.iter().map(partition).collect(),
+            name: requested.name.clone(),
+            topic_id: requested.topic_id,
+            partitions: requested.partition_indexes.iter().map(partition).collect(),
         }
     }
 }
 
-/// How offsets are asked for.
+/// The options of an OffsetFetch request.
 struct FetchOptions<'a> {
     by_id: bool,
-    /// Not where a transaction may change them.
+    /// Withhold offsets that an open transaction may change.
     stable: bool,
     may_see: &'a (dyn Fn(&str) -> bool + Sync),
 }
 
 impl FetchOptions<'_> {
-    fn answer(&self, offsets: &GroupOffsets, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
+    fn response(&self, offsets: &GroupOffsets, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
         match offsets.get(topic, index) {
             _ if self.stable && offsets.is_unstable(topic, index) => {
                 missing(index, ErrorCode::UnstableOffsetCommit as i16)
@@ -148,8 +149,8 @@ impl FetchOptions<'_> {
     }
 }
 
-/// A partition that is named again is answered once: the metadata of a commit is much longer than a partition's number.
-fn keep_each_once(topics: &mut Vec<OffsetFetchRequestTopics>) {
+/// Removes repeated partitions, because a commit's metadata is much larger than the index that requests it.
+fn deduplicate(topics: &mut Vec<OffsetFetchRequestTopics>) {
     let mut seen: HashMap<(String, Uuid), HashSet<i32>> = HashMap::new();
     for topic in topics {
         let seen = seen.entry((topic.name.clone(), topic.topic_id)).or_default();
@@ -192,7 +193,7 @@ fn failed(request: OffsetFetchRequestGroup, error: GroupError, version: i16) -> 
     }
 }
 
-/// The answer's form before version 8.
+/// Converts the response to its form before version 8.
 fn single(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponse {
     let partition = |partition: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,

@@ -9,7 +9,7 @@ use super::super::machine::{GroupError, SyncGranted, SyncRequest};
 use super::{Caller, GroupCoordinator, check_member_group_id};
 
 impl GroupCoordinator {
-    /// Gives a member its assignment. Waits for the leader's decision and for its record.
+    /// Returns a member's assignment. Waits until the leader's assignment is durable.
     pub async fn sync_group(&self, _caller: &Caller<'_>, request: SyncGroupRequest) -> SyncGroupResponse {
         match self.sync(request).await {
             Ok(granted) => SyncGroupResponse {
@@ -37,9 +37,9 @@ impl GroupCoordinator {
             protocol_type: request.protocol_type,
             protocol_name: request.protocol_name,
             assignments,
-            room: self.inner.member_room(),
+            available_bytes: self.inner.available_member_bytes(),
         };
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let step = |entry: &mut super::Entry, now| {
             let ticket = entry.park(Parked::Sync(reply));
             let outputs = entry.group.sync(request, ticket, &*self.inner.topics, now);
@@ -47,6 +47,6 @@ impl GroupCoordinator {
         };
         let stepped = self.inner.unless_moved(&group, self.inner.step(&group, step))?;
         stepped.ok_or(GroupError::UnknownMemberId)?.wait().await?;
-        answer.await.map_err(|_| GroupError::CoordinatorNotAvailable)?
+        response.await.map_err(|_| GroupError::CoordinatorNotAvailable)?
     }
 }

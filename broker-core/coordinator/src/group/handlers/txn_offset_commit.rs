@@ -1,5 +1,5 @@
-//! TxnOffsetCommit (28), versions 0 to 5: offsets that count once their producer's transaction is committed; 3 membership. And the markers
-//! that decide about them.
+//! TxnOffsetCommit (28), versions 0 to 5: 3 membership. Its offsets take effect when the producer's transaction
+//! commits. This file also writes the markers that end such transactions.
 
 use levada_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use levada_wire::messages::txn_offset_commit::{
@@ -17,16 +17,17 @@ use super::{Caller, GroupCoordinator};
 use crate::runtime::{TransactionalProducer, check, enqueue};
 use levada_broker_log::TransactionGuard;
 
-/// The version of OffsetCommit whose rules hold: topics by name, and a member of a group that is gone hears that its generation is over.
+/// The version of OffsetCommit whose rules apply: topics by name, and ILLEGAL_GENERATION for a missing group.
 const OFFSET_COMMIT: i16 = 8;
 
 impl GroupCoordinator {
-    /// To be taken before the coordinator of transactions is asked about the producer, and given to [`Self::txn_offset_commit`].
+    /// Take this guard before verifying the producer with the transaction coordinator, and pass it to
+    /// [`Self::txn_offset_commit`].
     pub fn guard_transaction(&self, group: &str, producer_id: i64) -> TransactionGuard {
         self.inner.shard_of(group).state.guards.guard(producer_id, 0)
     }
 
-    /// Commits offsets as part of a producer's transaction. Answers when they are durable.
+    /// Commits offsets as part of a producer's transaction, and responds when they are durable.
     pub async fn txn_offset_commit(
         &self,
         caller: &Caller<'_>,
@@ -43,10 +44,11 @@ impl GroupCoordinator {
             ..OffsetCommitRequest::default()
         };
         let caller = Caller { api_version: OFFSET_COMMIT, ..*caller };
-        answer(self.commit_in(Some(Transaction { producer, guard }), &caller, commit).await)
+        response(self.commit_in(Some(Transaction { producer, guard }), &caller, commit).await)
     }
 
-    /// Writes the marker that ends a producer's transaction in a partition of `__consumer_offsets`, and has its offsets count or forgotten.
+    /// Writes the marker that ends a producer's transaction in a partition of `__consumer_offsets`, then applies or
+    /// discards its offsets.
     pub async fn end_transaction(
         &self,
         partition: i32,
@@ -74,7 +76,7 @@ fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     OffsetCommitRequestTopic { name: topic.name, partitions, ..OffsetCommitRequestTopic::default() }
 }
 
-fn answer(response: OffsetCommitResponse) -> TxnOffsetCommitResponse {
+fn response(committed: OffsetCommitResponse) -> TxnOffsetCommitResponse {
     let topic = |topic: levada_wire::messages::offset_commit::OffsetCommitResponseTopic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         partitions: topic
@@ -86,5 +88,5 @@ fn answer(response: OffsetCommitResponse) -> TxnOffsetCommitResponse {
             })
             .collect(),
     };
-    TxnOffsetCommitResponse { topics: response.topics.into_iter().map(topic).collect(), ..Default::default() }
+    TxnOffsetCommitResponse { topics: committed.topics.into_iter().map(topic).collect(), ..Default::default() }
 }

@@ -1,4 +1,4 @@
-//! A member of a group: its identity, what it offers, and what it waits for.
+//! A member of a classic group: its identity, its protocols and its parked requests.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,9 @@ use levada_env::time::{Duration, Instant};
 
 use super::step::{JoinRequest, MemberSnapshot, Protocol, Ticket};
 
-/// What a member takes beside its names and metadata: its places in the group's tables and in the answers about it.
+/// Memory that a member uses in addition to its names and metadata, in the group's tables and in responses.
 const MEMBER_OVERHEAD: usize = 2048;
-/// What a protocol takes beside its name and metadata.
+/// Memory that a protocol uses in addition to its name and metadata.
 const PROTOCOL_OVERHEAD: usize = 128;
 
 /// A member. Its id is the key it is stored under.
@@ -25,23 +25,24 @@ pub(crate) struct Member {
     pub session_timeout: Duration,
     /// Rebalance timeout.
     pub rebalance_timeout: Duration,
-    /// Protocols offered, most wanted first.
+    /// Supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
     /// Assignment of the current generation; empty until there is one.
     pub assignment: Bytes,
-    /// Order of arrival, so that the longest-standing member leads.
+    /// Order of arrival. The oldest member becomes the leader.
     pub(super) arrival: u64,
     /// The parked JoinGroup.
     pub(super) join: Option<ParkedJoin>,
     /// The parked SyncGroup.
     pub(super) sync: Option<Ticket>,
-    /// True until its first JoinGroup was answered. It cannot heartbeat before, so only its join's own timeout removes it.
+    /// True until its first JoinGroup completes. It cannot heartbeat before then, so only the new-member timeout
+    /// removes it.
     pub(super) is_new: bool,
-    /// When the session ends; `None` while a parked request shows that the member lives.
+    /// When the session expires. `None` while a parked request keeps the member alive.
     pub(super) session_deadline: Option<Instant>,
 }
 
-/// A JoinGroup that waits for its answer.
+/// A JoinGroup that waits for its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ParkedJoin {
     pub(super) ticket: Ticket,
@@ -49,7 +50,7 @@ pub(super) struct ParkedJoin {
 }
 
 impl Member {
-    /// A member as it joins.
+    /// Creates a member from its JoinGroup request.
     pub(super) fn joining(request: &JoinRequest, arrival: u64) -> Self {
         Self {
             group_instance_id: request.group_instance_id.clone(),
@@ -67,7 +68,7 @@ impl Member {
         }
     }
 
-    /// A member as the log knows it. Only its chosen protocol is known.
+    /// Restores a member from the log, which stores only the selected protocol.
     pub(super) fn loaded(snapshot: MemberSnapshot, protocol: Option<&str>, arrival: u64, now: Instant) -> Self {
         Self {
             group_instance_id: snapshot.group_instance_id,
@@ -119,12 +120,11 @@ impl Member {
         self.protocols.iter().find_map(|offered| candidates.get(offered.name.as_str()).copied())
     }
 
-    /// The member was heard of.
     pub(super) fn renew_session(&mut self, now: Instant) {
         self.session_deadline = Some(now + self.session_timeout);
     }
 
-    /// What the log keeps of it.
+    /// The member's persistent state.
     pub(super) fn snapshot(&self, member_id: &str, protocol: Option<&str>, assignment: Bytes) -> MemberSnapshot {
         MemberSnapshot {
             member_id: member_id.to_owned(),
@@ -139,7 +139,7 @@ impl Member {
     }
 }
 
-/// Memory that a member would take that joins by `request`.
+/// Memory that the member created by `request` would use.
 pub(super) fn joining_bytes(request: &JoinRequest) -> usize {
     size(&request.client_id, &request.client_host, request.group_instance_id.as_deref(), &request.protocols)
 }
@@ -149,7 +149,7 @@ fn size(client_id: &str, client_host: &str, instance: Option<&str>, protocols: &
     names + protocol_bytes(protocols) + MEMBER_OVERHEAD
 }
 
-/// Memory that `protocols` take: many empty ones are not nothing.
+/// Memory that `protocols` use. Empty protocols count too.
 pub(super) fn protocol_bytes(protocols: &[Protocol]) -> usize {
     protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len() + PROTOCOL_OVERHEAD).sum()
 }

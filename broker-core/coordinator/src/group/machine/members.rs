@@ -1,18 +1,19 @@
-//! The members of a group with the sums kept over them.
+//! The members of a classic group, with their leader, their assignments and totals over them.
 //!
-//! Every change goes through here, so that the index of static members, the protocol counts, the number of parked joins and the bytes
-//! they take always agree with the members themselves ([`Members::check`] says so in the simulation).
+//! Every change goes through this type, so the index of static members, the protocol counts, the number of parked joins
+//! and the byte count always agree with the members. The simulation verifies this with `Members::check`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_env::time::Duration;
+use bytes::Bytes;
+use levada_env::time::{Duration, Instant};
 
 use super::member::{Member, ParkedJoin};
-use super::step::Protocol;
+use super::step::{GroupError, MemberSnapshot, Protocol};
 
 /// Members by id.
 #[derive(Debug, Clone, Default)]
-pub struct Members {
+pub(crate) struct Members {
     by_id: BTreeMap<String, Member>,
     by_instance: BTreeMap<String, String>,
     by_arrival: BTreeMap<u64, String>,
@@ -20,9 +21,146 @@ pub struct Members {
     awaiting_join: usize,
     bytes: usize,
     next_arrival: u64,
+    leader: Option<String>,
+    /// Total size of the assignments of the current generation.
+    assignment_bytes: usize,
 }
 
 impl Members {
+    /// Restores members from the log. The oldest member leads if `leader` is not a member.
+    pub(super) fn restore(
+        stored: Vec<MemberSnapshot>,
+        leader: Option<String>,
+        protocol: Option<&str>,
+        now: Instant,
+    ) -> Self {
+        let assignment_bytes = stored.iter().map(|member| member.assignment.len()).sum();
+        let mut members = Self { assignment_bytes, ..Self::default() };
+        for member in stored {
+            if !members.contains(&member.member_id) {
+                let arrival = members.next_arrival();
+                members.insert(member.member_id.clone(), Member::loaded(member, protocol, arrival, now));
+            }
+        }
+        members.leader = leader.filter(|id| members.contains(id)).or_else(|| members.oldest(|_| true).cloned());
+        members
+    }
+
+    /// Adds a new member. It becomes the leader if there is none.
+    pub(super) fn add(&mut self, id: &str, member: Member) {
+        self.insert(id.to_owned(), member);
+        self.leader.get_or_insert_with(|| id.to_owned());
+    }
+
+    /// Replaces the static member `old` with `member`, which inherits its leadership.
+    pub(super) fn replace(&mut self, old: &str, id: &str, member: Member) {
+        self.take(old);
+        if self.is_leader(old) {
+            self.leader = Some(id.to_owned());
+        }
+        self.insert(id.to_owned(), member);
+    }
+
+    /// Removes a member. If it was the leader, the oldest remaining member leads.
+    pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
+        let member = self.take(id)?;
+        if self.is_leader(id) {
+            self.leader = self.oldest(|_| true).cloned();
+        }
+        Some(member)
+    }
+
+    pub(super) fn leader(&self) -> Option<&str> {
+        self.leader.as_deref()
+    }
+
+    pub(super) fn is_leader(&self, member_id: &str) -> bool {
+        self.leader.as_deref() == Some(member_id)
+    }
+
+    /// Checks that a request comes from a member, and from the one that owns its instance id (KIP-345).
+    pub(super) fn validate(&self, member_id: &str, instance: Option<&str>) -> Result<(), GroupError> {
+        if let Some(instance) = instance {
+            match self.owner_of(instance) {
+                None => return Err(GroupError::UnknownMemberId),
+                Some(owner) if owner != member_id => return Err(GroupError::FencedInstanceId),
+                Some(_) => {}
+            }
+        }
+        if self.contains(member_id) { Ok(()) } else { Err(GroupError::UnknownMemberId) }
+    }
+
+    /// Keeps the leader if it rejoined, or else elects the oldest member that did. Returns false if none rejoined.
+    pub(super) fn elect_joined_leader(&mut self) -> bool {
+        let leader = self.leader.as_deref().and_then(|id| self.get(id));
+        if leader.is_some_and(Member::is_awaiting_join) {
+            return true;
+        }
+        let Some(elected) = self.oldest(Member::is_awaiting_join).cloned() else { return false };
+        self.leader = Some(elected);
+        true
+    }
+
+    pub(super) fn renew_session(&mut self, id: &str, now: Instant) {
+        if let Some(member) = self.by_id.get_mut(id) {
+            member.renew_session(now);
+        }
+    }
+
+    /// The earliest session deadline.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.by_id.values().filter_map(|member| member.session_deadline).min()
+    }
+
+    /// Returns the members whose session has expired. The caller removes them.
+    pub(super) fn expire_sessions(&mut self, now: Instant) -> Vec<String> {
+        let mut expired = Vec::new();
+        for (id, member) in &mut self.by_id {
+            if member.session_deadline.is_none_or(|deadline| deadline > now) {
+                continue;
+            }
+            if !member.is_new && (member.is_awaiting_join() || member.is_awaiting_sync()) {
+                // A parked request keeps the member alive. Its session restarts with the response.
+                member.session_deadline = None;
+            } else {
+                expired.push(id.clone());
+            }
+        }
+        expired
+    }
+
+    /// The dynamic members that have not rejoined. Static members stay until their session expires, since they may be
+    /// restarting.
+    pub(super) fn not_rejoined(&self) -> Vec<String> {
+        let missing = self.iter().filter(|(_, member)| !member.is_awaiting_join() && !member.is_static());
+        missing.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Clears all assignments and restarts the sessions of the members that rejoined. A static member that did not
+    /// rejoin keeps its deadline.
+    pub(super) fn begin_generation(&mut self, now: Instant) {
+        self.assignment_bytes = 0;
+        for member in self.by_id.values_mut() {
+            member.assignment = Bytes::new();
+            if member.is_awaiting_join() {
+                member.is_new = false;
+                member.renew_session(now);
+            }
+        }
+    }
+
+    /// Applies the leader's assignments, once they are durable.
+    pub(super) fn assign(&mut self, mut assignments: BTreeMap<String, Bytes>) {
+        self.assignment_bytes = assignments.values().map(Bytes::len).sum();
+        for (id, member) in &mut self.by_id {
+            member.assignment = assignments.remove(id).unwrap_or_default();
+        }
+    }
+
+    pub(super) fn assignment_bytes(&self) -> usize {
+        self.assignment_bytes
+    }
+
     /// The number of the next arrival.
     pub(super) fn next_arrival(&mut self) -> u64 {
         self.next_arrival += 1;
@@ -30,7 +168,7 @@ impl Members {
     }
 
     /// Adds a member under a new id. A static member's instance id must be free.
-    pub(super) fn add(&mut self, id: String, member: Member) {
+    fn insert(&mut self, id: String, member: Member) {
         debug_assert!(!self.by_id.contains_key(&id), "member ids are fresh");
         if let Some(instance) = &member.group_instance_id {
             self.by_instance.insert(instance.clone(), id.clone());
@@ -41,8 +179,8 @@ impl Members {
         self.by_id.insert(id, member);
     }
 
-    /// Removes a member with whatever it had parked.
-    pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
+    /// Removes a member, including its parked requests.
+    fn take(&mut self, id: &str) -> Option<Member> {
         let member = self.by_id.remove(id)?;
         if let Some(instance) = &member.group_instance_id
             && self.by_instance.get(instance).is_some_and(|owner| owner == id)
@@ -55,7 +193,7 @@ impl Members {
         Some(member)
     }
 
-    /// Replaces what a member offers.
+    /// Replaces a member's protocols and timeouts.
     pub(super) fn update(&mut self, id: &str, protocols: Vec<Protocol>, session: Duration, rebalance: Duration) {
         let Some(mut member) = self.by_id.remove(id) else { return };
         self.count_out(&member);
@@ -66,14 +204,14 @@ impl Members {
         self.by_id.insert(id.to_owned(), member);
     }
 
-    /// Parks a JoinGroup; gives back the one it displaces.
+    /// Parks a JoinGroup and returns the one that it displaces.
     pub(super) fn park_join(&mut self, id: &str, join: ParkedJoin) -> Option<ParkedJoin> {
         let displaced = self.by_id.get_mut(id)?.join.replace(join);
         self.awaiting_join += usize::from(displaced.is_none());
         displaced
     }
 
-    /// Takes the parked JoinGroup out, to answer it.
+    /// Removes the parked JoinGroup so that the caller can complete it.
     pub(super) fn take_join(&mut self, id: &str) -> Option<ParkedJoin> {
         let taken = self.by_id.get_mut(id)?.join.take();
         self.awaiting_join -= usize::from(taken.is_some());
@@ -105,7 +243,7 @@ impl Members {
         self.by_id.get(id)
     }
 
-    /// For changes that touch none of the sums.
+    /// Only for changes that affect none of the totals.
     pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.by_id.get_mut(id)
     }
@@ -135,11 +273,6 @@ impl Members {
         self.by_id.iter()
     }
 
-    /// For changes that touch none of the sums.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&String, &mut Member)> {
-        self.by_id.iter_mut()
-    }
-
     /// All member ids.
     pub(super) fn ids(&self) -> Vec<String> {
         self.by_id.keys().cloned().collect()
@@ -155,22 +288,22 @@ impl Members {
         self.bytes
     }
 
-    /// The longest time a member asks the group to wait for it.
+    /// The largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout(&self) -> Duration {
         self.by_id.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
-    /// The longest-standing member among those that fit.
-    pub(super) fn oldest(&self, fits: impl Fn(&Member) -> bool) -> Option<&String> {
+    /// The oldest member that satisfies `fits`.
+    fn oldest(&self, fits: impl Fn(&Member) -> bool) -> Option<&String> {
         self.by_arrival.values().find(|id| self.by_id.get(*id).is_some_and(&fits))
     }
 
-    /// True if some protocol of `offered` is one that all members can do.
+    /// Whether all members support some protocol of `offered`.
     pub(super) fn share_protocol(&self, offered: &[Protocol]) -> bool {
         offered.iter().any(|protocol| self.protocol_counts.get(&protocol.name) == Some(&self.len()))
     }
 
-    /// The protocol that all members can do and most of them want; the first by name among equals.
+    /// Selects the protocol with the most votes among those that all members support. The first name wins a tie.
     pub(super) fn select_protocol(&self) -> Option<String> {
         let common = self.protocol_counts.iter().filter(|(_, count)| **count == self.len());
         let candidates: BTreeSet<&str> = common.map(|(name, _)| name.as_str()).collect();
@@ -184,7 +317,7 @@ impl Members {
         votes.into_iter().find(|(_, count)| *count == best).map(|(name, _)| name.to_owned())
     }
 
-    /// Panics unless the sums agree with the members.
+    /// Panics unless the totals agree with the members.
     #[cfg(test)]
     pub(super) fn check(&self) {
         assert_eq!(self.awaiting_join, self.by_id.values().filter(|member| member.is_awaiting_join()).count());

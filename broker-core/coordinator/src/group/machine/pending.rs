@@ -1,20 +1,18 @@
-//! Ids given out with MEMBER_ID_REQUIRED and not yet used (KIP-394).
+//! Member ids that were returned with MEMBER_ID_REQUIRED and are not yet used (KIP-394).
 
 use std::collections::BTreeMap;
 
 use levada_env::time::Instant;
 
-/// What an id takes beside its text.
+/// Memory that an id uses in addition to its characters.
 const OVERHEAD: usize = 256;
 
-/// An id and until when it is kept.
 #[derive(Debug, Clone, Copy)]
 struct Pending {
     deadline: Instant,
     arrival: u64,
 }
 
-/// See the module.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingMembers {
     ids: BTreeMap<String, Pending>,
@@ -27,8 +25,7 @@ impl PendingMembers {
         id.len() + OVERHEAD
     }
 
-    /// Keeps `id`. With `limit` ids there already, the oldest is forgotten (invariant 9): should that client come after
-    /// all, it asks for a new id.
+    /// Adds `id`. At `limit` ids, the oldest is evicted (invariant 9); its client then has to request a new id.
     pub(super) fn add(&mut self, id: String, deadline: Instant, arrival: u64, limit: usize) {
         if self.ids.len() >= limit {
             let oldest = self.ids.iter().min_by_key(|(_, pending)| pending.arrival);
@@ -40,14 +37,14 @@ impl PendingMembers {
         self.ids.insert(id, Pending { deadline, arrival });
     }
 
-    /// Forgets `id`; whether it was there.
+    /// Removes `id` and returns whether it was present.
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let was_there = self.ids.remove(id).is_some();
         self.bytes -= if was_there { Self::size(id) } else { 0 };
         was_there
     }
 
-    /// Forgets those whose time is over; whether there were any.
+    /// Removes expired ids and returns whether there were any.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let before = self.ids.len();
         self.ids.retain(|_, pending| pending.deadline > now);
@@ -68,12 +65,12 @@ impl PendingMembers {
         self.ids.len()
     }
 
-    /// When the next one is to be forgotten.
+    /// When the next id expires.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.ids.values().map(|pending| pending.deadline).min()
     }
 
-    /// Memory that they take.
+    /// Memory used by the ids.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

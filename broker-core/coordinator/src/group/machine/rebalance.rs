@@ -1,184 +1,143 @@
-//! The rebalance: from the first cause to a new generation whose members have their JoinGroup answers.
+//! The state of the group, and the phases and deadlines of the rebalance in progress.
 
-use levada_env::time::Duration;
+use std::collections::BTreeSet;
 
-use super::step::{JoinAnswer, Now};
-use super::subscription::{CONSUMER_PROTOCOL_TYPE, subscribed_topics};
-use super::{Group, GroupError, GroupState, JoinPhase, Output, Purpose};
+use levada_env::time::{Duration, Instant};
 
-/// A client may ask for a rebalance timeout of 0. When nobody joined, waiting again must not become a busy loop.
+use super::members::Members;
+use super::pending::PendingMembers;
+use super::step::{GroupState, Now};
+
+/// A client may request a rebalance timeout of 0. This minimum prevents a busy loop when no member rejoins.
 const MIN_REPEATED_WAIT: Duration = Duration::from_secs(1);
 
-impl Group {
-    /// Starts a rebalance, or moves the one under way forward.
-    pub(super) fn rebalance(&mut self, reason: &str, now: Now) {
-        match self.state {
-            GroupState::Empty | GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance(reason, now);
-            }
-            GroupState::PreparingRebalance => self.maybe_complete_join(now),
-            GroupState::Dead => {}
+/// How the join phase ends.
+#[derive(Debug, Clone, Copy)]
+enum JoinPhase {
+    /// The group was empty. The delay is extended while new members join and `remaining` allows.
+    Initial { deadline: Instant, remaining: Duration, grew: bool },
+    /// Until all members have rejoined, or the deadline.
+    Rejoin { deadline: Instant },
+}
+
+impl JoinPhase {
+    fn deadline(self) -> Instant {
+        match self {
+            Self::Initial { deadline, .. } | Self::Rejoin { deadline } => deadline,
         }
     }
+}
 
-    pub(super) fn prepare_rebalance(&mut self, reason: &str, now: Now) {
-        if self.state == GroupState::CompletingRebalance {
-            for id in self.members.ids() {
-                self.answer_sync(&id, Err(GroupError::RebalanceInProgress), now);
-            }
-        }
-        self.pending_sync.clear();
-        self.sync_deadline = None;
-        tracing::debug!(group = %self.id, generation = self.generation, reason, "rebalance");
-        let timeout = self.members.rebalance_timeout();
-        let was_empty = self.state == GroupState::Empty;
-        self.transition(GroupState::PreparingRebalance, now);
-        let delay = self.options.initial_rebalance_delay;
-        if was_empty && !delay.is_zero() {
-            let remaining = timeout.saturating_sub(delay);
-            self.join_phase = Some(JoinPhase::Initial { deadline: now.instant + delay, remaining, grew: false });
+/// A rebalance has a join phase, which fixes the generation, and a sync phase, which distributes the assignments.
+#[derive(Debug, Clone)]
+pub(super) struct Rebalance {
+    state: GroupState,
+    state_since_ms: Option<i64>,
+    join_phase: Option<JoinPhase>,
+    /// Members that have not sent SyncGroup for this generation.
+    pending_sync: BTreeSet<String>,
+    sync_deadline: Option<Instant>,
+}
+
+impl Rebalance {
+    /// A group in `state` with no rebalance in progress.
+    pub(super) fn idle(state: GroupState, state_since_ms: Option<i64>) -> Self {
+        Self { state, state_since_ms, join_phase: None, pending_sync: BTreeSet::new(), sync_deadline: None }
+    }
+
+    pub(super) fn state(&self) -> GroupState {
+        self.state
+    }
+
+    pub(super) fn state_since_ms(&self) -> Option<i64> {
+        self.state_since_ms
+    }
+
+    /// Enters `state` and cancels both phases.
+    pub(super) fn reset(&mut self, state: GroupState, now: Now) {
+        *self = Self::idle(state, Some(now.wall_ms));
+    }
+
+    /// Starts the join phase. A group that was empty first waits `initial_delay` for more members.
+    pub(super) fn begin_join(&mut self, timeout: Duration, initial_delay: Duration, now: Now) {
+        let phase = if self.state == GroupState::Empty && !initial_delay.is_zero() {
+            let remaining = timeout.saturating_sub(initial_delay);
+            JoinPhase::Initial { deadline: now.instant + initial_delay, remaining, grew: false }
         } else {
-            self.join_phase = Some(JoinPhase::Rejoin { deadline: now.instant + timeout });
-            self.maybe_complete_join(now);
-        }
-    }
-
-    fn all_joined(&self) -> bool {
-        self.members.len() == self.members.awaiting_join() && self.pending_members.is_empty()
-    }
-
-    /// Ends the join phase as soon as nobody is missing. The initial delay runs its course, unless everybody left again.
-    pub(super) fn maybe_complete_join(&mut self, now: Now) {
-        let ready = match self.join_phase {
-            Some(JoinPhase::Rejoin { .. }) => self.all_joined(),
-            Some(JoinPhase::Initial { .. }) => self.members.is_empty(),
-            None => false,
+            JoinPhase::Rejoin { deadline: now.instant + timeout }
         };
-        if ready {
-            self.complete_join(now);
+        self.reset(GroupState::PreparingRebalance, now);
+        self.join_phase = Some(phase);
+    }
+
+    /// A new member extends the initial delay.
+    pub(super) fn member_added(&mut self) {
+        if let Some(JoinPhase::Initial { grew, .. }) = &mut self.join_phase {
+            *grew = true;
         }
     }
 
-    /// The join phase's deadline came: go on without who is missing, or give newcomers more time.
-    pub(super) fn join_deadline_passed(&mut self, now: Now) {
+    /// Whether the join phase can end before its deadline. The initial delay ends early only if all members left.
+    pub(super) fn is_join_complete(&self, members: &Members, pending: &PendingMembers) -> bool {
         match self.join_phase {
+            Some(JoinPhase::Rejoin { .. }) => members.len() == members.awaiting_join() && pending.is_empty(),
+            Some(JoinPhase::Initial { .. }) => members.is_empty(),
+            None => false,
+        }
+    }
+
+    /// Returns true if the join phase has timed out. Extends the initial delay instead if members joined during it.
+    pub(super) fn poll_join_deadline(&mut self, initial_delay: Duration, now: Now) -> bool {
+        match self.join_phase.filter(|phase| phase.deadline() <= now.instant) {
             Some(JoinPhase::Initial { remaining, grew: true, .. }) if !remaining.is_zero() => {
-                let delay = self.options.initial_rebalance_delay.min(remaining);
+                let delay = initial_delay.min(remaining);
                 let deadline = now.instant + delay;
                 self.join_phase =
                     Some(JoinPhase::Initial { deadline, remaining: remaining.saturating_sub(delay), grew: false });
+                false
             }
-            Some(_) => self.complete_join(now),
-            None => {}
+            due => due.is_some(),
         }
     }
 
-    fn complete_join(&mut self, now: Now) {
-        self.join_phase = None;
-        // Static members keep their place until their session ends: they may be restarting.
-        let gone = |member: &super::Member| !member.is_awaiting_join() && !member.is_static();
-        let missing: Vec<String> =
-            self.members.iter().filter(|(_, member)| gone(member)).map(|(id, _)| id.clone()).collect();
-        for id in missing {
-            self.drop_member(&id, GroupError::UnknownMemberId);
-        }
-        if self.members.is_empty() {
-            self.become_empty(now);
-        } else if self.elect_joined_leader() {
-            self.begin_generation(now);
-        } else {
-            let wait = self.members.rebalance_timeout().max(MIN_REPEATED_WAIT);
-            self.join_phase = Some(JoinPhase::Rejoin { deadline: now.instant + wait });
+    /// Repeats the join phase, because no member rejoined.
+    pub(super) fn repeat_join(&mut self, timeout: Duration, now: Now) {
+        self.join_phase = Some(JoinPhase::Rejoin { deadline: now.instant + timeout.max(MIN_REPEATED_WAIT) });
+    }
+
+    /// Ends the join phase and waits for a SyncGroup from each of `members`.
+    pub(super) fn begin_sync(&mut self, members: &Members, now: Now) {
+        self.reset(GroupState::CompletingRebalance, now);
+        self.pending_sync = members.ids().into_iter().collect();
+        self.sync_deadline = Some(now.instant + members.rebalance_timeout());
+    }
+
+    pub(super) fn stop_awaiting_sync(&mut self, member_id: &str) {
+        self.pending_sync.remove(member_id);
+    }
+
+    /// The assignment is durable. Members that have not synced yet must still do so before the deadline.
+    pub(super) fn stabilize(&mut self, now: Now) {
+        (self.state, self.state_since_ms) = (GroupState::Stable, Some(now.wall_ms));
+    }
+
+    /// Once the sync deadline has passed, returns the members that never sent SyncGroup.
+    pub(super) fn take_missing_syncs(&mut self, now: Now) -> BTreeSet<String> {
+        match self.sync_deadline.take_if(|deadline| *deadline <= now.instant) {
+            Some(_) => std::mem::take(&mut self.pending_sync),
+            None => BTreeSet::new(),
         }
     }
 
-    /// Keeps the leader if it joined, else takes the longest-standing member that did. False if nobody joined.
-    fn elect_joined_leader(&mut self) -> bool {
-        let leader = self.leader.as_deref().and_then(|id| self.members.get(id));
-        if leader.is_some_and(super::Member::is_awaiting_join) {
-            return true;
-        }
-        let Some(elected) = self.members.oldest(super::Member::is_awaiting_join).cloned() else { return false };
-        self.leader = Some(elected);
-        true
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.join_phase.map(JoinPhase::deadline).into_iter().chain(self.sync_deadline).min()
     }
 
-    fn next_generation(&mut self) {
-        self.generation = self.generation.checked_add(1).unwrap_or(1);
-        self.pending_sync.clear();
-        self.sync_deadline = None;
-    }
-
-    fn become_empty(&mut self, now: Now) {
-        self.next_generation();
-        self.assignment_bytes = 0;
-        self.protocol_name = None;
-        self.leader = None;
-        self.subscribed_topics = Some(std::collections::BTreeSet::new());
-        self.transition(GroupState::Empty, now);
-        let snapshot = self.snapshot();
-        self.persist(Purpose::Empty, snapshot);
-    }
-
-    fn begin_generation(&mut self, now: Now) {
-        self.next_generation();
-        self.protocol_name = self.members.select_protocol();
-        self.subscribed_topics = self.compute_subscribed_topics();
-        self.transition(GroupState::CompletingRebalance, now);
-        tracing::info!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
-        self.sync_deadline = Some(now.instant + self.members.rebalance_timeout());
-        self.assignment_bytes = 0;
-        for id in self.members.ids() {
-            self.pending_sync.insert(id.clone());
-            let answer = self.granted(&id, false);
-            if let Some(member) = self.members.get_mut(&id) {
-                member.assignment = bytes::Bytes::new();
-                if member.is_awaiting_join() {
-                    // A static member that did not join keeps its old deadline: it was not heard of.
-                    member.is_new = false;
-                    member.renew_session(now.instant);
-                }
-            }
-            self.answer_join(&id, answer);
-        }
-    }
-
-    pub(super) fn compute_subscribed_topics(&self) -> Option<std::collections::BTreeSet<String>> {
-        if self.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) {
-            return None;
-        }
-        let name = self.protocol_name.as_deref();
-        let mut all = std::collections::BTreeSet::new();
-        for (_, member) in self.members.iter() {
-            all.extend(subscribed_topics(&member.metadata(name))?);
-        }
-        Some(all)
-    }
-
-    /// Removes a member with answers to what it had parked, and hands its leadership on. The caller then moves the rebalance.
-    pub(super) fn drop_member(&mut self, id: &str, error: GroupError) {
-        self.pending_members.remove(id);
-        self.pending_sync.remove(id);
-        let Some(member) = self.members.remove(id) else { return };
-        if let Some(parked) = member.join {
-            // Without an id, so that a client still there starts anew.
-            let answer = JoinAnswer::Refused { error, member_id: String::new() };
-            self.outputs.push(Output::Join(parked.ticket, answer));
-        }
-        if let Some(ticket) = member.sync {
-            self.outputs.push(Output::Sync(ticket, Err(error)));
-        }
-        if self.is_leader(id) {
-            self.leader = self.members.oldest(|_| true).cloned();
-        }
-    }
-
-    /// After members were removed: those who stay must share their work anew.
-    pub(super) fn after_removal(&mut self, reason: &str, now: Now) {
-        match self.state {
-            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(reason, now),
-            GroupState::PreparingRebalance => self.maybe_complete_join(now),
-            GroupState::Empty | GroupState::Dead => {}
-        }
+    /// Panics unless the phases agree with the state.
+    #[cfg(test)]
+    pub(super) fn check(&self, members: &Members) {
+        assert_eq!(self.join_phase.is_some(), self.state == GroupState::PreparingRebalance);
+        assert!(self.join_phase.is_none() || (self.sync_deadline.is_none() && self.pending_sync.is_empty()));
+        assert!(self.pending_sync.iter().all(|id| members.contains(id)));
     }
 }

@@ -1,72 +1,31 @@
-//! What goes into the group machine and what comes out of it: plain values, no wire types.
+//! The inputs and outputs of the group state machine, as plain values without wire types.
 //!
-//! The shell (`coordinator::group`) translates Kafka requests into these once and answers back once.
+//! The handlers translate Kafka's requests and responses to and from these types.
 
 use bytes::Bytes;
 use levada_env::time::{Duration, Instant};
 use thiserror::Error;
 
-use crate::group::ConsumerGroupOptions;
-
 /// The time of a step. Deadlines use `instant` only; `wall_ms` goes into records, for retention.
 #[derive(Debug, Clone, Copy)]
-pub struct Now {
+pub(crate) struct Now {
     /// Monotonic time.
     pub instant: Instant,
     /// Milliseconds since the Unix epoch.
     pub wall_ms: i64,
 }
 
-/// Names a parked request, so that the answer finds it. The shell hands out each number once per group.
+/// Identifies a parked request. The coordinator issues each number once per group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
+pub(crate) struct Ticket(pub u64);
 
-/// Names a record the machine asked to have written. Given back with the result.
+/// Identifies a write that the state machine requested. It is passed back with the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PersistToken(pub u64);
+pub(crate) struct PersistToken(pub u64);
 
-/// Limits and delays of every group, from the broker's configuration (`group.*`).
-#[derive(Debug, Clone)]
-pub struct GroupOptions {
-    /// `group.initial.rebalance.delay.ms`: how long the first member of an empty group waits for others.
-    pub initial_rebalance_delay: Duration,
-    /// `group.min.session.timeout.ms`.
-    pub min_session_timeout: Duration,
-    /// `group.max.session.timeout.ms`.
-    pub max_session_timeout: Duration,
-    /// `group.max.size`: members in a group.
-    pub max_size: usize,
-    /// How long a JoinGroup of a member that never had an answer may wait; it cannot heartbeat meanwhile.
-    pub new_member_join_timeout: Duration,
-    /// Ids handed out with MEMBER_ID_REQUIRED and not yet used, per group; past it the oldest is forgotten (invariant 9).
-    pub max_pending_members: usize,
-    /// Protocol metadata of one member, over all its protocols (invariant 9).
-    pub max_member_metadata_bytes: usize,
-    /// Memory that all members of a group take (invariant 9).
-    pub max_group_metadata_bytes: usize,
-    /// Settings for groups of the consumer protocol.
-    pub consumer: ConsumerGroupOptions,
-}
-
-impl Default for GroupOptions {
-    fn default() -> Self {
-        Self {
-            initial_rebalance_delay: Duration::from_secs(3),
-            min_session_timeout: Duration::from_secs(6),
-            max_session_timeout: Duration::from_secs(1800),
-            max_size: usize::MAX,
-            new_member_join_timeout: Duration::from_secs(300),
-            max_pending_members: 1000,
-            max_member_metadata_bytes: 1 << 20,
-            max_group_metadata_bytes: 32 << 20,
-            consumer: ConsumerGroupOptions::default(),
-        }
-    }
-}
-
-/// One assignment strategy a member offers, most wanted first in its list. The metadata is the client's own business.
+/// An assignment strategy that a member supports. The metadata is opaque to the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Protocol {
+pub(crate) struct Protocol {
     /// Name, for example `range` or `cooperative-sticky`.
     pub name: String,
     /// Subscription in the protocol type's own format.
@@ -75,10 +34,10 @@ pub struct Protocol {
 
 /// A request to join the next generation.
 #[derive(Debug, Clone)]
-pub struct JoinRequest {
+pub(crate) struct JoinRequest {
     /// Empty for a member that has no id yet.
     pub member_id: String,
-    /// The id a new member gets; made by the shell, since the machine has no randomness.
+    /// The id for a new member. The caller generates it, since the state machine has no randomness.
     pub fresh_member_id: String,
     /// `group.instance.id` of a static member.
     pub group_instance_id: Option<String>,
@@ -86,25 +45,25 @@ pub struct JoinRequest {
     pub client_id: String,
     /// Client address, for DescribeGroups.
     pub client_host: String,
-    /// Without a sign of life for this long the member is removed.
+    /// The member is removed after this long without a request.
     pub session_timeout: Duration,
     /// How long the group waits for this member to rejoin.
     pub rebalance_timeout: Duration,
     /// `consumer`, `connect`, `sr` or any other.
     pub protocol_type: String,
-    /// What the member can do, most wanted first.
+    /// Supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// JoinGroup v4+: a new dynamic member must come back with the id it was given.
+    /// JoinGroup v4+: a new dynamic member must rejoin with the id that it was given.
     pub require_known_member_id: bool,
     /// JoinGroup v9+: the leader may be told to skip the assignment.
     pub supports_skip_assignment: bool,
-    /// Memory that members of all groups may still take.
-    pub room: usize,
+    /// Memory still available to the members of all groups.
+    pub available_bytes: usize,
 }
 
 /// A member as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinedMember {
+pub(crate) struct JoinedMember {
     /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
@@ -113,72 +72,69 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A member is in the generation.
+/// The result of a successful join.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinGranted {
+pub(crate) struct JoinGranted {
     /// The member's id.
     pub member_id: String,
     /// Generation it belongs to.
     pub generation: i32,
     /// Protocol type of the group.
     pub protocol_type: Option<String>,
-    /// The protocol all members can do and most wanted.
+    /// The selected protocol.
     pub protocol_name: Option<String>,
     /// Member id of the leader.
     pub leader: String,
-    /// True only for a leader that came back without a change: it gets the members but must not assign again.
+    /// True only for a static leader that rejoined unchanged: it gets the member list but must not assign again.
     pub skip_assignment: bool,
-    /// All members for the leader, nobody for the others.
+    /// All members for the leader; empty for followers.
     pub members: Vec<JoinedMember>,
 }
 
-/// The answer to a [`JoinRequest`].
+/// The result of a [`Heartbeat`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JoinAnswer {
-    /// In the generation.
+pub(crate) enum JoinOutcome {
     Granted(Box<JoinGranted>),
-    /// Not in the generation.
-    Refused {
-        /// Why.
+    Rejected {
         error: GroupError,
-        /// The id the client shall use next; empty where it shall start anew.
+        /// The id that the client must use next, or empty if it must join as a new member.
         member_id: String,
     },
 }
 
 /// A request for the assignment, with all assignments if it comes from the leader.
 #[derive(Debug, Clone)]
-pub struct SyncRequest {
-    /// Generation the member believes to be in.
+pub(crate) struct SyncRequest {
+    /// The member's generation.
     pub generation: i32,
     /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub group_instance_id: Option<String>,
-    /// Protocol type the member believes in (v5+).
+    /// The protocol type that the member expects (v5+).
     pub protocol_type: Option<String>,
-    /// Protocol the member believes in (v5+).
+    /// The protocol that the member expects (v5+).
     pub protocol_name: Option<String>,
-    /// The leader's decision: member id and assignment.
+    /// The leader's assignments, by member id.
     pub assignments: Vec<(String, Bytes)>,
-    /// Memory that members of all groups may still take.
-    pub room: usize,
+    /// Memory still available to the members of all groups.
+    pub available_bytes: usize,
 }
 
 /// A member's assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SyncGranted {
+pub(crate) struct SyncGranted {
     /// Protocol type of the group.
     pub protocol_type: Option<String>,
     /// Protocol of the generation.
     pub protocol_name: Option<String>,
-    /// What the leader assigned; empty if it named this member not at all.
+    /// The assignment from the leader; empty if the leader omitted this member.
     pub assignment: Bytes,
 }
 
-/// One member to remove, by id or (an administrator's way) by instance id alone.
+/// A member to remove. Administrators may name it by instance id alone.
 #[derive(Debug, Clone)]
-pub struct LeaveMember {
+pub(crate) struct LeaveMember {
     /// Member id; empty when removed by instance id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
@@ -190,7 +146,7 @@ pub struct LeaveMember {
 /// One result for each leaving member, in order.
 pub(crate) type LeaveResults = Vec<Result<(), GroupError>>;
 
-/// Who commits offsets, and as a member of which generation.
+/// The member and generation that commit offsets.
 #[derive(Debug, Clone)]
 pub(crate) struct CommitRequest {
     /// Empty for a client outside the group's membership.
@@ -199,16 +155,16 @@ pub(crate) struct CommitRequest {
     pub group_instance_id: Option<String>,
     /// -1 for a client outside the group's membership.
     pub generation: i32,
-    /// Part of a transaction, where older clients send no membership.
+    /// Whether the commit is part of a transaction. Older clients send no membership then.
     pub transactional: bool,
 }
 
-/// What a step wants done. The shell carries these out in order.
+/// An effect of a step. The coordinator applies effects in order.
 #[derive(Debug, Clone)]
-pub enum Output {
-    /// Answer a parked JoinGroup.
-    Join(Ticket, JoinAnswer),
-    /// Answer a parked SyncGroup.
+pub(crate) enum Output {
+    /// Completes a parked JoinGroup.
+    Join(Ticket, JoinOutcome),
+    /// Completes a parked SyncGroup.
     Sync(Ticket, Result<SyncGranted, GroupError>),
     /// Write this state to the log, then call [`super::Group::persisted`] with the token.
     Persist(PersistToken, GroupSnapshot),
@@ -216,7 +172,7 @@ pub enum Output {
 
 /// The part of a group that outlives the process: what a GroupMetadata record holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupSnapshot {
+pub(crate) struct GroupSnapshot {
     /// Protocol type; `None` for a group that only holds offsets.
     pub protocol_type: Option<String>,
     /// Generation.
@@ -233,7 +189,7 @@ pub struct GroupSnapshot {
 
 /// A member in a [`GroupSnapshot`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberSnapshot {
+pub(crate) struct MemberSnapshot {
     /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
@@ -252,7 +208,7 @@ pub struct MemberSnapshot {
     pub assignment: Bytes,
 }
 
-/// Why a group refuses. `error_map` gives the Kafka code of each.
+/// Why a group request fails. [`GroupError::error_code`] returns the Kafka error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum GroupError {
     /// A new member must join again with the id it was just given (KIP-394).
@@ -291,7 +247,7 @@ pub enum GroupError {
     /// Session timeout outside the broker's limits.
     #[error("session timeout outside group.min.session.timeout.ms and group.max.session.timeout.ms")]
     InvalidSessionTimeout,
-    /// Member metadata past the limit.
+    /// The member's metadata exceeds the limit.
     #[error("member metadata is too large")]
     MemberMetadataTooLarge,
     /// The group id is empty where one is needed.
@@ -306,7 +262,7 @@ pub enum GroupError {
     /// The group is being removed, or the coordinator is stopping or cannot write; try again.
     #[error("the coordinator is not available")]
     CoordinatorNotAvailable,
-    /// Another broker coordinates the group; ask for it.
+    /// Another broker coordinates the group; look up the coordinator again.
     #[error("another broker coordinates the group")]
     NotCoordinator,
     /// The coordinator is reading its log; try again.
@@ -318,4 +274,43 @@ pub enum GroupError {
     /// The record would not fit the log.
     #[error("the group's record was rejected by the log")]
     RecordRefused,
+}
+
+/// The state of a classic group, with Kafka's names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GroupState {
+    /// No members; it may still hold offsets.
+    Empty,
+    /// Waiting for members to join.
+    PreparingRebalance,
+    /// The generation is fixed, and the group waits for the leader's assignment.
+    CompletingRebalance,
+    /// All members can fetch their assignments.
+    Stable,
+    /// Being removed.
+    Dead,
+}
+
+impl GroupState {
+    /// Kafka's name of the state.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::PreparingRebalance => "PreparingRebalance",
+            Self::CompletingRebalance => "CompletingRebalance",
+            Self::Stable => "Stable",
+            Self::Dead => "Dead",
+        }
+    }
+}
+
+/// When the retention period of a group's offsets starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RetentionStart {
+    /// Never, because the group is in use.
+    Never,
+    /// At each offset's commit.
+    Commit,
+    /// When the group became empty, in wall time.
+    EmptySince(i64),
 }

@@ -1,7 +1,7 @@
 //! The topics in a consumer's subscription.
 //!
-//! Member metadata belongs to the clients; the coordinator reads only this much of protocol type `consumer`, to know which topics' offsets
-//! must not be deleted or expire. Every version of the format begins with the topics, so the version is not looked at.
+//! Member metadata is opaque to the coordinator, except for the topics of protocol type `consumer`: their offsets must
+//! not be deleted or expire. Every version of the format begins with the topics, so the version is ignored.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(crate) fn subscribed_topics(metadata: &[u8]) -> Option<BTreeSet<String>> {
     let (_version, rest) = metadata.split_first_chunk::<2>()?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;
     let count = i32::from_be_bytes(*count);
-    // Every name takes at least its length field: a claimed count can't make this loop long (invariant 9).
+    // Every name needs at least its length field, so a forged count cannot make this loop long (invariant 9).
     if count < 0 || count as usize > rest.len() / 2 {
         return None;
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_topics_whatever_follows() {
+    fn reads_topics_and_ignores_trailing_bytes() {
         let mut bytes = subscription(&["a", "orders"]).to_vec();
         bytes.extend([1, 2, 3]);
         let expected: BTreeSet<String> = ["a", "orders"].map(str::to_owned).into();
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_cut_or_lies_about_lengths() {
+    fn rejects_truncated_input_and_invalid_lengths() {
         let whole = subscription(&["orders"]);
         for cut in 0..whole.len() - 4 {
             assert_eq!(subscribed_topics(&whole[..cut]), None, "cut at {cut}");

@@ -1,5 +1,5 @@
-//! The workspace's own consumer against the coordinator: members come, go, vanish, and live through restarts, and no committed offset is
-//! ever lost or taken back by who no longer owns its partition.
+//! Runs the workspace's own consumer against the coordinator. Members join, leave, vanish and survive restarts. No
+//! committed offset is lost, or rewound by a member that no longer owns its partition.
 
 use levada_client::consumer::{Consumer, ConsumerOptions, Event};
 use levada_client::producer::OpenGate;
@@ -21,7 +21,7 @@ const PARTITIONS: i32 = 6;
 struct Broker {
     coordinator: Mutex<GroupCoordinator>,
     topic_id: Uuid,
-    /// Some of the commits, to arrive a second time when their generation is over.
+    /// Commits that are delivered a second time after their generation has ended.
     delayed: Mutex<Vec<OffsetCommitRequest>>,
 }
 
@@ -33,10 +33,10 @@ impl Broker {
         }
     }
 
-    /// A network may deliver a request late. Once the group has moved on, nothing of it may be taken.
+    /// A network may deliver a request late. Once the group has rebalanced, the request must be rejected.
     async fn deliver_delayed(&self) {
         let groups = self.coordinator.lock().clone();
-        let current = groups.inner.look("g", |entry, _now| match &entry.group {
+        let current = groups.inner.with_entry("g", |entry, _now| match &entry.group {
             AnyGroup::Classic(group) => group.generation(),
             AnyGroup::Consumer(group) => group.epoch(),
         });
@@ -47,12 +47,15 @@ impl Broker {
                 self.delayed.lock().push(request);
                 continue;
             }
-            let answer = groups.offset_commit(&caller(10), request).await;
-            assert!(answer.topics.iter().flat_map(|topic| &topic.partitions).all(|p| p.error_code != 0), "{answer:?}");
+            let response = groups.offset_commit(&caller(10), request).await;
+            assert!(
+                response.topics.iter().flat_map(|topic| &topic.partitions).all(|p| p.error_code != 0),
+                "{response:?}"
+            );
         }
     }
 
-    async fn answer(&self, request: RequestKind) -> ResponseKind {
+    async fn response(&self, request: RequestKind) -> ResponseKind {
         let groups = self.coordinator.lock().clone();
         match request {
             RequestKind::FindCoordinator(_) => {
@@ -94,21 +97,21 @@ fn beginnings(request: &ListOffsetsRequest) -> ListOffsetsResponse {
     let partition = |partition_index| ListOffsetsPartitionResponse { partition_index, offset: 0, ..Default::default() };
     let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
-        partitions: topic.partitions.iter().map(|asked| partition(asked.partition_index)).collect(),
+        partitions: topic.partitions.iter().map(|requested| partition(requested.partition_index)).collect(),
     });
     ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() }
 }
 
 impl Transport for Broker {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
-        Box::pin(async move { Ok(self.answer(request).await) })
+        Box::pin(async move { Ok(self.response(request).await) })
     }
 }
 
 /// The highest acknowledged commit of each partition.
 type Ledger = Arc<Mutex<BTreeMap<i32, i64>>>;
 
-/// Commits ever higher offsets for what it owns.
+/// Commits increasing offsets for the partitions that it owns.
 struct Member {
     consumer: Consumer,
     positions: BTreeMap<i32, i64>,
@@ -125,9 +128,9 @@ impl Member {
             request_timeout: Duration::from_secs(5),
             ..ConsumerOptions::new("g", ["t"])
         };
-        let (abandoned, told) = watch::channel(false);
+        let (abandoned, notified) = watch::channel(false);
         let runtime = tokio::runtime::Handle::current();
-        let consumer = Consumer::new(broker.clone(), Arc::new(OpenGate), runtime, options, told);
+        let consumer = Consumer::new(broker.clone(), Arc::new(OpenGate), runtime, options, notified);
         Self { consumer, positions: BTreeMap::new(), ledger: Arc::clone(ledger), _abandoned: abandoned }
     }
 
@@ -179,7 +182,7 @@ impl Member {
                     assert!(*offset > before, "partition {partition} went from {before} back to {offset}");
                 }
             }
-            // Fenced, or the process died under it: whoever owns it next finds what was acknowledged.
+            // The member was fenced or the broker crashed. The next owner finds the acknowledged offsets.
             Err(ClientError::Refused { .. } | ClientError::Timeout { .. }) => {}
             Err(error) => panic!("{error}"),
         }
@@ -199,8 +202,8 @@ async fn run(seed: u64) {
     for _ in 0..25 {
         match f.env.rng.below(5) {
             0 | 1 if members.len() < 4 => {
-                let (stop, told) = watch::channel(false);
-                members.push((stop, tokio::spawn(Member::new(&broker, &ledger).run(told))));
+                let (stop, notified) = watch::channel(false);
+                members.push((stop, tokio::spawn(Member::new(&broker, &ledger).run(notified))));
             }
             2 if members.len() > 1 => {
                 let (stop, member) = members.remove(0);
@@ -233,7 +236,7 @@ async fn run(seed: u64) {
     }
 }
 
-/// When the trouble ends, every partition has an owner that gets on.
+/// After the faults end, every partition has an owner that makes progress.
 async fn settled(f: &Fixture, ledger: &Ledger, nobody: bool) {
     sleep(Duration::from_secs(120)).await;
     if nobody {
@@ -249,7 +252,7 @@ async fn settled(f: &Fixture, ledger: &Ledger, nobody: bool) {
 }
 
 #[test]
-fn own_consumers_share_a_group_through_everything() {
+fn native_consumers_keep_their_offsets_across_faults() {
     for seed in 0..25 {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
         runtime.block_on(run(seed));

@@ -1,4 +1,5 @@
-//! Groups of the consumer protocol: single rules, and a seeded simulation with lost answers, failed writes and crashes.
+//! Groups of the consumer protocol: single rules, and a seeded simulation with lost responses, failed writes and
+//! crashes.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,7 @@ impl Client {
         Self { request, owned: BTreeSet::new() }
     }
 
-    /// Sends a heartbeat without acting on the answer.
+    /// Sends a heartbeat without acting on the response.
     async fn send(&self, f: &Fixture) -> ConsumerGroupHeartbeatResponse {
         let topic = |(topic_id, partitions)| ConsumerGroupHeartbeatRequestTopicPartitions { topic_id, partitions };
         let topic_partitions = Some(by_topic(&self.owned).map(topic).collect());
@@ -39,18 +40,18 @@ impl Client {
     }
 
     async fn beat(&mut self, f: &Fixture) -> i16 {
-        let answer = self.send(f).await;
-        if let Some(assignment) = answer.assignment {
-            self.request.member_epoch = answer.member_epoch;
+        let response = self.send(f).await;
+        if let Some(assignment) = response.assignment {
+            self.request.member_epoch = response.member_epoch;
             self.owned = assignment
                 .topic_partitions
                 .into_iter()
                 .flat_map(|each| partitions_of(each.topic_id, each.partitions))
                 .collect();
-        } else if [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId].map(code).contains(&answer.error_code) {
+        } else if [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId].map(code).contains(&response.error_code) {
             (self.request.member_epoch, self.owned) = (0, BTreeSet::new());
         }
-        answer.error_code
+        response.error_code
     }
 
     /// The member's epoch and number of partitions after a heartbeat that succeeds.

@@ -1,5 +1,5 @@
-//! Seeded runs of committing clients with failing writes and crashes: what was acknowledged is there afterwards, and memory is what a
-//! replay of the log gives.
+//! Seeded runs of committing clients with failing writes and crashes. Acknowledged commits survive, and memory equals a
+//! replay of the log.
 
 use levada_env::Rng;
 use levada_env::time::sleep;
@@ -22,7 +22,7 @@ async fn run(seed: u64) -> Vec<(String, i32, i64)> {
         let durable = f.restart();
         check(&durable, &ledger).await;
         f = durable;
-        // What was in doubt is decided now.
+        // Commits with an unknown outcome are now decided.
         for ((group, partition), known) in &mut ledger {
             known.0 = f.fetch(group, "t", *partition).await;
             known.1 = known.0;
@@ -36,7 +36,8 @@ async fn run(seed: u64) -> Vec<(String, i32, i64)> {
     all
 }
 
-/// Commits in parallel, each group and partition in rising order; the log stalls, fails and at last dies under them.
+/// Commits in parallel, with increasing offsets for each group and partition, while the log stalls, fails and finally
+/// crashes.
 async fn round(f: &Fixture, ledger: &mut Ledger, next: &mut i64) {
     let rng = &f.env.rng;
     for group in 0..GROUPS {
@@ -58,12 +59,12 @@ async fn round(f: &Fixture, ledger: &mut Ledger, next: &mut i64) {
         let coordinator = f.coordinator.clone();
         let commit = async move {
             let request = commit_request(&group, "t", partition, offset);
-            let answer = coordinator.offset_commit(&caller(9), request).await;
-            (group, partition, offset, answer.topics[0].partitions[0].error_code)
+            let response = coordinator.offset_commit(&caller(9), request).await;
+            (group, partition, offset, response.topics[0].partitions[0].error_code)
         };
         under_way.push(tokio::spawn(commit));
     }
-    // The crash: whoever has an answer by now was acknowledged, the others will never know.
+    // The crash: commits with a response by now are acknowledged, and the outcome of the others is unknown.
     sleep(Duration::from_millis(rng.below(20))).await;
     f.log.crash();
     f.log.appends_open.send_replace(true);
@@ -97,7 +98,7 @@ fn acknowledged_commits_survive_crashes() {
 }
 
 #[test]
-fn same_seed_ends_the_same() {
+fn same_seed_gives_the_same_result() {
     assert_eq!(simulate(3), simulate(3));
 }
 

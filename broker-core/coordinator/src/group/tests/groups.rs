@@ -32,10 +32,10 @@ async fn two_members_share_a_group_until_one_leaves() {
 #[tokio::test(start_paused = true)]
 async fn new_member_gets_its_id_first_from_version_4_on() {
     let f = Fixture::new();
-    let told = f.coordinator.join_group(&caller(V_JOIN), join_request("g", "")).await;
-    assert_eq!(told.error_code, code(ErrorCode::MemberIdRequired));
-    assert!(told.member_id.starts_with("client-"), "{}", told.member_id);
-    let joined = f.coordinator.join_group(&caller(V_JOIN), join_request("g", &told.member_id)).await;
+    let notified = f.coordinator.join_group(&caller(V_JOIN), join_request("g", "")).await;
+    assert_eq!(notified.error_code, code(ErrorCode::MemberIdRequired));
+    assert!(notified.member_id.starts_with("client-"), "{}", notified.member_id);
+    let joined = f.coordinator.join_group(&caller(V_JOIN), join_request("g", &notified.member_id)).await;
     assert_eq!((joined.error_code, joined.generation_id, joined.members.len()), (0, 1, 1));
     let named = JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..join_request("h", "") };
     let joined = f.coordinator.join_group(&caller(V_JOIN), named).await;
@@ -76,16 +76,16 @@ async fn initial_delay_gathers_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_written_before_there_is_something_to_keep_and_blank_groups_vanish() {
+async fn blank_groups_are_not_written_and_are_removed() {
     let f = Fixture::new();
-    let told = f.coordinator.join_group(&caller(V_JOIN), join_request("g", "")).await;
+    let notified = f.coordinator.join_group(&caller(V_JOIN), join_request("g", "")).await;
     assert_eq!(f.fetch("other", "t", 0).await, -1);
     assert_eq!(f.state("g").await, "Empty");
     assert_eq!(f.log.partition_count(), None, "the topic is made on the first write");
     sleep(Duration::from_secs(11)).await;
     assert_eq!(f.state("g").await, "Dead");
-    let gone = f.coordinator.join_group(&caller(V_JOIN), join_request("g", &told.member_id)).await;
-    assert_eq!((gone.error_code, gone.member_id), (code(ErrorCode::UnknownMemberId), told.member_id));
+    let gone = f.coordinator.join_group(&caller(V_JOIN), join_request("g", &notified.member_id)).await;
+    assert_eq!((gone.error_code, gone.member_id), (code(ErrorCode::UnknownMemberId), notified.member_id));
     f.member().await;
     assert_eq!(f.log.partition_count(), Some(50));
 }
@@ -97,7 +97,7 @@ async fn assignment_waits_for_its_record() {
     f.log.appends_open.send_replace(false);
     let sync = f.sync(&joined);
     tokio::pin!(sync);
-    let early = tokio::select! { answer = &mut sync => Some(answer), () = settle() => None };
+    let early = tokio::select! { response = &mut sync => Some(response), () = settle() => None };
     assert_eq!(early, None);
     assert_eq!(f.state("g").await, "CompletingRebalance");
     f.log.appends_open.send_replace(true);
@@ -105,7 +105,7 @@ async fn assignment_waits_for_its_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn assignment_that_could_not_be_written_is_refused_and_the_group_recovers() {
+async fn failed_assignment_write_is_reported_and_the_group_recovers() {
     let f = Fixture::new();
     let joined = f.join("").await;
     f.log.failures.lock().push(LogFault::Unavailable("disk full".to_owned()));
@@ -116,7 +116,7 @@ async fn assignment_that_could_not_be_written_is_refused_and_the_group_recovers(
 }
 
 #[tokio::test(start_paused = true)]
-async fn caller_that_goes_away_leaves_the_group_sound() {
+async fn cancelled_request_leaves_the_group_consistent() {
     let f = Fixture::new();
     let one = f.member().await;
     {
@@ -134,7 +134,7 @@ async fn caller_that_goes_away_leaves_the_group_sound() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn odd_requests_get_clear_codes() {
+async fn invalid_requests_get_specific_error_codes() {
     let f = Fixture::new();
     let nameless = f.coordinator.join_group(&caller(V_JOIN), join_request("", "")).await;
     assert_eq!(nameless.error_code, code(ErrorCode::InvalidGroupId));
@@ -142,25 +142,25 @@ async fn odd_requests_get_clear_codes() {
     assert_eq!(endless.error_code, code(ErrorCode::InvalidGroupId));
     for session_timeout_ms in [i32::MIN, -1, 0, 5999, i32::MAX] {
         let request = JoinGroupRequest { session_timeout_ms, ..join_request("g", "") };
-        let answer = f.coordinator.join_group(&caller(V_JOIN), request).await;
-        assert_eq!(answer.error_code, code(ErrorCode::InvalidSessionTimeout));
+        let response = f.coordinator.join_group(&caller(V_JOIN), request).await;
+        assert_eq!(response.error_code, code(ErrorCode::InvalidSessionTimeout));
     }
     let long = JoinGroupRequest { group_instance_id: Some("x".repeat(40_000)), ..join_request("g", "") };
-    let answer = f.coordinator.join_group(&caller(V_JOIN), long).await;
-    assert_eq!(answer.error_code, code(ErrorCode::InvalidRequest));
+    let response = f.coordinator.join_group(&caller(V_JOIN), long).await;
+    assert_eq!(response.error_code, code(ErrorCode::InvalidRequest));
     let unknown = SyncGroupRequest { group_id: "g".to_owned(), ..SyncGroupRequest::default() };
-    let answer = f.coordinator.sync_group(&caller(5), unknown).await;
-    assert_eq!(answer.error_code, code(ErrorCode::UnknownMemberId));
+    let response = f.coordinator.sync_group(&caller(5), unknown).await;
+    assert_eq!(response.error_code, code(ErrorCode::UnknownMemberId));
     let nobody = LeaveGroupRequest {
         group_id: "g".to_owned(),
         members: vec![MemberIdentity { member_id: "m".to_owned(), ..MemberIdentity::default() }],
         ..LeaveGroupRequest::default()
     };
-    let answer = f.coordinator.leave_group(&caller(5), nobody.clone()).await;
-    assert_eq!((answer.error_code, answer.members[0].error_code), (0, code(ErrorCode::UnknownMemberId)));
+    let response = f.coordinator.leave_group(&caller(5), nobody.clone()).await;
+    assert_eq!((response.error_code, response.members[0].error_code), (0, code(ErrorCode::UnknownMemberId)));
     let old = LeaveGroupRequest { member_id: "m".to_owned(), ..nobody };
-    let answer = f.coordinator.leave_group(&caller(2), old).await;
-    assert_eq!((answer.error_code, answer.members.len()), (code(ErrorCode::UnknownMemberId), 0));
+    let response = f.coordinator.leave_group(&caller(2), old).await;
+    assert_eq!((response.error_code, response.members.len()), (code(ErrorCode::UnknownMemberId), 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,8 +171,8 @@ async fn groups_are_listed_and_described() {
     let list = async |states: &[&str], types: &[&str]| {
         let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let request = ListGroupsRequest { states_filter: own(states), types_filter: own(types) };
-        let answer = f.coordinator.list_groups(&caller(5), &request).await;
-        answer.groups.into_iter().map(|group| group.group_id).collect::<Vec<_>>()
+        let response = f.coordinator.list_groups(&caller(5), &request).await;
+        response.groups.into_iter().map(|group| group.group_id).collect::<Vec<_>>()
     };
     assert_eq!(list(&[], &[]).await, ["g", "simple"]);
     assert_eq!(list(&["stable"], &["classic"]).await, ["g"]);
@@ -181,8 +181,8 @@ async fn groups_are_listed_and_described() {
 
     let request =
         DescribeGroupsRequest { groups: vec!["g".to_owned(), "none".to_owned()], include_authorized_operations: true };
-    let answer = f.coordinator.describe_groups(&caller(5), &request, |_| 42).await;
-    let [group, none] = &answer.groups[..] else { panic!("{answer:?}") };
+    let response = f.coordinator.describe_groups(&caller(5), &request, |_| 42).await;
+    let [group, none] = &response.groups[..] else { panic!("{response:?}") };
     assert_eq!((group.protocol_type.as_str(), group.protocol_data.as_str()), ("consumer", "range"));
     assert_eq!(group.authorized_operations, 42);
     let member = &group.members[0];
@@ -190,8 +190,8 @@ async fn groups_are_listed_and_described() {
     assert_eq!(member.member_metadata, test_subscription(&["t"]));
     assert_eq!(member.member_assignment, joined.member_id.as_bytes());
     assert_eq!((none.error_code, none.group_state.as_str()), (0, "Dead"));
-    let answer = f.coordinator.describe_groups(&caller(6), &request, |_| 42).await;
-    assert_eq!(answer.groups[1].error_code, code(ErrorCode::GroupIdNotFound));
+    let response = f.coordinator.describe_groups(&caller(6), &request, |_| 42).await;
+    assert_eq!(response.groups[1].error_code, code(ErrorCode::GroupIdNotFound));
 }
 
 #[tokio::test(start_paused = true)]
@@ -199,15 +199,15 @@ async fn number_of_groups_is_bounded() {
     let f = Fixture::with(GroupCoordinatorOptions { max_groups: 2, ..GroupCoordinatorOptions::default() });
     assert_eq!(f.commit("a", "t", 0, 1).await, 0);
     assert_eq!(f.commit("b", "t", 0, 1).await, 0);
-    let refused = f.coordinator.join_group(&caller(V_JOIN), join_request("c", "")).await;
-    assert_eq!(refused.error_code, code(ErrorCode::CoordinatorNotAvailable));
+    let rejected = f.coordinator.join_group(&caller(V_JOIN), join_request("c", "")).await;
+    assert_eq!(rejected.error_code, code(ErrorCode::CoordinatorNotAvailable));
     assert_eq!(f.commit("c", "t", 0, 1).await, code(ErrorCode::CoordinatorNotAvailable));
     assert_eq!(f.delete("a").await, 0);
     assert_eq!(f.commit("c", "t", 0, 1).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn stop_sends_everybody_away() {
+async fn stop_fails_all_waiting_requests() {
     let f = Fixture::new();
     let one = f.member().await;
     let parked = f.join("");

@@ -1,4 +1,4 @@
-//! Partitions of `__consumer_offsets` that come to be led by another broker, and back.
+//! Leadership of `__consumer_offsets` partitions moves to another broker and back.
 
 use std::sync::atomic::Ordering;
 
@@ -28,7 +28,7 @@ impl Fixture {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_go_on_at_the_new_coordinator_and_back_at_the_old_one() {
+async fn members_resume_at_the_new_coordinator_and_again_at_the_old_one() {
     let (one, not_here) = (Fixture::new(), code(ErrorCode::NotCoordinator));
     let two = one.beside();
     let member = one.member().await;
@@ -68,14 +68,14 @@ async fn a_member_that_waits_is_sent_to_the_new_coordinator_under_its_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_decided_before_the_leadership_went_is_not_applied_after_it_came_back() {
+async fn writes_of_an_earlier_term_are_not_applied() {
     let one = Fixture::new();
     let two = one.beside();
     assert_eq!(one.commit("g", "t", 0, 1).await, 0);
     one.log.appends_open.send_replace(false);
     let old = async {
         let first = one.commit("g", "t", 0, 2);
-        // Queued behind the first, which is on its way to the log.
+        // Queued behind the first write, which is in flight.
         let second = async {
             settle().await;
             one.commit("g", "t", 0, 3).await
@@ -104,11 +104,11 @@ async fn what_was_decided_before_the_leadership_went_is_not_applied_after_it_cam
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_slept_through_another_leader_reads_its_groups_again() {
+async fn a_broker_that_missed_a_leader_change_reloads_its_groups() {
     let one = Fixture::new();
     let two = one.beside();
     assert_eq!(one.commit("g", "t", 0, 1).await, 0);
-    // Nobody tells the first one.
+    // The first broker is not notified.
     two.lead(true);
     assert_eq!(two.commit("g", "t", 0, 2).await, 0);
     two.lead(false);
@@ -116,7 +116,7 @@ async fn a_broker_that_slept_through_another_leader_reads_its_groups_again() {
     assert_eq!(one.fetch("g", "t", 0).await, 2);
 }
 
-/// Its records cannot be made.
+/// A write that panics when its records are requested.
 struct Broken;
 
 impl Write<Inner> for Broken {
@@ -131,10 +131,10 @@ impl Write<Inner> for Broken {
     fn done(self: Box<Self>, _inner: &Arc<Inner>, _result: Result<(), GroupError>) {}
 }
 
-/// Says how it ended.
-struct Told(oneshot::Sender<Result<(), GroupError>>);
+/// A write that reports its result.
+struct Reporting(oneshot::Sender<Result<(), GroupError>>);
 
-impl Write<Inner> for Told {
+impl Write<Inner> for Reporting {
     fn waits_for_others(&self) -> bool {
         true
     }
@@ -149,14 +149,14 @@ impl Write<Inner> for Told {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_fails_what_waits_and_the_next_write_goes_through() {
+async fn a_panic_fails_queued_writes_and_the_next_write_succeeds() {
     let f = Fixture::new();
     assert_eq!(f.commit("g", "t", 0, 1).await, 0);
-    let (inner, (told, mut answer)) = (&f.coordinator.inner, oneshot::channel());
+    let (inner, (notified, mut response)) = (&f.coordinator.inner, oneshot::channel());
     enqueue(inner, &inner.shard_of("g"), Box::new(Broken));
-    enqueue(inner, &inner.shard_of("g"), Box::new(Told(told)));
+    enqueue(inner, &inner.shard_of("g"), Box::new(Reporting(notified)));
     settle().await;
-    assert_eq!(answer.try_recv(), Ok(Err(GroupError::CoordinatorNotAvailable)));
+    assert_eq!(response.try_recv(), Ok(Err(GroupError::CoordinatorNotAvailable)));
     let committed = timeout(Duration::from_secs(60), f.commit("g", "t", 0, 2)).await;
     assert_eq!(committed.expect("the queue is at work again"), 0);
 }
@@ -166,8 +166,8 @@ async fn a_group_that_moves_during_a_request_is_not_reported_as_unknown() {
     let one = Fixture::new();
     one.member().await;
     let inner = &one.coordinator.inner;
-    let look = || inner.unless_moved("g", inner.look("g", |_, _| ()));
-    assert_eq!(look(), Ok(Some(())));
+    let lookup = || inner.unless_moved("g", inner.with_entry("g", |_, _| ()));
+    assert_eq!(lookup(), Ok(Some(())));
     one.lead(false);
-    assert_eq!(look(), Err(GroupError::NotCoordinator));
+    assert_eq!(lookup(), Err(GroupError::NotCoordinator));
 }

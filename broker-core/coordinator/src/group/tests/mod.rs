@@ -25,8 +25,9 @@ use levada_wire::messages::*;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::machine::{GroupOptions, test_subscription};
+use super::machine::test_subscription;
 use super::memory_log::{MemoryLog, Stored};
+use super::options::GroupOptions;
 use super::*;
 use crate::runtime::{CoordinatorLog, LogFault};
 
@@ -71,12 +72,12 @@ impl TopicLookup for Topics {
     }
 }
 
-/// Of every topic.
+/// The partition count of every topic.
 const PARTITIONS: i32 = 1_000_000;
 /// How many of them the assignors see.
 const ASSIGNED_PARTITIONS: i32 = 6;
 
-/// A coordinator with everything around it.
+/// A coordinator with its log, topics and clock.
 pub(super) struct Fixture {
     pub coordinator: GroupCoordinator,
     pub log: Arc<MemoryLog>,
@@ -107,7 +108,7 @@ impl Fixture {
         Self { coordinator, log, topics, env, options }
     }
 
-    /// kill -9 and a new process on what the log has.
+    /// Simulates kill -9 and starts a new coordinator on the same log.
     pub(super) fn restart(&self) -> Self {
         self.log.crash();
         self.coordinator.stop();
@@ -232,7 +233,7 @@ pub(super) fn fetch_request(group: &str, topic: &str, partition: i32) -> OffsetF
     OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() }
 }
 
-/// Lets everything that can run do so, without time passing.
+/// Runs all runnable tasks without advancing time.
 pub(super) async fn settle() {
     for _ in 0..100 {
         tokio::task::yield_now().await;

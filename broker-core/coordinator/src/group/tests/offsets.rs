@@ -5,7 +5,7 @@ use levada_wire::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetD
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn commit_is_answered_and_visible_only_when_durable() {
+async fn commit_is_acknowledged_and_visible_only_when_durable() {
     let f = Fixture::new();
     f.log.appends_open.send_replace(false);
     let commit = f.commit("g", "t", 0, 5);
@@ -37,7 +37,7 @@ async fn commits_that_wait_together_share_a_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_the_topic_does_not_have_is_refused() {
+async fn unknown_partition_is_rejected() {
     let f = Fixture::new();
     for partition in [-1, PARTITIONS, i32::MAX] {
         assert_eq!(f.commit("g", "t", partition, 1).await, code(ErrorCode::UnknownTopicOrPartition), "{partition}");
@@ -46,7 +46,7 @@ async fn a_partition_the_topic_does_not_have_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_commit_is_refused_and_changes_nothing() {
+async fn failed_commit_is_reported_and_changes_nothing() {
     let f = Fixture::new();
     assert_eq!(f.commit("g", "t", 0, 1).await, 0);
     f.log.failures.lock().push(LogFault::Unavailable("disk full".to_owned()));
@@ -63,15 +63,15 @@ async fn metadata_and_leader_epoch_are_kept_up_to_the_limit() {
         request
     };
     let longest = "ü".repeat(4096);
-    let answer = f.coordinator.offset_commit(&caller(9), with(Some(longest.clone()))).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
-    let answer = f.coordinator.offset_commit(&caller(9), with(Some("x".repeat(4097)))).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, code(ErrorCode::OffsetMetadataTooLarge));
+    let response = f.coordinator.offset_commit(&caller(9), with(Some(longest.clone()))).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    let response = f.coordinator.offset_commit(&caller(9), with(Some("x".repeat(4097)))).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, code(ErrorCode::OffsetMetadataTooLarge));
     let fetched = f.coordinator.offset_fetch(&caller(9), fetch_request("g", "t", 0), &|_| true).await;
     let partition = &fetched.groups[0].topics[0].partitions[0];
     assert_eq!((partition.metadata.as_deref(), partition.committed_leader_epoch), (Some(longest.as_str()), 7));
-    let answer = f.coordinator.offset_commit(&caller(9), with(None)).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response = f.coordinator.offset_commit(&caller(9), with(None)).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,8 +83,8 @@ async fn one_bad_partition_does_not_spoil_the_others() {
     bad.committed_metadata = Some("x".repeat(5000));
     request.topics[0].partitions.push(bad);
     request.topics.push(commit_request("g", "no-such-topic", 0, 1).topics.remove(0));
-    let answer = f.coordinator.offset_commit(&caller(9), request).await;
-    let codes: Vec<i16> = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
+    let response = f.coordinator.offset_commit(&caller(9), request).await;
+    let codes: Vec<i16> = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
     assert_eq!(codes, [0, code(ErrorCode::OffsetMetadataTooLarge), code(ErrorCode::UnknownTopicOrPartition)]);
     assert_eq!(f.fetch("g", "t", 0).await, 1);
 }
@@ -105,9 +105,9 @@ async fn members_commit_by_generation_and_outsiders_only_to_empty_groups() {
     assert_eq!(commit(as_member(&joined.member_id, 0), 9).await, code(ErrorCode::IllegalGeneration));
     assert_eq!(commit(as_member("x", 1), 9).await, code(ErrorCode::UnknownMemberId));
     assert_eq!(f.commit("g", "t", 0, 9).await, code(ErrorCode::UnknownMemberId));
-    let stranger = OffsetCommitRequest { group_id: "none".to_owned(), ..as_member("x", 1) };
-    assert_eq!(commit(stranger.clone(), 9).await, code(ErrorCode::GroupIdNotFound));
-    assert_eq!(commit(stranger, 8).await, code(ErrorCode::IllegalGeneration));
+    let outsider = OffsetCommitRequest { group_id: "none".to_owned(), ..as_member("x", 1) };
+    assert_eq!(commit(outsider.clone(), 9).await, code(ErrorCode::GroupIdNotFound));
+    assert_eq!(commit(outsider, 8).await, code(ErrorCode::IllegalGeneration));
     assert_eq!(f.fetch("g", "t", 0).await, 3);
 }
 
@@ -119,22 +119,22 @@ async fn topics_by_id_from_version_10_on() {
     request.topics[0].topic_id = id;
     request.topics.push(request.topics[0].clone());
     request.topics[1].topic_id = Uuid::from_u128(99);
-    let answer = f.coordinator.offset_commit(&caller(10), request).await;
-    assert_eq!(answer.topics[0].topic_id, id);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
-    assert_eq!(answer.topics[1].partitions[0].error_code, code(ErrorCode::UnknownTopicId));
+    let response = f.coordinator.offset_commit(&caller(10), request).await;
+    assert_eq!(response.topics[0].topic_id, id);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    assert_eq!(response.topics[1].partitions[0].error_code, code(ErrorCode::UnknownTopicId));
     let mut request = fetch_request("g", "", 0);
-    let asked = request.groups[0].topics.as_mut().unwrap();
-    asked[0].topic_id = id;
-    asked.push(OffsetFetchRequestTopics { topic_id: Uuid::from_u128(99), ..asked[0].clone() });
-    let answer = f.coordinator.offset_fetch(&caller(10), request, &|_| true).await;
-    let topics = &answer.groups[0].topics;
+    let requested = request.groups[0].topics.as_mut().unwrap();
+    requested[0].topic_id = id;
+    requested.push(OffsetFetchRequestTopics { topic_id: Uuid::from_u128(99), ..requested[0].clone() });
+    let response = f.coordinator.offset_fetch(&caller(10), request, &|_| true).await;
+    let topics = &response.groups[0].topics;
     assert_eq!((topics[0].topic_id, topics[0].partitions[0].committed_offset), (id, 6));
     assert_eq!(topics[1].partitions[0].error_code, code(ErrorCode::UnknownTopicId));
     let all = OffsetFetchRequestGroup { group_id: "g".to_owned(), topics: None, ..OffsetFetchRequestGroup::default() };
     let request = OffsetFetchRequest { groups: vec![all], ..OffsetFetchRequest::default() };
-    let answer = f.coordinator.offset_fetch(&caller(10), request, &|_| true).await;
-    assert_eq!(answer.groups[0].topics[0].topic_id, id);
+    let response = f.coordinator.offset_fetch(&caller(10), request, &|_| true).await;
+    assert_eq!(response.groups[0].topics[0].topic_id, id);
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,16 +153,16 @@ async fn several_groups_and_all_topics() {
         require_stable: true,
         ..OffsetFetchRequest::default()
     };
-    let answer = f.coordinator.offset_fetch(&caller(8), request, &|_| true).await;
-    let topics = |n: usize| answer.groups[n].topics.iter().map(|t| t.name.as_str()).collect::<Vec<_>>();
+    let response = f.coordinator.offset_fetch(&caller(8), request, &|_| true).await;
+    let topics = |n: usize| response.groups[n].topics.iter().map(|t| t.name.as_str()).collect::<Vec<_>>();
     assert_eq!((topics(0), topics(1), topics(2)), (vec!["t", "u"], vec![], vec!["t"]));
     let single = OffsetFetchRequest { group_id: "a".to_owned(), topics: None, ..OffsetFetchRequest::default() };
-    let answer = f.coordinator.offset_fetch(&caller(7), single, &|_| true).await;
-    assert_eq!(answer.topics[1].partitions[0].committed_offset, 2);
+    let response = f.coordinator.offset_fetch(&caller(7), single, &|_| true).await;
+    assert_eq!(response.topics[1].partitions[0].committed_offset, 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_are_deleted_only_when_empty_and_with_commits_on_their_way() {
+async fn only_empty_groups_are_deleted_including_commits_in_flight() {
     let f = Fixture::new();
     assert_eq!(f.delete("none").await, code(ErrorCode::GroupIdNotFound));
     f.member().await;
@@ -201,8 +201,8 @@ async fn deletion_of_very_many_offsets_fits_the_log() {
         request.topics[0].partitions = (0..1000)
             .map(|n| OffsetCommitRequestPartition { partition_index: chunk * 1000 + n, ..partition.clone() })
             .collect();
-        let answer = f.coordinator.offset_commit(&caller(9), request).await;
-        assert!(answer.topics[0].partitions.iter().all(|p| p.error_code == 0));
+        let response = f.coordinator.offset_commit(&caller(9), request).await;
+        assert!(response.topics[0].partitions.iter().all(|p| p.error_code == 0));
     }
     f.log.max_batch.store(300 << 10, std::sync::atomic::Ordering::Relaxed);
     assert_eq!(f.delete("g").await, 0);
@@ -211,7 +211,7 @@ async fn deletion_of_very_many_offsets_fits_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commit_too_large_for_the_log_is_refused_alone() {
+async fn oversized_commit_is_rejected_without_failing_others() {
     let f = Fixture::new();
     f.commit("warm", "t", 0, 1).await;
     f.log.max_batch.store(2000, std::sync::atomic::Ordering::Relaxed);
@@ -243,8 +243,8 @@ async fn single_offsets_are_deleted_unless_the_topic_is_consumed() {
     };
     let request =
         OffsetDeleteRequest { group_id: "g".to_owned(), topics: vec![topic("t"), topic("u"), topic("nowhere")] };
-    let answer = f.coordinator.offset_delete(&caller(0), &request).await;
-    let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.partitions[1].error_code).collect();
+    let response = f.coordinator.offset_delete(&caller(0), &request).await;
+    let codes: Vec<i16> = response.topics.iter().map(|topic| topic.partitions[1].error_code).collect();
     assert_eq!(codes, [code(ErrorCode::GroupSubscribedToTopic), 0, code(ErrorCode::UnknownTopicOrPartition)]);
     assert_eq!((f.fetch("g", "t", 0).await, f.fetch("g", "u", 0).await), (1, -1));
     let f = f.restart();
@@ -254,7 +254,7 @@ async fn single_offsets_are_deleted_unless_the_topic_is_consumed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_go_with_their_topic() {
+async fn offsets_are_deleted_with_their_topic() {
     let f = Fixture::new();
     f.commit("g", "t", 0, 1).await;
     f.commit("g", "u", 0, 2).await;
@@ -266,7 +266,7 @@ async fn offsets_go_with_their_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_named_twice_is_answered_once() {
+async fn duplicates_in_a_request_are_returned_once() {
     let f = Fixture::new();
     let topic = OffsetFetchRequestTopics {
         name: "t".to_owned(),
@@ -279,14 +279,15 @@ async fn what_is_named_twice_is_answered_once() {
         ..OffsetFetchRequestGroup::default()
     };
     let request = OffsetFetchRequest { groups: vec![group.clone(), group], ..OffsetFetchRequest::default() };
-    let answer = f.coordinator.offset_fetch(&caller(8), request, &|_| true).await;
-    assert_eq!(answer.groups.len(), 1);
+    let response = f.coordinator.offset_fetch(&caller(8), request, &|_| true).await;
+    assert_eq!(response.groups.len(), 1);
     let partitions: Vec<i32> =
-        answer.groups[0].topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.partition_index).collect();
+        response.groups[0].topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.partition_index).collect();
     assert_eq!(partitions, [0, 1]);
 }
 
-/// A write goes on when its client is gone. Clients that send and go while the log stands still must not pile up more.
+/// A write continues after its client disconnects. Clients that send and disconnect while the log is stalled must not
+/// grow the queue without bound.
 #[tokio::test(start_paused = true)]
 async fn deletions_of_clients_that_are_gone_are_bounded() {
     let f = Fixture::with(GroupCoordinatorOptions { max_pending_write_bytes: 1000, ..Default::default() });

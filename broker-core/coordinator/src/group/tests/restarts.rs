@@ -1,11 +1,11 @@
-//! What a new process finds.
+//! The state that a coordinator finds after a restart.
 
 use levada_env::time::sleep;
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn members_go_on_after_a_restart() {
+async fn members_resume_after_a_restart() {
     let f = Fixture::new();
     let joined = f.member().await;
     let f = f.restart();
@@ -68,7 +68,7 @@ async fn offsets_are_exact_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_was_replaced_gets_all_that_is_in_memory_however_much() {
+async fn a_replaced_log_is_rewritten_from_memory_at_any_size() {
     let f = Fixture::new();
     for n in 0..3000 {
         assert_eq!(f.commit("g", "t", n, i64::from(n)).await, 0);
@@ -92,7 +92,7 @@ async fn a_log_that_was_replaced_gets_all_that_is_in_memory_however_much() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_with_records_in_two_partitions_has_those_of_its_own() {
+async fn a_group_with_records_in_two_partitions_uses_its_own_partition() {
     let one = Fixture::with(GroupCoordinatorOptions { partitions: 1, ..GroupCoordinatorOptions::default() });
     for group in 0..8 {
         assert_eq!(one.commit(&format!("g{group}"), "t", 0, 1).await, 0);
@@ -112,7 +112,7 @@ async fn a_group_with_records_in_two_partitions_has_those_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_are_put_off_while_loading_but_heartbeats_are_not_alarmed() {
+async fn requests_fail_while_loading_but_heartbeats_succeed() {
     let before = Fixture::new();
     let joined = before.member().await;
     before.commit_as(&joined, 4).await;
@@ -135,10 +135,10 @@ async fn requests_are_put_off_while_loading_but_heartbeats_are_not_alarmed() {
         }]),
         ..OffsetFetchRequest::default()
     };
-    let answer = f.coordinator.offset_fetch(&caller(1), old.clone(), &|_| true).await;
-    assert_eq!((answer.error_code, answer.topics[0].partitions[0].error_code), (0, loading));
-    let answer = f.coordinator.offset_fetch(&caller(5), old, &|_| true).await;
-    assert_eq!((answer.error_code, answer.topics.len()), (loading, 0));
+    let response = f.coordinator.offset_fetch(&caller(1), old.clone(), &|_| true).await;
+    assert_eq!((response.error_code, response.topics[0].partitions[0].error_code), (0, loading));
+    let response = f.coordinator.offset_fetch(&caller(5), old, &|_| true).await;
+    assert_eq!((response.error_code, response.topics.len()), (loading, 0));
     let listed = f.coordinator.list_groups(&caller(5), &ListGroupsRequest::default()).await;
     assert_eq!(listed.error_code, loading);
     // A request that comes just before the end of loading needs no second try.

@@ -6,7 +6,7 @@ use super::*;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// Wall time passes, then a round of retention.
+/// Advances wall time, then runs one retention check.
 async fn later(f: &Fixture, ms: i64) {
     f.env.clock.step_ms(ms);
     sleep(Duration::from_secs(601)).await;

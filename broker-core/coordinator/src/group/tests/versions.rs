@@ -1,4 +1,4 @@
-//! Every answer, refusals included, can be encoded in every version that is served.
+//! Every response, including errors, can be encoded in every supported version.
 
 use levada_wire::messages::leave_group::MemberIdentity;
 use levada_wire::messages::offset_fetch::OffsetFetchRequestTopic;
@@ -72,20 +72,20 @@ async fn offsets() {
     for version in versions::<OffsetCommitRequest>(2) {
         let mut request = commit_request("g", if version >= 10 { "" } else { "t" }, 0, i64::from(version));
         request.topics[0].topic_id = if version >= 10 { id } else { Uuid::nil() };
-        let answer = f.coordinator.offset_commit(&caller(version), request).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
-        encodes(version, &answer);
+        let response = f.coordinator.offset_commit(&caller(version), request).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
+        encodes(version, &response);
     }
     for version in versions::<OffsetFetchRequest>(1) {
         let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0, 9] };
         let mut request = fetch_request("g", if version >= 10 { "" } else { "t" }, 0);
         request.groups[0].topics.as_mut().unwrap()[0].topic_id = if version >= 10 { id } else { Uuid::nil() };
         let request = OffsetFetchRequest { group_id: "g".to_owned(), topics: Some(vec![topic]), ..request };
-        let answer = f.coordinator.offset_fetch(&caller(version), request, &|_| true).await;
-        encodes(version, &answer);
+        let response = f.coordinator.offset_fetch(&caller(version), request, &|_| true).await;
+        encodes(version, &response);
         let offset = match version {
-            8.. => answer.groups[0].topics[0].partitions[0].committed_offset,
-            _ => answer.topics[0].partitions[0].committed_offset,
+            8.. => response.groups[0].topics[0].partitions[0].committed_offset,
+            _ => response.topics[0].partitions[0].committed_offset,
         };
         assert_eq!(offset, 10);
     }

@@ -4,9 +4,9 @@ use super::{EPOCH_PER_TRANSACTION, LAST_EPOCH, NO_ID, Partitions, Producer, Step
 use crate::transaction::TransactionError;
 
 impl Transaction {
-    /// Commits or aborts the open transaction of `producer`. The answer is the producer that the client goes on as: the same one, or from
-    /// `version` 2 on one with the next epoch. A request that comes twice gets the same answer.
-    pub fn end(
+    /// Commits or aborts the open transaction of `producer`. Returns the id and epoch that the client must use next;
+    /// from `version` 2 on, the epoch is bumped. A retried request gets the same result.
+    pub(crate) fn end(
         &self,
         producer: Producer,
         commits: bool,
@@ -30,15 +30,16 @@ impl Transaction {
             }
             state if is_repeated || !bumps => {
                 let done = if commits { TransactionState::CompleteCommit } else { TransactionState::CompleteAbort };
-                if state == done { Ok(Step::Answer(self.producer)) } else { Err(TransactionError::InvalidState) }
+                if state == done { Ok(Step::Respond(self.producer)) } else { Err(TransactionError::InvalidState) }
             }
-            // An abort without any record: the epoch is used all the same, so that nothing late gets into the next transaction.
+            // An abort of an empty transaction still bumps the epoch, so that no delayed write enters the next
+            // transaction.
             _ if !commits => self.decided(wanted, version, fresh_id, now_ms),
             _ => Err(TransactionError::InvalidState),
         }
     }
 
-    /// Whether the producer asks for the end again that gave it its next epoch.
+    /// Whether the request is a retry of the EndTxn that bumped the producer's epoch.
     fn is_repeated(&self, producer: Producer) -> bool {
         let same_id = producer.id == self.producer.id && producer.epoch.checked_add(1) == Some(self.producer.epoch);
         let is_open = matches!(self.state, TransactionState::Ongoing | TransactionState::Empty);
@@ -68,8 +69,8 @@ impl Transaction {
         Ok(Step::Write(next, producer))
     }
 
-    /// The state once the outcome is known everywhere. `None` where nothing was decided.
-    pub fn completed(&self, now_ms: i64) -> Option<Self> {
+    /// The state after all markers are written, or `None` if no outcome was decided.
+    pub(crate) fn completed(&self, now_ms: i64) -> Option<Self> {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
             TransactionState::PrepareAbort => TransactionState::CompleteAbort,

@@ -1,16 +1,16 @@
 //! A transactional id as a pure state machine: no I/O, no clock, no locks.
 //!
-//! Each step looks at what is durable and gives what has to become durable next, with the answer for then. Nothing else may happen to the id
-//! meanwhile. Two protocols meet here: in the first one an epoch is a producer's for life; in the second (KIP-890) each transaction has one
-//! of its own, so that nothing late can get into the next transaction.
+//! Each step takes the durable state and returns the next state to persist, with the response to send afterwards. The
+//! id must not change in between. There are two protocols. In the old one, a producer keeps its epoch for its lifetime.
+//! In the new one (KIP-890), each transaction has its own epoch, so that no delayed write can enter the next
+//! transaction.
 //!
-//! What holds:
+//! Invariants:
 //! - an outcome that was decided never changes;
 //! - a producer that was fenced, or whose transaction the coordinator has aborted, changes nothing any more;
-//! - no transaction begins before the markers of the one before are written.
+//! - no transaction begins before the markers of the previous one are written.
 
 mod end;
-mod init;
 #[cfg(test)]
 mod tests;
 
@@ -18,11 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::TransactionError;
 
-/// The first version of a client's transactions with an epoch for each.
+/// The first `transaction.version` that bumps the epoch with every transaction.
 pub const EPOCH_PER_TRANSACTION: i16 = 2;
-/// What stands where there is no producer id.
+/// The placeholder for a missing producer id.
 pub(crate) const NO_ID: i64 = -1;
-/// The last epoch that a producer is given: the one after it fences only.
+/// The last epoch that a producer can get. The next one is reserved for fencing.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// Partitions by topic.
@@ -37,7 +37,7 @@ pub struct Producer {
     pub epoch: i16,
 }
 
-/// Where a transactional id stands. The names and codes are Kafka's.
+/// The state of a transactional id, with Kafka's names and codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TransactionState {
     /// Nothing was written yet.
@@ -55,7 +55,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// All of them.
+    /// All states.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -77,49 +77,49 @@ impl TransactionState {
         }
     }
 
-    /// Whether the outcome is decided and not everybody knows it yet.
+    /// Whether the outcome is decided but its markers are not all written.
     pub fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// What is known of a transactional id: the content of its record.
+/// The state of a transactional id, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     /// The producer that has the transactional id. Epoch -1 before the first.
     pub producer: Producer,
-    /// The producer id before this one, or [`NO_ID`].
+    /// The previous producer id, or -1.
     pub previous_id: i64,
-    /// The producer id from the end of this transaction on, or [`NO_ID`] where it stays.
+    /// The producer id to use after this transaction, or -1 if it does not change.
     pub next_id: i64,
     /// The epoch that the producer knew before the present one, or -1. Not in the record.
     pub last_epoch: i16,
-    /// After so many milliseconds the coordinator aborts a transaction.
+    /// The coordinator aborts a transaction after this many milliseconds.
     pub timeout_ms: i32,
-    /// State.
+    /// The current state.
     pub state: TransactionState,
-    /// What the transaction has written to.
+    /// The partitions in the transaction.
     pub partitions: Partitions,
-    /// When it began, wall time; -1 where none did.
+    /// Wall time at which the transaction began, or -1 if none did.
     pub started_ms: i64,
     /// Last change, wall time.
     pub updated_ms: i64,
-    /// `transaction.version` that the producer speaks.
+    /// The producer's `transaction.version`.
     pub version: i16,
 }
 
-/// What a step leads to.
+/// The result of a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step<T> {
-    /// Nothing changes; the answer is this.
-    Answer(T),
-    /// This has to become durable, then the answer is that.
+pub(crate) enum Step<T> {
+    /// Nothing changes. Respond with this value.
+    Respond(T),
+    /// Persist this state, then respond with the value.
     Write(Transaction, T),
 }
 
 impl Transaction {
-    /// A transactional id that nobody has used.
-    pub fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
+    /// The state of a new transactional id.
+    pub(crate) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: Producer { id: producer_id, epoch: -1 },
             previous_id: NO_ID,
@@ -134,8 +134,86 @@ impl Transaction {
         }
     }
 
+    /// Assigns the transactional id to a producer and fences earlier ones. A producer that already has the id passes
+    /// `expected` (KIP-360) and gets its next epoch, also on a retry. If a transaction is open, it is aborted and the
+    /// result is `None`; the caller must then call again.
+    ///
+    /// `fresh_id` is an unused producer id, which is needed when the epochs of the current one are exhausted.
+    pub(crate) fn init(
+        &self,
+        expected: Option<Producer>,
+        timeout_ms: i32,
+        fresh_id: Option<i64>,
+        now_ms: i64,
+    ) -> Result<Step<Option<Producer>>, TransactionError> {
+        if !self.may_init(expected) {
+            return Err(TransactionError::Fenced);
+        }
+        match self.state {
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                return Err(TransactionError::Concurrent);
+            }
+            TransactionState::Ongoing => return Ok(Step::Write(self.fenced(now_ms), None)),
+            TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {}
+        }
+        let known = self.producer.epoch;
+        let next = Self {
+            state: TransactionState::Empty,
+            partitions: Partitions::new(),
+            started_ms: -1,
+            updated_ms: now_ms,
+            timeout_ms,
+            next_id: NO_ID,
+            ..self.clone()
+        };
+        if known >= LAST_EPOCH && expected.is_none_or(|expected| expected.epoch == known) {
+            let id = fresh_id.ok_or(TransactionError::NeedsProducerId)?;
+            let last_epoch = if expected.is_some() { known } else { -1 };
+            let producer = Producer { id, epoch: 0 };
+            return Ok(Step::Write(
+                Self { producer, previous_id: self.producer.id, last_epoch, ..next },
+                Some(producer),
+            ));
+        }
+        let (epoch, last_epoch) = match expected {
+            None => (known + 1, -1),
+            Some(expected) if known < 0 || expected.epoch == known => (known + 1, known),
+            // The response to its first attempt was lost.
+            Some(expected) if expected.epoch == self.last_epoch => (known, self.last_epoch),
+            Some(_) => return Err(TransactionError::Fenced),
+        };
+        let producer = Producer { id: self.producer.id, epoch };
+        Ok(Step::Write(Self { producer, last_epoch, ..next }, Some(producer)))
+    }
+
+    fn may_init(&self, expected: Option<Producer>) -> bool {
+        expected.is_none_or(|expected| {
+            self.producer.epoch < 0
+                || expected.id == self.producer.id
+                || (expected.id == self.previous_id && expected.epoch >= LAST_EPOCH)
+        })
+    }
+
+    /// The state after the coordinator aborts the open transaction. The epoch bump fences its producer.
+    fn fenced(&self, now_ms: i64) -> Self {
+        let producer = Producer { epoch: self.producer.epoch.saturating_add(1), ..self.producer };
+        Self {
+            producer,
+            state: TransactionState::PrepareAbort,
+            last_epoch: -1,
+            updated_ms: now_ms,
+            next_id: NO_ID,
+            ..self.clone()
+        }
+    }
+
+    /// The state after the open transaction times out, or `None` if none is open.
+    pub(crate) fn timed_out(&self, now_ms: i64) -> Option<Self> {
+        (self.state == TransactionState::Ongoing).then(|| self.fenced(now_ms))
+    }
+
     /// Makes partitions part of the transaction, beginning one if none is open.
-    pub fn add(
+    pub(crate) fn add(
         &self,
         producer: Producer,
         partitions: &Partitions,
@@ -148,7 +226,7 @@ impl Transaction {
         }
         let is_open = self.state == TransactionState::Ongoing;
         if is_open && partitions.iter().all(|(topic, wanted)| self.has_all(topic, wanted)) {
-            return Ok(Step::Answer(()));
+            return Ok(Step::Respond(()));
         }
         let mut next = Self { state: TransactionState::Ongoing, updated_ms: now_ms, version, ..self.clone() };
         if !is_open {
@@ -165,7 +243,7 @@ impl Transaction {
     }
 
     /// Whether a partition is part of the producer's open transaction.
-    pub fn verify(&self, producer: Producer, topic: &str, partition: i32) -> Result<(), TransactionError> {
+    pub(crate) fn verify(&self, producer: Producer, topic: &str, partition: i32) -> Result<(), TransactionError> {
         self.check(producer)?;
         if self.state.is_ending() {
             return Err(TransactionError::Concurrent);
@@ -176,7 +254,8 @@ impl Transaction {
 
     fn check(&self, producer: Producer) -> Result<(), TransactionError> {
         if self.state.is_ending() && self.next_id != NO_ID && producer.id == self.next_id {
-            // The epochs were used up. The producer has its next id already, which counts once the markers are written.
+            // The epochs are exhausted. The producer already has its next id, which becomes valid once the markers are
+            // written.
             Err(TransactionError::Concurrent)
         } else if producer.id != self.producer.id {
             Err(TransactionError::UnknownProducer)

@@ -5,13 +5,13 @@ use crate::transaction::TransactionError;
 
 const NOW: i64 = 1000;
 
-/// Has a step become durable; its answer.
+/// Applies a step as if it had become durable, and returns its response.
 fn take<T>(transaction: &mut Transaction, step: Result<Step<T>, TransactionError>) -> T {
     match step.unwrap() {
-        Step::Answer(answer) => answer,
-        Step::Write(next, answer) => {
+        Step::Respond(response) => response,
+        Step::Write(next, response) => {
             *transaction = next;
-            answer
+            response
         }
     }
 }
@@ -40,9 +40,9 @@ fn complete(transaction: &mut Transaction) {
 }
 
 #[test]
-fn in_the_first_protocol_the_epoch_stays_and_repeated_requests_get_the_same_answer() {
+fn old_protocol_keeps_the_epoch_and_retries_are_idempotent() {
     let (mut transaction, producer) = with_records(0);
-    assert_eq!(transaction.add(producer, &partitions(&[1]), 0, NOW), Ok(Step::Answer(())));
+    assert_eq!(transaction.add(producer, &partitions(&[1]), 0, NOW), Ok(Step::Respond(())));
     assert_eq!(transaction.verify(producer, "t", 1), Ok(()));
     assert_eq!(transaction.verify(producer, "t", 2), Err(TransactionError::NotInTransaction));
     let step = transaction.end(producer, true, 0, None, NOW);
@@ -51,7 +51,7 @@ fn in_the_first_protocol_the_epoch_stays_and_repeated_requests_get_the_same_answ
     assert_eq!(transaction.end(producer, false, 0, None, NOW), Err(TransactionError::InvalidState));
     assert_eq!(transaction.add(producer, &partitions(&[0]), 0, NOW), Err(TransactionError::Concurrent));
     complete(&mut transaction);
-    assert_eq!(transaction.end(producer, true, 0, None, NOW), Ok(Step::Answer(producer)));
+    assert_eq!(transaction.end(producer, true, 0, None, NOW), Ok(Step::Respond(producer)));
     assert_eq!(transaction.end(producer, false, 0, None, NOW), Err(TransactionError::InvalidState));
     assert!(transaction.partitions.is_empty());
 }
@@ -81,14 +81,14 @@ fn a_producer_that_asks_for_its_next_epoch_twice_gets_the_same() {
 }
 
 #[test]
-fn in_the_second_protocol_each_transaction_has_an_epoch_and_a_late_end_finds_the_next_one_closed_to_it() {
+fn new_protocol_bumps_the_epoch_per_transaction_and_fences_a_late_end() {
     let (mut transaction, first) = with_records(2);
     let step = transaction.end(first, true, 2, None, NOW);
     let second = take(&mut transaction, step);
     assert_eq!(second, Producer { id: 7, epoch: 1 });
     assert_eq!(transaction.end(first, true, 2, None, NOW), Err(TransactionError::Concurrent));
     complete(&mut transaction);
-    assert_eq!(transaction.end(first, true, 2, None, NOW), Ok(Step::Answer(second)));
+    assert_eq!(transaction.end(first, true, 2, None, NOW), Ok(Step::Respond(second)));
     let step = transaction.add(second, &partitions(&[0]), 2, NOW);
     take(&mut transaction, step);
     assert_eq!(transaction.end(first, true, 2, None, NOW), Err(TransactionError::Fenced));
@@ -110,7 +110,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_another_id() {
     assert_eq!(take(&mut transaction, step), Producer { id: 8, epoch: 0 });
     assert_eq!(transaction.producer, Producer { id: 7, epoch: i16::MAX }, "in the markers");
     complete(&mut transaction);
-    assert_eq!(transaction.end(last, true, 2, None, NOW), Ok(Step::Answer(Producer { id: 8, epoch: 0 })));
+    assert_eq!(transaction.end(last, true, 2, None, NOW), Ok(Step::Respond(Producer { id: 8, epoch: 0 })));
 
     let (mut transaction, _) = started();
     transaction.producer.epoch = LAST_EPOCH;
@@ -120,7 +120,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_another_id() {
 }
 
 #[test]
-fn a_transaction_whose_time_is_over_is_aborted_and_its_producer_fenced() {
+fn a_timed_out_transaction_is_aborted_and_its_producer_fenced() {
     let (transaction, producer) = with_records(0);
     let aborted = transaction.timed_out(NOW).unwrap();
     assert_eq!((aborted.state, aborted.producer.epoch), (TransactionState::PrepareAbort, 1));

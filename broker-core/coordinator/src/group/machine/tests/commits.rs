@@ -35,7 +35,7 @@ fn members_commit_in_their_generation_also_while_the_group_prepares_a_rebalance(
 }
 
 #[test]
-fn commit_is_a_sign_of_life() {
+fn commit_renews_the_session() {
     let mut h = Harness::stable(1);
     h.pass(ALMOST_SESSION);
     h.group.validate_commit(&commit("m1", 1), h.now).unwrap();

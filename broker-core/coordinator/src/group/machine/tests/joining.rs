@@ -58,7 +58,7 @@ fn new_member_must_come_back_with_its_id_from_version_4_on() {
     let mut h = Harness::new();
     let request = JoinRequest { require_known_member_id: true, ..h.request("") };
     let ticket = h.send_join(request);
-    let (error, id) = h.refusal(ticket);
+    let (error, id) = h.rejection(ticket);
     assert_eq!(error, GroupError::MemberIdRequired);
     assert_eq!(h.group.state(), GroupState::Empty);
     let request = JoinRequest { require_known_member_id: true, ..h.request(&id) };
@@ -71,7 +71,7 @@ fn pending_member_is_forgotten_after_its_session_timeout_and_holds_the_rebalance
     let mut h = Harness::stable(1);
     let request = JoinRequest { require_known_member_id: true, ..h.request("") };
     let ticket = h.send_join(request);
-    let (_, pending) = h.refusal(ticket);
+    let (_, pending) = h.rejection(ticket);
     assert_eq!(h.group.state(), GroupState::Stable);
     let two = h.join_as("");
     let one = h.join_as("m1");
@@ -79,7 +79,7 @@ fn pending_member_is_forgotten_after_its_session_timeout_and_holds_the_rebalance
     h.pass(SESSION);
     assert_eq!(h.granted(two).generation, h.granted(one).generation);
     let late = h.join_as(&pending);
-    assert_eq!(h.refusal(late).0, GroupError::UnknownMemberId);
+    assert_eq!(h.rejection(late).0, GroupError::UnknownMemberId);
 }
 
 #[test]
@@ -89,53 +89,53 @@ fn pending_members_are_bounded_and_the_oldest_goes_first() {
     for _ in 0..3 {
         let request = JoinRequest { require_known_member_id: true, ..h.request("") };
         let ticket = h.send_join(request);
-        ids.push(h.refusal(ticket).1);
+        ids.push(h.rejection(ticket).1);
     }
     assert_eq!(h.group.pending_members.len(), 2);
     let oldest = h.join_as(&ids[0]);
-    assert_eq!(h.refusal(oldest).0, GroupError::UnknownMemberId);
+    assert_eq!(h.rejection(oldest).0, GroupError::UnknownMemberId);
 }
 
 #[test]
-fn unknown_member_id_is_refused() {
+fn unknown_member_id_is_rejected() {
     let mut h = Harness::stable(1);
     let ticket = h.join_as("nobody");
-    assert_eq!(h.refusal(ticket), (GroupError::UnknownMemberId, "nobody".to_owned()));
+    assert_eq!(h.rejection(ticket), (GroupError::UnknownMemberId, "nobody".to_owned()));
     let mut empty = Harness::new();
     let ticket = empty.join_as("nobody");
-    assert_eq!(empty.refusal(ticket).0, GroupError::UnknownMemberId);
+    assert_eq!(empty.rejection(ticket).0, GroupError::UnknownMemberId);
 }
 
 #[test]
-fn protocol_types_and_disjoint_protocols_are_refused_until_the_group_is_empty_again() {
+fn incompatible_protocols_are_rejected_until_the_group_is_empty() {
     let mut h = Harness::stable(1);
     let connect = JoinRequest { protocol_type: "connect".to_owned(), ..h.request("") };
     let ticket = h.send_join(connect.clone());
-    assert_eq!(h.refusal(ticket).0, GroupError::InconsistentGroupProtocol);
+    assert_eq!(h.rejection(ticket).0, GroupError::InconsistentGroupProtocol);
     let disjoint = JoinRequest { protocols: vec![protocol("sticky", &["t"])], ..h.request("") };
     let ticket = h.send_join(disjoint);
-    assert_eq!(h.refusal(ticket).0, GroupError::InconsistentGroupProtocol);
+    assert_eq!(h.rejection(ticket).0, GroupError::InconsistentGroupProtocol);
     let none = JoinRequest { protocols: Vec::new(), ..h.request("") };
     let ticket = h.send_join(none.clone());
-    assert_eq!(h.refusal(ticket).0, GroupError::InconsistentGroupProtocol);
+    assert_eq!(h.rejection(ticket).0, GroupError::InconsistentGroupProtocol);
     h.leave(&[("m1", None)]);
     assert_eq!(h.group.state(), GroupState::Empty);
     let ticket = h.send_join(none);
-    assert_eq!(h.refusal(ticket).0, GroupError::InconsistentGroupProtocol);
+    assert_eq!(h.rejection(ticket).0, GroupError::InconsistentGroupProtocol);
     let ticket = h.send_join(connect);
     assert_eq!(h.granted(ticket).protocol_type.as_deref(), Some("connect"));
 }
 
 #[test]
-fn protocol_is_what_all_can_do_and_most_want() {
+fn selects_the_common_protocol_with_the_most_votes() {
     let mut h = Harness::new();
-    let wish = |names: &[&str]| names.iter().map(|name| protocol(name, &["t"])).collect::<Vec<_>>();
-    let first = JoinRequest { protocols: wish(&["range", "sticky", "coop"]), ..h.request("") };
+    let prefer = |names: &[&str]| names.iter().map(|name| protocol(name, &["t"])).collect::<Vec<_>>();
+    let first = JoinRequest { protocols: prefer(&["range", "sticky", "coop"]), ..h.request("") };
     let ticket = h.send_join(first.clone());
     assert_eq!(h.granted(ticket).protocol_name.as_deref(), Some("range"));
-    let second = JoinRequest { protocols: wish(&["sticky", "coop"]), ..h.request("") };
+    let second = JoinRequest { protocols: prefer(&["sticky", "coop"]), ..h.request("") };
     h.send_join(second);
-    let third = JoinRequest { protocols: wish(&["coop", "sticky", "sticky"]), ..h.request("") };
+    let third = JoinRequest { protocols: prefer(&["coop", "sticky", "sticky"]), ..h.request("") };
     h.send_join(third);
     let ticket = h.send_join(JoinRequest { member_id: "m1".to_owned(), ..first });
     assert_eq!(h.granted(ticket).protocol_name.as_deref(), Some("sticky"));
@@ -180,7 +180,7 @@ fn changed_subscription_rebalances() {
     assert_eq!(h.group.state(), GroupState::PreparingRebalance);
     h.join_as("m1");
     assert_eq!(h.group.state(), GroupState::CompletingRebalance);
-    // A lost answer while the assignment is awaited: the same again, leader included.
+    // The response was lost before the assignment. A retry gets the same response, also for the leader.
     let again = h.join_as("m1");
     assert_eq!(h.granted(again).members.len(), 2);
     assert_eq!(h.group.state(), GroupState::CompletingRebalance);
@@ -189,18 +189,18 @@ fn changed_subscription_rebalances() {
 }
 
 #[test]
-fn repeated_join_displaces_the_first_and_both_are_answered() {
+fn repeated_join_displaces_the_first_and_both_get_a_response() {
     let mut h = Harness::stable(2);
     h.join_as("");
     let first = h.join_as("m1");
     let second = h.join_as("m1");
-    assert_eq!(h.refusal(first), (GroupError::RebalanceInProgress, "m1".to_owned()));
+    assert_eq!(h.rejection(first), (GroupError::RebalanceInProgress, "m1".to_owned()));
     h.join_as("m2");
     assert_eq!(h.granted(second).generation, 3);
 }
 
 #[test]
-fn full_group_refuses_newcomers_without_disturbing_anybody() {
+fn full_group_rejects_new_members_without_a_rebalance() {
     let options = GroupOptions { max_size: 2, initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() };
     let mut h = Harness::with(options);
     h.join_as("");
@@ -208,13 +208,13 @@ fn full_group_refuses_newcomers_without_disturbing_anybody() {
     h.join_as("m1");
     h.settle();
     let ticket = h.join_as("");
-    assert_eq!(h.refusal(ticket), (GroupError::GroupMaxSizeReached, String::new()));
+    assert_eq!(h.rejection(ticket), (GroupError::GroupMaxSizeReached, String::new()));
     assert_eq!(h.group.state(), GroupState::Stable);
-    // While it rebalances, those who come first stay.
+    // During a rebalance, the first members to join stay.
     h.join_as("m1");
     let newcomer = h.join_as("");
     let late = h.join_as("m2");
-    assert_eq!(h.refusal(late).0, GroupError::GroupMaxSizeReached);
+    assert_eq!(h.rejection(late).0, GroupError::GroupMaxSizeReached);
     assert_eq!(h.granted(newcomer).generation, 3);
 }
 
@@ -229,55 +229,55 @@ fn limits_on_session_and_metadata() {
     for session in [Duration::from_millis(5999), Duration::from_secs(1801), Duration::ZERO] {
         let request = JoinRequest { session_timeout: session, ..h.request("") };
         let ticket = h.send_join(request);
-        assert_eq!(h.refusal(ticket).0, GroupError::InvalidSessionTimeout);
+        assert_eq!(h.rejection(ticket).0, GroupError::InvalidSessionTimeout);
     }
     let heavy = |size: usize| vec![Protocol { name: "range".to_owned(), metadata: vec![0; size - 5].into() }];
     let empty = Protocol { name: String::new(), metadata: Bytes::new() };
     for protocols in [heavy(1001), vec![empty; 1000]] {
         let request = JoinRequest { protocols, ..h.request("") };
         let ticket = h.send_join(request);
-        assert_eq!(h.refusal(ticket).0, GroupError::MemberMetadataTooLarge);
+        assert_eq!(h.rejection(ticket).0, GroupError::MemberMetadataTooLarge);
     }
     let request = JoinRequest { protocols: heavy(800), ..h.request("") };
     let ticket = h.send_join(request.clone());
     let one = h.granted(ticket).member_id;
     let ticket = h.send_join(request.clone());
-    assert_eq!(h.refusal(ticket).0, GroupError::GroupMaxSizeReached);
+    assert_eq!(h.rejection(ticket).0, GroupError::GroupMaxSizeReached);
     let ticket = h.send_join(JoinRequest { member_id: one, ..request });
     assert_eq!(h.granted(ticket).generation, 1, "its own bytes are not counted twice");
 }
 
-/// The memory of all groups is used up: members stay as they are, and nobody grows or comes.
+/// When the memory of all groups is exhausted, existing members may rejoin, but none may grow and no new one may join.
 #[test]
-fn without_room_only_members_that_do_not_grow_may_join() {
+fn without_free_memory_only_members_that_do_not_grow_may_join() {
     let mut h = Harness::stable(2);
     let before = h.group.member_bytes();
     for require_known_member_id in [false, true] {
-        let request = JoinRequest { room: 100, require_known_member_id, ..h.request("") };
+        let request = JoinRequest { available_bytes: 100, require_known_member_id, ..h.request("") };
         let ticket = h.send_join(request);
-        assert_eq!(h.refusal(ticket).0, GroupError::GroupMaxSizeReached);
+        assert_eq!(h.rejection(ticket).0, GroupError::GroupMaxSizeReached);
     }
     let larger = vec![Protocol { name: "range".to_owned(), metadata: vec![0; 500].into() }];
-    let request = JoinRequest { room: 100, protocols: larger, ..h.request("m2") };
+    let request = JoinRequest { available_bytes: 100, protocols: larger, ..h.request("m2") };
     let ticket = h.send_join(request);
-    assert_eq!(h.refusal(ticket).0, GroupError::GroupMaxSizeReached);
+    assert_eq!(h.rejection(ticket).0, GroupError::GroupMaxSizeReached);
     assert_eq!(h.group.member_bytes(), before);
     for member in ["m1", "m2"] {
-        let request = JoinRequest { room: 0, ..h.request(member) };
+        let request = JoinRequest { available_bytes: 0, ..h.request(member) };
         h.send_join(request);
     }
     assert_eq!((h.group.members().len(), h.group.generation()), (2, 3));
 }
 
 #[test]
-fn dead_group_sends_everybody_to_find_the_coordinator() {
+fn dead_group_makes_clients_rediscover_the_coordinator() {
     let mut h = Harness::stable(2);
     let parked = h.join_as("");
     let outputs = h.group.kill(h.now);
     h.take(outputs);
-    assert_eq!(h.refusal(parked).0, GroupError::CoordinatorNotAvailable);
+    assert_eq!(h.rejection(parked).0, GroupError::CoordinatorNotAvailable);
     let ticket = h.join_as("m1");
-    assert_eq!(h.refusal(ticket).0, GroupError::CoordinatorNotAvailable);
+    assert_eq!(h.rejection(ticket).0, GroupError::CoordinatorNotAvailable);
     let ticket = h.sync_as("m1", &[]);
     assert_eq!(h.syncs[&ticket], Err(GroupError::CoordinatorNotAvailable));
     assert_eq!(h.heartbeat("m1"), Err(GroupError::CoordinatorNotAvailable));

@@ -37,12 +37,12 @@ fn administrator_removes_a_static_member_by_its_instance() {
 }
 
 #[test]
-fn what_the_leaving_member_had_parked_is_answered() {
+fn parked_requests_of_a_leaving_member_fail() {
     let mut h = Harness::stable(2);
     h.join_as("");
     let parked = h.join_as("m2");
     h.leave(&[("m2", None)]);
-    assert_eq!(h.refusal(parked), (GroupError::UnknownMemberId, String::new()));
+    assert_eq!(h.rejection(parked), (GroupError::UnknownMemberId, String::new()));
     h.join_as("m1");
     let parked = h.sync_as("m3", &[]);
     h.leave(&[("m3", None)]);
@@ -54,7 +54,7 @@ fn pending_member_may_leave_and_no_longer_holds_the_rebalance() {
     let mut h = Harness::stable(1);
     let request = JoinRequest { require_known_member_id: true, ..h.request("") };
     let ticket = h.send_join(request);
-    let (_, pending) = h.refusal(ticket);
+    let (_, pending) = h.rejection(ticket);
     let ticket = h.join_as("m1");
     assert!(!h.joins.contains_key(&ticket));
     assert_eq!(h.leave(&[(&pending, None)]), [Ok(())]);
@@ -69,7 +69,7 @@ fn leave_during_the_initial_delay_ends_it_only_when_nobody_is_left() {
     h.leave(&[("m2", None)]);
     assert_eq!(h.group.state(), GroupState::PreparingRebalance);
     h.leave(&[("m1", None)]);
-    assert_eq!(h.refusal(one).0, GroupError::UnknownMemberId);
+    assert_eq!(h.rejection(one).0, GroupError::UnknownMemberId);
     assert_eq!(h.group.state(), GroupState::Empty);
     assert_eq!(h.group.next_deadline(), None);
 }

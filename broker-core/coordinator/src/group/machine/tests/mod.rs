@@ -17,20 +17,21 @@ use levada_env::time::{Duration, Instant};
 
 use super::subscription::subscription;
 use super::*;
+use crate::group::options::GroupOptions;
 
 pub(super) const SESSION: Duration = Duration::from_secs(10);
-/// Just not long enough to end a session.
+/// Just short of the session timeout.
 pub(super) const ALMOST_SESSION: Duration = Duration::from_millis(9_999);
 pub(super) const REBALANCE: Duration = Duration::from_secs(60);
 
-/// Drives one group and keeps its answers.
+/// Drives one group and records its responses.
 pub(super) struct Harness {
     pub group: Group,
     pub now: Now,
-    pub joins: BTreeMap<Ticket, JoinAnswer>,
+    pub joins: BTreeMap<Ticket, JoinOutcome>,
     pub syncs: BTreeMap<Ticket, Result<SyncGranted, GroupError>>,
     pub to_persist: Vec<(PersistToken, GroupSnapshot)>,
-    /// Persist at once, as most tests don't look at the time in between.
+    /// Complete writes at once, since most tests do not examine the time in between.
     pub auto_persist: bool,
     pub log: Vec<GroupSnapshot>,
     next_ticket: u64,
@@ -64,8 +65,12 @@ impl Harness {
     pub(super) fn take(&mut self, outputs: Vec<Output>) {
         for output in outputs {
             match output {
-                Output::Join(ticket, answer) => assert!(self.joins.insert(ticket, answer).is_none(), "answered twice"),
-                Output::Sync(ticket, answer) => assert!(self.syncs.insert(ticket, answer).is_none(), "answered twice"),
+                Output::Join(ticket, response) => {
+                    assert!(self.joins.insert(ticket, response).is_none(), "answered twice");
+                }
+                Output::Sync(ticket, response) => {
+                    assert!(self.syncs.insert(ticket, response).is_none(), "answered twice");
+                }
                 Output::Persist(token, snapshot) => self.to_persist.push((token, snapshot)),
             }
         }
@@ -85,7 +90,7 @@ impl Harness {
         }
     }
 
-    /// Time passes, with a tick at every deadline on the way.
+    /// Advances time, and ticks at every deadline on the way.
     pub(super) fn pass(&mut self, time: Duration) {
         let until = self.now.instant + time;
         while let Some(deadline) = self.group.next_deadline().filter(|deadline| *deadline <= until) {
@@ -115,7 +120,7 @@ impl Harness {
             protocols: vec![protocol("range", &["t"])],
             require_known_member_id: false,
             supports_skip_assignment: true,
-            room: usize::MAX,
+            available_bytes: usize::MAX,
         }
     }
 
@@ -133,14 +138,14 @@ impl Harness {
 
     pub(crate) fn granted(&self, ticket: Ticket) -> JoinGranted {
         match self.joins.get(&ticket) {
-            Some(JoinAnswer::Granted(granted)) => (**granted).clone(),
+            Some(JoinOutcome::Granted(granted)) => (**granted).clone(),
             other => panic!("not granted: {other:?}"),
         }
     }
 
-    pub(crate) fn refusal(&self, ticket: Ticket) -> (GroupError, String) {
+    pub(crate) fn rejection(&self, ticket: Ticket) -> (GroupError, String) {
         match self.joins.get(&ticket) {
-            Some(JoinAnswer::Refused { error, member_id }) => (*error, member_id.clone()),
+            Some(JoinOutcome::Rejected { error, member_id }) => (*error, member_id.clone()),
             other => panic!("not refused: {other:?}"),
         }
     }
@@ -154,7 +159,7 @@ impl Harness {
             protocol_type: None,
             protocol_name: None,
             assignments: assignments.iter().map(own).collect(),
-            room: usize::MAX,
+            available_bytes: usize::MAX,
         }
     }
 

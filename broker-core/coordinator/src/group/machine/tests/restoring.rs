@@ -1,4 +1,4 @@
-//! Groups that come back from the log.
+//! Groups restored from the log.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn restore(h: &Harness) -> Harness {
 }
 
 #[test]
-fn stable_group_goes_on_where_it_was() {
+fn stable_group_resumes_after_restore() {
     let mut h = restore(&Harness::stable(3));
     assert_eq!((h.group.state(), h.group.generation(), h.group.leader()), (GroupState::Stable, 3, Some("m1")));
     assert_eq!(h.heartbeat("m2"), Ok(()));
@@ -89,18 +89,18 @@ fn group_above_a_lowered_limit_rebalances() {
     let mut h = restore(&before);
     assert_eq!(h.group.state(), GroupState::PreparingRebalance);
     let (one, two, three) = (h.join_as("m1"), h.join_as("m2"), h.join_as("m3"));
-    assert_eq!(h.refusal(three).0, GroupError::GroupMaxSizeReached);
+    assert_eq!(h.rejection(three).0, GroupError::GroupMaxSizeReached);
     assert_eq!((h.granted(one).generation, h.granted(two).generation), (4, 4));
 }
 
 #[test]
-fn odd_records_restore_to_something_sound() {
+fn inconsistent_records_restore_to_a_valid_group() {
     let mut snapshot = Harness::stable(2).log.pop().unwrap();
     snapshot.leader = Some("nobody".to_owned());
     snapshot.generation = -5;
     snapshot.protocol_name = None;
-    let twin = snapshot.members[0].clone();
-    snapshot.members.push(twin);
+    let duplicate = snapshot.members[0].clone();
+    snapshot.members.push(duplicate);
     let h = Harness::new();
     let group = Group::restore("g", snapshot, Arc::new(GroupOptions::default()), h.now);
     group.members.check();

@@ -23,7 +23,7 @@ fn group_empties_when_everybody_is_silent() {
 }
 
 #[test]
-fn parked_requests_count_as_life_and_the_answer_starts_the_session_anew() {
+fn parked_requests_keep_a_member_alive_and_the_response_renews_the_session() {
     let mut h = Harness::stable(2);
     h.join_as("");
     let one = h.join_as("m1");
@@ -63,11 +63,11 @@ fn join_of_a_new_member_ends_after_its_own_timeout() {
         h.pass(Duration::from_secs(5));
         let _ = h.heartbeat("m1");
     }
-    assert_eq!(h.refusal(new), (GroupError::UnknownMemberId, String::new()));
+    assert_eq!(h.rejection(new), (GroupError::UnknownMemberId, String::new()));
 }
 
 #[test]
-fn heartbeats_of_others_and_of_other_generations_are_refused() {
+fn heartbeats_of_unknown_members_and_other_generations_are_rejected() {
     let mut h = Harness::stable(1);
     assert_eq!(h.heartbeat("nobody"), Err(GroupError::UnknownMemberId));
     assert_eq!(h.group.heartbeat("m1", None, 0, h.now), Err(GroupError::IllegalGeneration));

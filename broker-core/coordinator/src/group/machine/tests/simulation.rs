@@ -1,4 +1,5 @@
-//! Many members against one group, with lost answers, silence, restarts and failing writes; what must hold is checked after every step.
+//! Simulates many members of one group with lost responses, silent members, restarts and failing writes. The invariants
+//! are checked after every step.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use levada_env::{Rng, SeededRng};
 
 use super::*;
 
-/// What a member's client believes.
+/// A client's view of its membership.
 #[derive(Debug, Clone, Default)]
 struct Client {
     id: String,
@@ -23,11 +24,11 @@ struct World {
     h: Harness,
     rng: SeededRng,
     clients: Vec<Client>,
-    /// Assignments handed in by the leader of each generation: what SyncGroup may answer.
+    /// The assignments from each generation's leader. SyncGroup may return only these.
     decided: BTreeMap<(i32, String), Bytes>,
     leaders: BTreeMap<i32, String>,
     fenced: BTreeSet<(String, String)>,
-    last_heard: BTreeMap<String, Instant>,
+    last_seen: BTreeMap<String, Instant>,
     epoch: i32,
     trace: Vec<String>,
 }
@@ -54,7 +55,7 @@ impl World {
             decided: BTreeMap::new(),
             leaders: BTreeMap::new(),
             fenced: BTreeSet::new(),
-            last_heard: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
             epoch: 0,
             trace: Vec::new(),
         }
@@ -70,7 +71,7 @@ impl World {
                 55..=59 => self.commit(n),
                 60..=63 => self.leave(n),
                 64..=66 => self.bounce(n),
-                67..=69 => self.forget_answers(n),
+                67..=69 => self.clear_responses(n),
                 70..=84 => self.persist(),
                 85..=97 => self.pass(),
                 _ => self.restart(),
@@ -91,8 +92,8 @@ impl World {
         ));
     }
 
-    fn heard(&mut self, id: &str) {
-        self.last_heard.insert(id.to_owned(), self.h.now.instant);
+    fn seen(&mut self, id: &str) {
+        self.last_seen.insert(id.to_owned(), self.h.now.instant);
     }
 
     fn join(&mut self, n: usize) {
@@ -114,7 +115,7 @@ impl World {
             self.fenced.insert((old, instance.clone()));
         }
         if self.h.group.members.contains(&client.id) {
-            self.heard(&client.id);
+            self.seen(&client.id);
         }
         self.clients[n].joining = Some(ticket);
         self.note("join", n);
@@ -132,14 +133,14 @@ impl World {
         };
         let pending = self.h.to_persist.len();
         let ticket = self.h.send_sync(request);
-        if self.h.to_persist.len() > pending && self.h.group.is_leader(&client.id) {
+        if self.h.to_persist.len() > pending && self.h.group.members.is_leader(&client.id) {
             let snapshot = &self.h.to_persist.last().unwrap().1;
             for member in &snapshot.members {
                 self.decided.insert((snapshot.generation, member.member_id.clone()), member.assignment.clone());
             }
         }
         if self.h.group.members.contains(&client.id) && client.generation == self.h.group.generation() {
-            self.heard(&client.id);
+            self.seen(&client.id);
         }
         self.clients[n].syncing = Some(ticket);
         self.note("sync", n);
@@ -149,7 +150,7 @@ impl World {
         let client = self.clients[n].clone();
         let result = self.h.group.heartbeat(&client.id, client.instance.as_deref(), client.generation, self.h.now);
         match result {
-            Ok(()) | Err(GroupError::RebalanceInProgress) => self.heard(&client.id),
+            Ok(()) | Err(GroupError::RebalanceInProgress) => self.seen(&client.id),
             Err(GroupError::UnknownMemberId) if client.instance.is_none() => self.clients[n].id = String::new(),
             Err(_) => {}
         }
@@ -168,7 +169,7 @@ impl World {
         let result = self.h.group.validate_commit(&request, self.h.now);
         if result.is_ok() {
             assert!(self.h.group.members.contains(&client.id) && client.generation == self.h.group.generation());
-            self.heard(&client.id);
+            self.seen(&client.id);
         }
         self.assert_not_fenced(&client, result);
         self.note("commit", n);
@@ -189,13 +190,13 @@ impl World {
         self.note("leave", n);
     }
 
-    /// The process behind the member is started again: it has forgotten everything.
+    /// Restarts the member's process, which loses its state.
     fn bounce(&mut self, n: usize) {
         self.clients[n] = Client { instance: self.clients[n].instance.clone(), ..Client::default() };
         self.note("bounce", n);
     }
 
-    fn forget_answers(&mut self, n: usize) {
+    fn clear_responses(&mut self, n: usize) {
         self.clients[n].joining = None;
         self.clients[n].syncing = None;
     }
@@ -220,7 +221,7 @@ impl World {
         self.note("pass", time.as_millis() as usize);
     }
 
-    /// kill -9: what was not in the log is gone; generations that were not written may be used again.
+    /// Simulates kill -9. State that is not in the log is lost, and unwritten generations may be reused.
     fn restart(&mut self) {
         let options = Arc::clone(&self.h.group.options);
         self.h.group = match self.h.log.last() {
@@ -238,29 +239,29 @@ impl World {
         self.leaders.retain(|generation, _| *generation <= durable);
         self.decided.retain(|(generation, _), _| *generation <= durable);
         self.fenced.retain(|(id, _)| !self.h.group.members.contains(id));
-        self.last_heard = self.h.group.members.ids().into_iter().map(|id| (id, self.h.now.instant)).collect();
+        self.last_seen = self.h.group.members.ids().into_iter().map(|id| (id, self.h.now.instant)).collect();
         self.epoch += 1;
         self.note("restart", 0);
     }
 
-    /// Clients read their answers. One in ten is lost on the way.
+    /// Delivers responses to the clients. One in ten is lost.
     fn deliver(&mut self) {
         for n in 0..self.clients.len() {
             let lost = self.rng.below(10) == 0;
             if let Some(ticket) = self.clients[n].joining
-                && let Some(answer) = self.h.joins.get(&ticket).cloned()
+                && let Some(response) = self.h.joins.get(&ticket).cloned()
             {
                 self.clients[n].joining = None;
                 if !lost {
-                    self.joined(n, answer);
+                    self.joined(n, response);
                 }
             }
             if let Some(ticket) = self.clients[n].syncing
-                && let Some(answer) = self.h.syncs.get(&ticket).cloned()
+                && let Some(response) = self.h.syncs.get(&ticket).cloned()
             {
                 self.clients[n].syncing = None;
                 if !lost {
-                    self.synced(n, answer);
+                    self.synced(n, response);
                 }
             }
         }
@@ -268,10 +269,10 @@ impl World {
         self.h.syncs.clear();
     }
 
-    fn joined(&mut self, n: usize, answer: JoinAnswer) {
+    fn joined(&mut self, n: usize, response: JoinOutcome) {
         let client = &mut self.clients[n];
-        match answer {
-            JoinAnswer::Granted(granted) => {
+        match response {
+            JoinOutcome::Granted(granted) => {
                 assert!(granted.members.is_empty() || granted.leader == granted.member_id);
                 client.leads = granted.leader == granted.member_id && !granted.skip_assignment;
                 client.id = granted.member_id;
@@ -279,16 +280,16 @@ impl World {
                 client.members = granted.members.into_iter().map(|member| member.member_id).collect();
                 client.assigned = false;
                 let id = client.id.clone();
-                self.heard(&id);
+                self.seen(&id);
             }
-            JoinAnswer::Refused { error: GroupError::MemberIdRequired, member_id } => client.id = member_id,
-            JoinAnswer::Refused { error: GroupError::RebalanceInProgress, .. } => {}
-            JoinAnswer::Refused { .. } => client.id = String::new(),
+            JoinOutcome::Rejected { error: GroupError::MemberIdRequired, member_id } => client.id = member_id,
+            JoinOutcome::Rejected { error: GroupError::RebalanceInProgress, .. } => {}
+            JoinOutcome::Rejected { .. } => client.id = String::new(),
         }
     }
 
-    fn synced(&mut self, n: usize, answer: Result<SyncGranted, GroupError>) {
-        let Ok(granted) = answer else { return };
+    fn synced(&mut self, n: usize, response: Result<SyncGranted, GroupError>) {
+        let Ok(granted) = response else { return };
         let client = &mut self.clients[n];
         client.assigned = true;
         let key = (client.generation, client.id.clone());
@@ -296,34 +297,35 @@ impl World {
         if client.instance.is_none() {
             assert_eq!(Some(&granted.assignment), self.decided.get(&key), "assigned by this generation's leader");
         }
-        self.heard(&key.1);
+        self.seen(&key.1);
     }
 
     fn check(&mut self) {
         let group = &self.h.group;
         group.members.check();
-        match group.state {
+        group.rebalance.check(&group.members);
+        match group.state() {
             GroupState::Empty => {
-                assert!(group.members.is_empty() && group.leader.is_none() && group.join_phase.is_none());
+                assert!(group.members.is_empty() && group.leader().is_none());
             }
-            GroupState::PreparingRebalance => {
-                assert!(group.join_phase.is_some() && group.sync_deadline.is_none() && group.pending_sync.is_empty());
-            }
+            GroupState::PreparingRebalance => {}
             GroupState::CompletingRebalance | GroupState::Stable => {
-                assert!(group.join_phase.is_none());
-                let leader = group.leader.clone().expect("a generation has a leader");
+                let leader = group.leader().expect("a generation has a leader").to_owned();
                 assert!(group.members.contains(&leader));
-                assert!(group.pending_sync.iter().all(|id| group.members.contains(id)));
+
                 assert!(
-                    group.members.iter().all(|(_, member)| member.join.is_none() || group.state == GroupState::Stable)
+                    group
+                        .members
+                        .iter()
+                        .all(|(_, member)| member.join.is_none() || group.state() == GroupState::Stable)
                 );
-                let known = self.leaders.insert(group.generation, leader.clone());
+                let known = self.leaders.insert(group.generation(), leader.clone());
                 // Only a static leader that came back may have a new id within its generation.
                 assert!(known.is_none_or(|known| known == leader || !group.members.contains(&known)));
             }
             GroupState::Dead => unreachable!("nobody removes this group"),
         }
-        if group.state == GroupState::Stable {
+        if group.state() == GroupState::Stable {
             assert!(group.members.iter().all(|(_, member)| member.sync.is_none()), "nobody waits in Stable");
         }
         assert!(group.pending_members.len() <= group.options.max_pending_members);
@@ -335,10 +337,10 @@ impl World {
             );
             if member.join.is_none()
                 && member.sync.is_none()
-                && let Some(heard) = self.last_heard.get(id)
+                && let Some(seen) = self.last_seen.get(id)
             {
-                // Answers the client never read start a session too, so there may be one more.
-                let silent = self.h.now.instant - *heard;
+                // A response that the client never read also starts a session, so allow for one more.
+                let silent = self.h.now.instant - *seen;
                 assert!(silent <= SESSION + SESSION + REBALANCE, "{id} silent for {silent:?}");
             }
         }
@@ -364,9 +366,9 @@ fn same_seed_gives_the_same_trace() {
     assert_eq!(one, two);
 }
 
-/// After all the trouble, members that behave find together: everybody in one Stable generation, nobody else.
+/// After the faults end, the well-behaved members converge on one Stable generation with no other members.
 #[test]
-fn group_converges_when_the_trouble_ends() {
+fn group_converges_when_the_faults_end() {
     for seed in 0..100 {
         let mut world = World::new(seed);
         for _ in 0..200 {
@@ -403,13 +405,13 @@ impl World {
             }
             for n in 0..3 {
                 let (joining, syncing) = (self.clients[n].joining, self.clients[n].syncing);
-                if let Some(answer) = joining.and_then(|ticket| self.h.joins.remove(&ticket)) {
+                if let Some(response) = joining.and_then(|ticket| self.h.joins.remove(&ticket)) {
                     self.clients[n].joining = None;
-                    self.joined(n, answer);
+                    self.joined(n, response);
                 }
-                if let Some(answer) = syncing.and_then(|ticket| self.h.syncs.remove(&ticket)) {
+                if let Some(response) = syncing.and_then(|ticket| self.h.syncs.remove(&ticket)) {
                     self.clients[n].syncing = None;
-                    self.clients[n].assigned = answer.is_ok();
+                    self.clients[n].assigned = response.is_ok();
                 }
             }
             self.h.pass(Duration::from_secs(1));
@@ -422,7 +424,7 @@ impl World {
         }
     }
 
-    /// What a client library does.
+    /// Acts as a client library would.
     fn behave(&mut self, n: usize) {
         let client = self.clients[n].clone();
         if client.joining.is_some() || client.syncing.is_some() {

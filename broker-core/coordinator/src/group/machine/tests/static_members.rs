@@ -45,7 +45,7 @@ fn bounce_of_a_follower_keeps_generation_and_assignment() {
 }
 
 #[test]
-fn bounced_leader_skips_the_assignment_or_is_not_told_that_it_leads() {
+fn bounced_leader_skips_the_assignment_or_joins_as_a_follower() {
     let mut h = stable_pair();
     let ticket = join_static(&mut h, "a");
     let granted = h.granted(ticket);
@@ -74,7 +74,7 @@ fn replaced_member_is_fenced_everywhere() {
     assert_eq!(h.syncs[&ticket], Err(GroupError::FencedInstanceId));
     let request = static_request(&mut h, "b", "m2");
     let ticket = h.send_join(request);
-    assert_eq!(h.refusal(ticket), (GroupError::FencedInstanceId, "m2".to_owned()));
+    assert_eq!(h.rejection(ticket), (GroupError::FencedInstanceId, "m2".to_owned()));
     assert_eq!(h.leave(&[("m2", Some("b"))]), [Err(GroupError::FencedInstanceId)]);
     assert_eq!(h.heartbeat("m2"), Err(GroupError::UnknownMemberId), "without the instance id it is just unknown");
 }
@@ -86,7 +86,7 @@ fn parked_requests_of_the_replaced_member_are_fenced() {
     let request = static_request(&mut h, "b", "m2");
     let parked = h.send_join(request);
     let new = join_static(&mut h, "b");
-    assert_eq!(h.refusal(parked).0, GroupError::FencedInstanceId);
+    assert_eq!(h.rejection(parked).0, GroupError::FencedInstanceId);
     let request = static_request(&mut h, "a", "m1");
     h.send_join(request);
     assert_eq!(h.granted(new).generation, 3);
@@ -107,20 +107,20 @@ fn bounce_with_other_topics_or_protocol_rebalances() {
 }
 
 #[test]
-fn bounce_is_answered_only_after_the_new_id_is_in_the_log() {
+fn bounce_completes_only_after_the_new_id_is_durable() {
     let mut h = stable_pair();
     h.auto_persist = false;
     let ticket = join_static(&mut h, "b");
     assert!(!h.joins.contains_key(&ticket));
     h.persist_all(Err(GroupError::CoordinatorNotAvailable));
-    assert_eq!(h.refusal(ticket), (GroupError::CoordinatorNotAvailable, String::new()));
+    assert_eq!(h.rejection(ticket), (GroupError::CoordinatorNotAvailable, String::new()));
     let ticket = join_static(&mut h, "b");
     h.persist_all(Ok(()));
     assert_eq!(h.granted(ticket).generation, 2);
 }
 
 #[test]
-fn rebalance_that_overtakes_a_bounce_answers_it() {
+fn rebalance_that_overtakes_a_bounce_completes_it() {
     let mut h = stable_pair();
     h.auto_persist = false;
     let bounce = join_static(&mut h, "b");
@@ -193,10 +193,10 @@ fn taken_instance_cannot_be_claimed_by_a_pending_member() {
     let mut h = stable_pair();
     let request = JoinRequest { require_known_member_id: true, ..h.request("") };
     let ticket = h.send_join(request);
-    let (_, pending) = h.refusal(ticket);
+    let (_, pending) = h.rejection(ticket);
     let request = static_request(&mut h, "a", &pending);
     let ticket = h.send_join(request);
-    assert_eq!(h.refusal(ticket).0, GroupError::FencedInstanceId);
+    assert_eq!(h.rejection(ticket).0, GroupError::FencedInstanceId);
 }
 
 #[test]

@@ -121,13 +121,13 @@ fn members_that_never_sync_are_dropped_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn assignments_are_counted_and_need_room() {
+fn assignments_count_against_the_memory_limit() {
     let mut h = Harness::new();
     let ticket = h.join_as("");
     h.granted(ticket);
     let before = h.group.member_bytes();
     let large = "x".repeat(1000);
-    let request = SyncRequest { room: 999, ..h.sync_request("m1", &[("m1", &large)]) };
+    let request = SyncRequest { available_bytes: 999, ..h.sync_request("m1", &[("m1", &large)]) };
     let ticket = h.ticket();
     let outputs = h.group.sync(request, ticket, h.now);
     h.take(outputs);

@@ -1,23 +1,22 @@
 //! Offsets that producers commit in transactions that are still open.
 //!
-//! In the log a commit counts where its record is, not where the marker is that makes it count. So a later record for the same partition
-//! outdates a pending one for good, as compaction does.
+//! A transactional commit is ordered by the position of its record, not of its marker. A later record for the same
+//! partition therefore supersedes a pending one permanently, as it does in compaction.
 
 use std::collections::BTreeMap;
 
-use super::offsets::{OffsetAndMetadata, TopicPartition};
+use super::{OffsetAndMetadata, TopicPartition};
 
-/// One of them.
 #[derive(Debug, Clone)]
 struct Pending {
-    /// Rises with each record.
+    /// The record's position in log order.
     order: u64,
     topic: String,
     partition: i32,
     value: OffsetAndMetadata,
 }
 
-/// Those of one group, by producer.
+/// The pending offsets of one group, by producer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingOffsets {
     producers: BTreeMap<i64, Vec<Pending>>,
@@ -32,7 +31,7 @@ impl PendingOffsets {
         of_producer.push(Pending { order: self.records, topic: topic.to_owned(), partition, value });
     }
 
-    /// Ends a producer's transaction. What it commits is the answer; nothing where it aborts.
+    /// Ends a producer's transaction and returns the offsets that it commits, which are none for an abort.
     pub(super) fn end(&mut self, producer_id: i64, commits: bool) -> Vec<(String, i32, OffsetAndMetadata)> {
         let ended = self.producers.remove(&producer_id).filter(|_| commits).unwrap_or_default();
         for done in &ended {
@@ -41,7 +40,7 @@ impl PendingOffsets {
         ended.into_iter().map(|pending| (pending.topic, pending.partition, pending.value)).collect()
     }
 
-    /// A commit or deletion outside of transactions came.
+    /// Drops the pending offsets that a non-transactional commit or deletion supersedes.
     pub(crate) fn outdate(&mut self, topic: &str, partition: i32) {
         if !self.producers.is_empty() {
             self.outdate_before(u64::MAX, topic, partition);
@@ -90,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_counts_by_the_place_of_its_record_and_an_abort_leaves_nothing() {
+    fn commits_apply_in_record_order_and_aborts_leave_nothing() {
         let mut pending = PendingOffsets::default();
         pending.add(1, "t", 0, at(5));
         pending.add(2, "t", 0, at(7));

@@ -5,15 +5,13 @@ use std::sync::Arc;
 use levada_env::time::Duration;
 use tokio::sync::oneshot;
 
-use super::TransactionError;
-use super::inner::Inner;
-use super::machine::Transaction;
+use super::Inner;
 use crate::runtime::{EncodedRecord, Write};
+use crate::transaction::{Transaction, TransactionError};
 
-/// Between two tries to abort a transaction whose time is over.
+/// Delay between attempts to abort a timed-out transaction.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub(super) struct TransitionWrite {
     pub id: String,
     /// `None` removes the id.
@@ -37,7 +35,7 @@ impl Write<Inner> for TransitionWrite {
 
     fn done(self: Box<Self>, inner: &Arc<Inner>, result: Result<(), TransactionError>) {
         let Self { id, next, reply, .. } = *self;
-        inner.look(&id, |entry| {
+        inner.with_entry(&id, |entry| {
             entry.is_writing = false;
             match (result, next) {
                 (Ok(()), Some(next)) => {
@@ -45,10 +43,10 @@ impl Write<Inner> for TransitionWrite {
                     inner.follow_up(entry);
                 }
                 (Ok(()), None) => inner.remove(entry),
-                // Nothing of it was ever durable.
+                // No state of this id was ever durable.
                 (Err(_), _) if entry.transaction.producer.epoch < 0 => inner.remove(entry),
                 (Err(_), _) => {
-                    // A transaction whose time is over is aborted a little later then.
+                    // Delay the abort of a timed-out transaction, so that a failing write is not retried at once.
                     entry.deadline = entry.deadline.map(|deadline| deadline.max(inner.now() + RETRY_DELAY));
                     inner.rearm(entry);
                 }

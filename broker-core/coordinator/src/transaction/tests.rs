@@ -1,4 +1,4 @@
-//! A transaction coordinator that loses its partition while the markers of a transaction are on their way.
+//! Tests of a coordinator that loses its partition while a transaction's markers are in flight.
 
 use std::collections::BTreeMap;
 use std::path::Path;
