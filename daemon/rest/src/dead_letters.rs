@@ -79,7 +79,7 @@ pub(crate) async fn list(
         before: query.first("before").map(str::parse).transpose()?,
         max_chars: query.number("max_chars")?.unwrap_or(2000).min(64 * 1024),
     };
-    let page = rest.admin.dead_letters(&queue, &wanted).await?;
+    let page = rest.admin.dead_letters.page(&queue, &wanted).await?;
     Ok(Json(ConnectorDeadLetters { connector: name.to_owned(), page }))
 }
 
@@ -115,7 +115,7 @@ pub(crate) async fn resend(
         order: key_order(rest.herder.view(), name),
     };
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };
-    let resend = rest.admin.resend(name, &queue, request).await?;
+    let resend = rest.admin.resender.start(name, &queue, request).await?;
     if !dry_run {
         let text = format!("resending dead letter records, id {}", resend.id);
         rest.herder.view().events().add(name, "dead letters", None, text);
@@ -152,10 +152,10 @@ fn last(name: &str, resend: Option<Resend>) -> Result<Json<Resend>> {
 
 /// `GET /v1/connectors/{connector}/dead-letters/resend`.
 pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> Result<Json<Resend>> {
-    last(params.get(0), rest.admin.last_resend(params.get(0)))
+    last(params.get(0), rest.admin.resender.last(params.get(0)))
 }
 
 /// `DELETE /v1/connectors/{connector}/dead-letters/resend`.
 pub(crate) async fn stop(State(rest): State<RestState>, params: Params) -> Result<Json<Resend>> {
-    last(params.get(0), rest.admin.stop_resend(params.get(0)))
+    last(params.get(0), rest.admin.resender.stop(params.get(0)))
 }

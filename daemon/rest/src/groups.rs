@@ -32,21 +32,21 @@ fn connector(rest: &RestState, group: &str) -> Option<String> {
 
 /// `GET /v1/groups`.
 pub(crate) async fn list(State(rest): State<RestState>) -> Result<Json<Vec<GroupSummary>>> {
-    let groups = rest.admin.groups().await?.into_iter();
+    let groups = rest.admin.groups.list().await?.into_iter();
     Ok(Json(groups.map(|group| GroupSummary { connector: connector(&rest, &group.name), group }).collect()))
 }
 
 /// `GET /v1/groups/{group}`.
 pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<GroupDetails>> {
     let name = params.get(0);
-    let group = rest.admin.group(name).await?;
+    let group = rest.admin.groups.describe(name).await?;
     let (timestamps, lag) = rest.lags.of(name).into_iter().unzip();
     Ok(Json(GroupDetails { group, connector: connector(&rest, name), history: LagSeries { timestamps, lag } }))
 }
 
 /// `DELETE /v1/groups/{group}`.
 pub(crate) async fn delete(State(rest): State<RestState>, params: Params) -> Result<StatusCode> {
-    rest.admin.delete_group(params.get(0)).await?;
+    rest.admin.groups.delete(params.get(0)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -58,7 +58,8 @@ pub(crate) async fn move_offsets(
 ) -> Result<Json<MovedOffsets>> {
     let body: MoveBody = body::typed(Value::Object(dto::object(body)?))?;
     let to = parse_move(&body.to)?;
-    let moved = rest.admin.move_offsets(params.get(0), to, body.topic.as_deref(), body.partition, body.dry_run).await?;
+    let moved =
+        rest.admin.groups.move_offsets(params.get(0), to, body.topic.as_deref(), body.partition, body.dry_run).await?;
     Ok(Json(MovedOffsets { offsets: moved }))
 }
 
@@ -79,10 +80,10 @@ fn parse_move(to: &Value) -> Result<MoveTo> {
 
 /// `GET /v1/cluster`.
 pub(crate) async fn cluster(State(rest): State<RestState>) -> Result<Json<ClusterView>> {
-    Ok(Json(rest.admin.cluster().await?))
+    Ok(Json(rest.admin.nodes.describe().await?))
 }
 
 /// `GET /v1/cluster/status`. The body is the broker's `ClusterStatus`, a type that this crate does not depend on.
 pub(crate) async fn cluster_status(State(rest): State<RestState>) -> Result<Json<Value>> {
-    Ok(Json(rest.admin.cluster_status().await?))
+    Ok(Json(rest.admin.nodes.status().await?))
 }

@@ -50,7 +50,7 @@ pub use server::{Admission, RestServer, ServerOptions, ServerStop};
 pub use startup::Startup;
 pub use tls::RestTls;
 
-use crate::admin::{LagHistory, LogAdmin, UnsentCounts};
+use crate::admin::{AdminServices, LagHistory, UnsentCounts};
 use levada_connect::{herder::HerderHandle, history::History, schemas::SchemaRegistry, validate::Converters};
 use levada_env::time::Duration;
 use levada_telemetry::LogControl;
@@ -71,7 +71,7 @@ pub struct RestState {
     /// How connectors fared in the last hour.
     pub history: Arc<History>,
     /// Topics, records, groups and nodes.
-    pub admin: LogAdmin,
+    pub admin: Arc<AdminServices>,
     /// How groups fared in the last hour.
     pub lags: Arc<LagHistory>,
     /// Dead letter records that have not been resent.

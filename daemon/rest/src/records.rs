@@ -49,7 +49,7 @@ pub(crate) async fn page(
     role: Option<Extension<Role>>,
 ) -> Result<Json<admin::Page>> {
     let topic = params.get(0);
-    if matches!(role, Some(Extension(Role::Read | Role::Operate))) && rest.admin.has_offsets_or_statuses(topic) {
+    if matches!(role, Some(Extension(Role::Read | Role::Operate))) && rest.admin.reader.has_offsets_or_statuses(topic) {
         return Err(RestError::forbidden(format!(
             "Records of topic {topic} need the role admin, because earlier releases stored URLs with their credentials there"
         )));
@@ -65,12 +65,12 @@ pub(crate) async fn page(
         filter: compile(text("filter")).await?,
         read_committed: read_committed(&query)?,
         decode: query.flag("decode", false),
-        key_format: rest.admin.format(query.first("key_format").unwrap_or_default(), true)?,
-        value_format: rest.admin.format(query.first("value_format").unwrap_or_default(), false)?,
+        key_format: rest.admin.reader.format(query.first("key_format").unwrap_or_default(), true)?,
+        value_format: rest.admin.reader.format(query.first("value_format").unwrap_or_default(), false)?,
         max_chars: query.number("max_chars")?.unwrap_or(2000),
         wait: Duration::from_millis(query.number("wait_ms")?.unwrap_or(0).min(LONGEST_WAIT)),
     };
-    Ok(Json(rest.admin.records(topic, &page).await?))
+    Ok(Json(rest.admin.reader.page(topic, &page).await?))
 }
 
 async fn compile(filter: Option<String>) -> Result<Option<Condition>> {
@@ -132,6 +132,6 @@ pub(crate) async fn produce(
         })
     };
     let records = records.into_iter().map(record).collect::<Result<Vec<_>>>()?;
-    let written = rest.admin.produce(params.get(0), &records).await?;
+    let written = rest.admin.writer.produce(params.get(0), &records).await?;
     Ok(Json(ProducedRecords { records: written }))
 }

@@ -97,13 +97,13 @@ impl Api {
             lags: LagHistory::new(),
             unsent: Arc::default(),
             peers: Arc::default(),
-            admin: LogAdmin::new(crate::admin::LogAdminOptions {
+            admin: AdminServices::new(crate::admin::AdminOptions {
                 transports: Arc::new(|_| Arc::new(NoLog)),
                 dial: Arc::new(|_, _| Arc::new(NoLog)),
                 status: Arc::new(NoLog),
                 node: 1,
                 clock,
-                own: crate::admin::InternalTopics::default(),
+                internal: crate::admin::InternalTopics::default(),
                 schemas: None,
             }),
             herder: herder.clone(),

@@ -46,20 +46,20 @@ fn texts(configs: Map<String, Value>) -> impl Iterator<Item = (String, Option<St
 
 /// `GET /v1/topics`.
 pub(crate) async fn list(State(rest): State<RestState>) -> Result<Json<Vec<TopicEntry>>> {
-    Ok(Json(rest.admin.topics().await?))
+    Ok(Json(rest.admin.topics.list().await?))
 }
 
 /// `POST /v1/topics`.
 pub(crate) async fn create(State(rest): State<RestState>, JsonBody(body): JsonBody) -> Result<Response> {
     let CreateBody { name, partitions, replication_factor, configs } = body::typed(body)?;
     let configs = texts(configs).filter_map(|(name, value)| Some((name, value?))).collect();
-    rest.admin.create_topic(NewTopic { name: name.clone(), partitions, replication_factor, configs }).await?;
-    Ok((StatusCode::CREATED, Json(rest.admin.topic(&name).await?)).into_response())
+    rest.admin.topics.create(NewTopic { name: name.clone(), partitions, replication_factor, configs }).await?;
+    Ok((StatusCode::CREATED, Json(rest.admin.topics.describe(&name).await?)).into_response())
 }
 
 /// `GET /v1/topics/{topic}`.
 pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<TopicView>> {
-    Ok(Json(rest.admin.topic(params.get(0)).await?))
+    Ok(Json(rest.admin.topics.describe(params.get(0)).await?))
 }
 
 /// `PATCH /v1/topics/{topic}`.
@@ -70,12 +70,12 @@ pub(crate) async fn change(
 ) -> Result<Json<TopicView>> {
     let ChangeBody { partitions, configs } = body::typed(body)?;
     let name = params.get(0);
-    rest.admin.change_topic(name, TopicChange { partitions, configs: texts(configs).collect() }).await?;
-    Ok(Json(rest.admin.topic(name).await?))
+    rest.admin.topics.change(name, TopicChange { partitions, configs: texts(configs).collect() }).await?;
+    Ok(Json(rest.admin.topics.describe(name).await?))
 }
 
 /// `DELETE /v1/topics/{topic}`.
 pub(crate) async fn delete(State(rest): State<RestState>, params: Params) -> Result<StatusCode> {
-    rest.admin.delete_topic(params.get(0)).await?;
+    rest.admin.topics.delete(params.get(0)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -27,8 +27,8 @@ struct AclBody {
 
 /// `GET /v1/users`.
 pub(crate) async fn list(State(rest): State<RestState>) -> Result<Json<UserList>, RestError> {
-    let kafka_users = rest.admin.scram_users().await?;
-    let acls = rest.admin.acls().await?;
+    let kafka_users = rest.admin.acls.scram_users().await?;
+    let acls = rest.admin.acls.list().await?;
     let rest_users = rest.users.as_ref().map(|users| {
         users.all().into_iter().map(|user| RestUser { name: user.name, role: user.role.name().to_owned() }).collect()
     });
@@ -45,7 +45,7 @@ pub(crate) async fn create_acl(
     State(rest): State<RestState>,
     JsonBody(body): JsonBody,
 ) -> Result<StatusCode, RestError> {
-    rest.admin.create_acl(parse_acl(body)?).await?;
+    rest.admin.acls.create(parse_acl(body)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn delete_acl(
     State(rest): State<RestState>,
     JsonBody(body): JsonBody,
 ) -> Result<StatusCode, RestError> {
-    rest.admin.delete_acl(parse_acl(body)?).await?;
+    rest.admin.acls.delete(parse_acl(body)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

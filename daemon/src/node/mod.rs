@@ -39,7 +39,7 @@ use levada_connect::{
 use levada_env::Env;
 use levada_rest::{
     LogHealth, RestServer, RestState, ServerOptions, ServerStop, Startup,
-    admin::{InternalTopics, LagHistory, LogAdmin, LogAdminOptions, UnsentCounts},
+    admin::{AdminOptions, AdminServices, InternalTopics, LagHistory, UnsentCounts},
 };
 use levada_telemetry::LogControl;
 use log::Log;
@@ -136,13 +136,13 @@ impl Node {
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
         let enable = settings.get(keys::worker::SCHEMA_REGISTRY_ENABLE);
         let schemas = Arc::new(schemas.enabled(enable.unwrap_or(broker.is_some())));
-        let admin = LogAdmin::new(LogAdminOptions {
+        let admin = AdminServices::new(AdminOptions {
             transports,
             dial,
             status: Arc::new(status::NodeStatus),
             node: log.node_id(&advertised),
             clock: env.clock.clone(),
-            own: InternalTopics { config: options.config_topic.name.clone(), others: worker::topics(&settings) },
+            internal: InternalTopics { config: options.config_topic.name.clone(), others: worker::topics(&settings) },
             schemas: Some(levada_connect::schemas::for_converters(schemas.clone(), runtime.clone())),
         });
         let abandoned = Arc::new(AbandonedThreads::new(
@@ -167,11 +167,11 @@ impl Node {
         }
 
         let log_health = log_health(broker.clone(), herder.clone());
-        let unsent = UnsentCounts::follow(admin.clone(), herder.clone());
+        let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
         let page = metrics::page(&env, &settings, broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));
         let state = RestState {
             history: History::follow(herder.clone(), env.clock.clone()),
-            lags: LagHistory::follow(admin.clone(), env.clock.clone()),
+            lags: LagHistory::follow(admin.groups.clone(), env.clock.clone()),
             unsent,
             admin,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),

@@ -1,6 +1,6 @@
 //! Lists Kafka's SCRAM users, and manages ACLs. Kafka's responses contain no salt or hash, so none can reach a caller.
 
-use super::{AdminError, LogAdmin, Result, error::check};
+use super::{AdminError, ClusterAdmin, Result, error::check};
 use levada_client::scram::ScramMechanism;
 use levada_wire::{
     ErrorCode,
@@ -12,6 +12,7 @@ use levada_wire::{
     },
 };
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The code that matches everything in a filter of ACLs.
 const ANY: i8 = 1;
@@ -67,10 +68,19 @@ pub struct Acl {
     pub host: String,
 }
 
-impl LogAdmin {
+/// Lists SCRAM users and manages ACLs.
+pub(crate) struct AclAdmin {
+    cluster: Arc<ClusterAdmin>,
+}
+
+impl AclAdmin {
+    pub(super) fn new(cluster: Arc<ClusterAdmin>) -> Self {
+        Self { cluster }
+    }
+
     /// The users that have a SCRAM password.
     pub(crate) async fn scram_users(&self) -> Result<Vec<ScramUser>> {
-        let answer = self.call(DescribeUserScramCredentialsRequest { users: None }).await?;
+        let answer = self.cluster.call(DescribeUserScramCredentialsRequest { users: None }).await?;
         check("users", answer.error_code, answer.error_message)?;
         let users = answer.results.into_iter().map(|user| {
             let mechanisms = user.credential_infos.iter().filter_map(|info| ScramMechanism::from_code(info.mechanism));
@@ -80,7 +90,7 @@ impl LogAdmin {
     }
 
     /// All ACLs, sorted by principal; `None` where the broker has no authorizer.
-    pub async fn acls(&self) -> Result<Option<Vec<Acl>>> {
+    pub(crate) async fn list(&self) -> Result<Option<Vec<Acl>>> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             resource_name_filter: None,
@@ -90,7 +100,7 @@ impl LogAdmin {
             operation: ANY,
             permission_type: ANY,
         };
-        let answer = self.call(request).await?;
+        let answer = self.cluster.call(request).await?;
         if answer.error_code == ErrorCode::SecurityDisabled.code() {
             return Ok(None);
         }
@@ -112,13 +122,13 @@ impl LogAdmin {
     }
 
     /// Creates an ACL; one that exists is no error.
-    pub(crate) async fn create_acl(&self, acl: Acl) -> Result<()> {
-        let response = self.call(CreateAclsRequest { creations: vec![encode(acl)?] }).await?;
+    pub(crate) async fn create(&self, acl: Acl) -> Result<()> {
+        let response = self.cluster.call(CreateAclsRequest { creations: vec![encode(acl)?] }).await?;
         response.results.into_iter().try_for_each(|result| check("ACL", result.error_code, result.error_message))
     }
 
     /// Deletes exactly this ACL.
-    pub(crate) async fn delete_acl(&self, acl: Acl) -> Result<()> {
+    pub(crate) async fn delete(&self, acl: Acl) -> Result<()> {
         let acl = encode(acl)?;
         let filter = DeleteAclsFilter {
             resource_type_filter: acl.resource_type,
@@ -129,7 +139,7 @@ impl LogAdmin {
             operation: acl.operation,
             permission_type: acl.permission_type,
         };
-        for result in self.call(DeleteAclsRequest { filters: vec![filter] }).await?.filter_results {
+        for result in self.cluster.call(DeleteAclsRequest { filters: vec![filter] }).await?.filter_results {
             check("ACL", result.error_code, result.error_message)?;
             if result.matching_acls.is_empty() {
                 return Err(AdminError::NotFound("ACL not found; GET /v1/users lists the ACLs".to_owned()));

@@ -1,7 +1,10 @@
 //! The cluster: its nodes with their disks, and how its partitions are.
 
-use super::{LogAdmin, Result, error::check};
-use levada_client::{BoxFuture, Transport, call, cluster::Node};
+use super::{ClusterAdmin, Result, error::check};
+use levada_client::{
+    BoxFuture, Transport, call,
+    cluster::{Dial, Node},
+};
 use levada_env::time::Duration;
 use levada_wire::messages::{
     describe_cluster::DescribeClusterRequest,
@@ -9,6 +12,7 @@ use levada_wire::messages::{
     metadata::MetadataResponseBroker,
 };
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// How long one node may take to tell of its disks: the page shows the others without it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -79,11 +83,22 @@ pub struct Disk {
     pub error: Option<String>,
 }
 
-impl LogAdmin {
+/// Describes the nodes, their disks and the status of the cluster.
+pub(crate) struct NodeAdmin {
+    cluster: Arc<ClusterAdmin>,
+    dial: Dial,
+    status: Arc<dyn StatusSource>,
+}
+
+impl NodeAdmin {
+    pub(super) fn new(cluster: Arc<ClusterAdmin>, dial: Dial, status: Arc<dyn StatusSource>) -> Self {
+        Self { cluster, dial, status }
+    }
+
     /// Nodes, leaders, in-sync sets and disks.
-    pub async fn cluster(&self) -> Result<ClusterView> {
+    pub(crate) async fn describe(&self) -> Result<ClusterView> {
         let request = DescribeClusterRequest { endpoint_type: 1, include_fenced_brokers: true, ..Default::default() };
-        let (described, metadata) = tokio::join!(self.call(request), self.metadata(None));
+        let (described, metadata) = tokio::join!(self.cluster.call(request), self.cluster.metadata(None));
         let (described, metadata) = (described?, metadata?);
         check("cluster", described.error_code, described.error_message)?;
         let partitions: Vec<_> = metadata.topics.iter().flat_map(|topic| &topic.partitions).collect();
@@ -119,15 +134,15 @@ impl LogAdmin {
     }
 
     /// What `levada cluster` shows: the nodes' roles, the partitions that lack something, and advice.
-    pub(crate) async fn cluster_status(&self) -> Result<serde_json::Value> {
-        self.shared.status.status(&*self.shared.transport, super::DEADLINE).await
+    pub(crate) async fn status(&self) -> Result<serde_json::Value> {
+        self.status.status(&*self.cluster.transport, super::DEADLINE).await
     }
 
     /// What a node says of its own log directories; nothing when it does not answer in time.
     async fn log_dirs(&self, id: i32, host: &str, port: i32) -> Vec<DescribeLogDirsResult> {
         let node = Node { id, host: host.to_owned(), port: u16::try_from(port).unwrap_or_default() };
-        let way = (self.shared.dial)(&node, "levada-admin");
-        let answer = call(&*way, DescribeLogDirsRequest { topics: None }, PATIENCE).await;
+        let transport = (self.dial)(&node, "levada-admin");
+        let answer = call(&*transport, DescribeLogDirsRequest { topics: None }, PATIENCE).await;
         match answer {
             Ok(answer) => answer.results,
             Err(error) => {

@@ -1,9 +1,9 @@
 //! Consumer groups: list, describe, move their offsets, delete.
 
 use super::{
-    AdminError, DEADLINE, LogAdmin, Result, assignment,
+    AdminError, ClusterAdmin, DEADLINE, Result, assignment,
+    cluster_admin::{Offsets, led},
     error::check,
-    topics::{Offsets, led},
 };
 use levada_client::{
     TopicName,
@@ -16,6 +16,7 @@ use levada_wire::messages::{
     metadata::MetadataResponse,
 };
 use serde::Serialize;
+use std::sync::Arc;
 
 /// A group in the list.
 #[derive(Clone, Debug, Serialize)]
@@ -107,17 +108,27 @@ pub(crate) struct MovedOffset {
     pub after: i64,
 }
 
-impl LogAdmin {
+/// Manages consumer groups.
+pub struct GroupAdmin {
+    cluster: Arc<ClusterAdmin>,
+}
+
+impl GroupAdmin {
+    pub(super) fn new(cluster: Arc<ClusterAdmin>) -> Self {
+        Self { cluster }
+    }
+
     /// All groups with their lag.
-    pub async fn groups(&self) -> Result<Vec<GroupEntry>> {
-        let (listed, metadata) = tokio::join!(self.call(ListGroupsRequest::default()), self.metadata(None));
+    pub(crate) async fn list(&self) -> Result<Vec<GroupEntry>> {
+        let (listed, metadata) =
+            tokio::join!(self.cluster.call(ListGroupsRequest::default()), self.cluster.metadata(None));
         let (listed, metadata) = (listed?, metadata?);
         check("list of groups", listed.error_code, None)?;
         let names = names(&metadata);
-        let ends = self.offsets(&led(&metadata.topics), LATEST).await.unwrap_or_default();
+        let ends = self.cluster.offsets(&led(&metadata.topics), LATEST).await.unwrap_or_default();
         let mut groups = Vec::with_capacity(listed.groups.len());
         for group in listed.groups {
-            let committed = offsets::fetch(&*self.shared.transport, &group.group_id, None, &names, DEADLINE).await;
+            let committed = offsets::fetch(&*self.cluster.transport, &group.group_id, None, &names, DEADLINE).await;
             let committed = committed.inspect_err(|error| tracing::debug!(%error, "offsets of a group are not known"));
             let committed = committed.ok();
             let topics =
@@ -134,9 +145,9 @@ impl LogAdmin {
     }
 
     /// One group.
-    pub async fn group(&self, name: &str) -> Result<GroupView> {
+    pub(crate) async fn describe(&self, name: &str) -> Result<GroupView> {
         let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };
-        let (described, metadata) = tokio::join!(self.call(request), self.metadata(None));
+        let (described, metadata) = tokio::join!(self.cluster.call(request), self.cluster.metadata(None));
         let (described, metadata) = (described?, metadata?);
         let group = described.groups.into_iter().next().ok_or_else(|| AdminError::no_group(name))?;
         if group.group_state == "Dead" {
@@ -156,12 +167,12 @@ impl LogAdmin {
 
     async fn committed(&self, group: &str, metadata: &MetadataResponse) -> Result<Vec<GroupOffset>> {
         let names = names(metadata);
-        let found = offsets::fetch(&*self.shared.transport, group, None, &names, DEADLINE).await?;
+        let found = offsets::fetch(&*self.cluster.transport, group, None, &names, DEADLINE).await?;
         let is_read = |(topic, partition, _): &(String, i32, i32)| {
             found.iter().any(|found| *found.topic == **topic && found.partition == *partition)
         };
         let read: Vec<_> = led(&metadata.topics).into_iter().filter(is_read).collect();
-        let (starts, ends) = tokio::join!(self.offsets(&read, EARLIEST), self.offsets(&read, LATEST));
+        let (starts, ends) = tokio::join!(self.cluster.offsets(&read, EARLIEST), self.cluster.offsets(&read, LATEST));
         let (starts, ends) = (starts.unwrap_or_default(), ends.unwrap_or_default());
         let mut offsets: Vec<GroupOffset> = found
             .into_iter()
@@ -191,12 +202,12 @@ impl LogAdmin {
         partition: Option<i32>,
         dry_run: bool,
     ) -> Result<Vec<MovedOffset>> {
-        let view = self.group(group).await?;
+        let view = self.describe(group).await?;
         if !view.members.is_empty() {
             let text = format!("Group {group} has {} member(s); stop them, then move its offsets", view.members.len());
             return Err(AdminError::Conflict(text));
         }
-        let metadata = self.metadata(None).await?;
+        let metadata = self.cluster.metadata(None).await?;
         let chosen = |name: &str, number: i32| {
             let read = view.offsets.iter().any(|offset| offset.topic == name && offset.partition == number);
             topic.map_or(read, |topic| topic == name) && partition.is_none_or(|partition| partition == number)
@@ -211,10 +222,10 @@ impl LogAdmin {
             let text = format!("Group {group} has committed no offset of such a partition; name an existing \"topic\"");
             return Err(AdminError::NotFound(text));
         }
-        let starts = self.offsets(&chosen, EARLIEST).await?;
-        let ends = self.offsets(&chosen, LATEST).await?;
+        let starts = self.cluster.offsets(&chosen, EARLIEST).await?;
+        let ends = self.cluster.offsets(&chosen, LATEST).await?;
         let at = match to {
-            MoveTo::Timestamp(timestamp) => self.offsets(&chosen, timestamp).await?,
+            MoveTo::Timestamp(timestamp) => self.cluster.offsets(&chosen, timestamp).await?,
             _ => ends.clone(),
         };
         let moved = chosen.into_iter().map(|(topic, partition, _)| {
@@ -233,14 +244,14 @@ impl LogAdmin {
             let entry = |moved: &MovedOffset| Some((id(&moved.topic)?, moved.partition, moved.after, String::new()));
             let entries: Vec<_> = moved.iter().filter_map(entry).collect();
             let committer = Committer { group: group.to_owned(), member: String::new(), generation: -1 };
-            offsets::commit(&*self.shared.transport, &committer, &entries, DEADLINE).await?;
+            offsets::commit(&*self.cluster.transport, &committer, &entries, DEADLINE).await?;
         }
         Ok(moved)
     }
 
     /// Deletes a group without members.
-    pub async fn delete_group(&self, name: &str) -> Result<()> {
-        if self.shared.admin.delete_group(name).await? { Ok(()) } else { Err(AdminError::no_group(name)) }
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        if self.cluster.client.delete_group(name).await? { Ok(()) } else { Err(AdminError::no_group(name)) }
     }
 }
 

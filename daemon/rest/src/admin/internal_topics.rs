@@ -16,7 +16,9 @@ pub struct InternalTopics {
     pub others: BTreeSet<String>,
 }
 
-/// Of the schema registry.
+/// The compacted topic, with one partition, that records which dead letter records were resent.
+pub(super) const MARKS_TOPIC: &str = "connect-dead-letters-sent";
+/// The topic of the schema registry.
 const SCHEMAS: &str = "_schemas";
 
 impl InternalTopics {
@@ -46,7 +48,7 @@ impl InternalTopics {
 
     /// Whether a dead letter can't have come from there: whoever writes one could name any topic in it.
     pub(super) fn is_own(&self, topic: &str) -> bool {
-        self.is_workers(topic) || topic.starts_with("__") || topic == SCHEMAS || topic == super::dead_letters::MARKS
+        self.is_workers(topic) || topic.starts_with("__") || topic == SCHEMAS || topic == MARKS_TOPIC
     }
 }
 

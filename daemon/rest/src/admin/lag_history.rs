@@ -1,6 +1,6 @@
 //! The lag of groups in the last hour.
 
-use super::LogAdmin;
+use super::GroupAdmin;
 use levada_env::{
     Clock, Instant,
     time::{self, Duration},
@@ -41,7 +41,7 @@ impl LagHistory {
     }
 
     /// Follows all groups on the current runtime, until it is dropped.
-    pub fn follow(admin: LogAdmin, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub fn follow(admin: Arc<GroupAdmin>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let history = Self::new();
         let watch = tokio::spawn(watch(Arc::downgrade(&history), admin, clock));
         *history.watch.lock() = Some(watch);
@@ -67,10 +67,10 @@ impl LagHistory {
     }
 }
 
-async fn watch(history: Weak<LagHistory>, admin: LogAdmin, clock: Arc<dyn Clock>) {
+async fn watch(history: Weak<LagHistory>, admin: Arc<GroupAdmin>, clock: Arc<dyn Clock>) {
     loop {
         let began = Instant::now();
-        match admin.groups().await {
+        match admin.list().await {
             Ok(groups) => {
                 let lags: Vec<_> = groups.into_iter().filter_map(|group| Some((group.name, group.lag?))).collect();
                 let Some(history) = history.upgrade() else { return };

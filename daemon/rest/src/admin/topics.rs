@@ -1,30 +1,20 @@
 //! Topics: list, describe, create, change, delete.
 
-use super::{AdminError, DEADLINE, LogAdmin, Result, error::check};
-use levada_client::admin::{EARLIEST, LATEST};
-use levada_env::{
-    Instant,
-    time::{Duration, sleep},
+use super::{
+    AdminError, ClusterAdmin, DEADLINE, Result,
+    cluster::NodeAdmin,
+    cluster_admin::{Offsets, TOPIC, TopicConfig, led},
+    error::check,
 };
-use levada_wire::{
-    ErrorCode,
-    messages::{
-        create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic},
-        delete_topics::{DeleteTopicState, DeleteTopicsRequest},
-        describe_configs::{DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult},
-        incremental_alter_configs::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest},
-        list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
-        metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic},
-    },
+use levada_client::admin::{EARLIEST, LATEST};
+use levada_wire::messages::{
+    create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic},
+    delete_topics::{DeleteTopicState, DeleteTopicsRequest},
+    incremental_alter_configs::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest},
+    metadata::MetadataResponseTopic,
 };
 use serde::Serialize;
-use std::collections::{BTreeMap, HashMap};
-
-/// Kafka's number for topics among the resources with configs.
-const TOPIC: i8 = 2;
-
-/// Offsets of partitions by topic and number.
-pub(super) type Offsets = HashMap<(String, i32), i64>;
+use std::{collections::HashMap, sync::Arc};
 
 /// A topic in the list.
 #[derive(Clone, Debug, Serialize)]
@@ -81,21 +71,6 @@ pub struct TopicPartition {
     pub bytes: Option<i64>,
 }
 
-/// A config of a topic.
-#[derive(Clone, Debug, Serialize)]
-pub struct TopicConfig {
-    /// Key.
-    pub name: String,
-    /// Value.
-    pub value: Option<String>,
-    /// `topic` where it is set on the topic, else `broker` or `default`.
-    pub source: &'static str,
-    /// Whether it can't be changed.
-    pub read_only: bool,
-    /// What it does.
-    pub documentation: Option<String>,
-}
-
 /// A topic to create; `None` leaves a count to the broker.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
@@ -118,17 +93,27 @@ pub(crate) struct TopicChange {
     pub configs: Vec<(String, Option<String>)>,
 }
 
-impl LogAdmin {
+/// Manages topics.
+pub(crate) struct TopicAdmin {
+    cluster: Arc<ClusterAdmin>,
+    nodes: Arc<NodeAdmin>,
+}
+
+impl TopicAdmin {
+    pub(super) fn new(cluster: Arc<ClusterAdmin>, nodes: Arc<NodeAdmin>) -> Self {
+        Self { cluster, nodes }
+    }
+
     /// All topics by name.
-    pub async fn topics(&self) -> Result<Vec<TopicEntry>> {
-        let found = self.metadata(None).await?;
+    pub(crate) async fn list(&self) -> Result<Vec<TopicEntry>> {
+        let found = self.cluster.metadata(None).await?;
         let led = led(&found.topics);
-        let (starts, ends) = tokio::join!(self.offsets(&led, EARLIEST), self.offsets(&led, LATEST));
+        let (starts, ends) = tokio::join!(self.cluster.offsets(&led, EARLIEST), self.cluster.offsets(&led, LATEST));
         let (starts, ends) = (starts.unwrap_or_default(), ends.unwrap_or_default());
         let mut bytes: HashMap<String, i64> = HashMap::new();
         let leaders: HashMap<_, _> =
             led.iter().map(|(topic, partition, leader)| ((topic, *partition), *leader)).collect();
-        for (node, topic, partition, size) in self.sizes(&found.brokers).await {
+        for (node, topic, partition, size) in self.nodes.sizes(&found.brokers).await {
             if leaders.get(&(&topic, partition)) == Some(&node) {
                 *bytes.entry(topic).or_default() += size;
             }
@@ -140,17 +125,17 @@ impl LogAdmin {
     }
 
     /// One topic with its partitions and configs.
-    pub async fn topic(&self, name: &str) -> Result<TopicView> {
-        let found = self.metadata(Some(name)).await?;
+    pub(crate) async fn describe(&self, name: &str) -> Result<TopicView> {
+        let found = self.cluster.metadata(Some(name)).await?;
         let brokers = found.brokers;
         let topic = found.topics.into_iter().next().ok_or_else(|| AdminError::no_topic(name))?;
         check(&format!("topic {name}"), topic.error_code, None)?;
         let led = led(std::slice::from_ref(&topic));
         let (starts, ends, sizes, configs) = tokio::join!(
-            self.offsets(&led, EARLIEST),
-            self.offsets(&led, LATEST),
-            self.sizes(&brokers),
-            self.topic_configs(name)
+            self.cluster.offsets(&led, EARLIEST),
+            self.cluster.offsets(&led, LATEST),
+            self.nodes.sizes(&brokers),
+            self.cluster.topic_configs(name)
         );
         let (starts, ends) = (starts.unwrap_or_default(), ends.unwrap_or_default());
         let mut partitions: Vec<TopicPartition> = topic
@@ -178,33 +163,18 @@ impl LogAdmin {
         Ok(TopicView { name: name.to_owned(), id, internal, partitions, configs: configs? })
     }
 
-    pub(super) async fn topic_configs(&self, name: &str) -> Result<Vec<TopicConfig>> {
-        let resource =
-            DescribeConfigsResource { resource_type: TOPIC, resource_name: name.to_owned(), configuration_keys: None };
-        let request =
-            DescribeConfigsRequest { resources: vec![resource], include_documentation: true, ..Default::default() };
-        let answer = self.call(request).await?;
-        let mut configs = Vec::new();
-        for result in answer.results {
-            check(&format!("topic {name}"), result.error_code, result.error_message)?;
-            configs.extend(result.configs.into_iter().map(config));
-        }
-        configs.sort_by(|a, b| (a.source != "topic", &a.name).cmp(&(b.source != "topic", &b.name)));
-        Ok(configs)
-    }
-
     /// Creates a topic.
-    pub async fn create_topic(&self, new: NewTopic) -> Result<()> {
+    pub(crate) async fn create(&self, new: NewTopic) -> Result<()> {
         let NewTopic { name, partitions, replication_factor, configs } = new;
-        if self.shared.admin.create_topic(&name, partitions, replication_factor, &configs).await? {
+        if self.cluster.client.create_topic(&name, partitions, replication_factor, &configs).await? {
             return Ok(());
         }
         Err(AdminError::Conflict(format!("Topic {name} already exists")))
     }
 
     /// Changes a topic: its configs first, since those are refused where they are wrong, then its partitions.
-    pub(crate) async fn change_topic(&self, name: &str, change: TopicChange) -> Result<()> {
-        if self.shared.admin.topic(name).await?.is_none() {
+    pub(crate) async fn change(&self, name: &str, change: TopicChange) -> Result<()> {
+        if self.cluster.client.topic(name).await?.is_none() {
             return Err(AdminError::no_topic(name));
         }
         if !change.configs.is_empty() {
@@ -215,7 +185,7 @@ impl LogAdmin {
             let configs = change.configs.into_iter().map(config).collect();
             let resource = AlterConfigsResource { resource_type: TOPIC, resource_name: name.to_owned(), configs };
             let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-            for result in self.call(request).await?.responses {
+            for result in self.cluster.call(request).await?.responses {
                 check(&format!("topic {name}"), result.error_code, result.error_message)?;
             }
         }
@@ -223,7 +193,7 @@ impl LogAdmin {
             let topic = CreatePartitionsTopic { name: name.to_owned(), count, assignments: None };
             let timeout_ms = DEADLINE.as_millis() as i32;
             let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms, validate_only: false };
-            for result in self.call(request).await?.results {
+            for result in self.cluster.call(request).await?.results {
                 check(&format!("topic {name}"), result.error_code, result.error_message)?;
             }
         }
@@ -231,7 +201,7 @@ impl LogAdmin {
     }
 
     /// Deletes a topic with all its records.
-    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let topic = DeleteTopicState { name: Some(name.to_owned()), ..Default::default() };
         // Older brokers read the names, newer ones the states.
         let request = DeleteTopicsRequest {
@@ -239,80 +209,11 @@ impl LogAdmin {
             topic_names: vec![name.to_owned()],
             timeout_ms: DEADLINE.as_millis() as i32,
         };
-        for result in self.call(request).await?.responses {
+        for result in self.cluster.call(request).await?.responses {
             check(&format!("topic {name}"), result.error_code, result.error_message)?;
         }
         Ok(())
     }
-
-    /// Metadata of one topic or of all.
-    pub(super) async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse> {
-        let topics = topic.map(|name| vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]);
-        Ok(self.call(MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }).await?)
-    }
-
-    /// Offsets of partitions at a timestamp; those that no node can tell are left out.
-    pub(super) async fn offsets(&self, partitions: &[(String, i32, i32)], timestamp: i64) -> Result<Offsets> {
-        self.offsets_isolated(partitions, timestamp, false).await
-    }
-
-    /// As [`Self::offsets`]. With `read_committed`, `LATEST` is the last stable offset.
-    pub(super) async fn offsets_isolated(
-        &self,
-        partitions: &[(String, i32, i32)],
-        timestamp: i64,
-        read_committed: bool,
-    ) -> Result<Offsets> {
-        if partitions.is_empty() {
-            return Ok(Offsets::new());
-        }
-        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (topic, partition, _) in partitions {
-            let entry = ListOffsetsPartition { partition_index: *partition, current_leader_epoch: -1, timestamp };
-            topics.entry(topic).or_default().push(entry);
-        }
-        let topics =
-            topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
-        let timeout_ms = DEADLINE.as_millis() as i32;
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: read_committed.into(),
-            topics: topics.collect(),
-            timeout_ms,
-        };
-        let mut offsets = Offsets::new();
-        for topic in self.call(request).await?.topics {
-            for partition in topic.partitions.into_iter().filter(|partition| partition.error_code == 0) {
-                offsets.insert((topic.name.clone(), partition.partition_index), partition.offset);
-            }
-        }
-        Ok(offsets)
-    }
-
-    /// [`Self::offsets`] for callers that need all of them. Retries for a moment, because metadata names the leader of a new
-    /// partition before that leader serves it.
-    pub(super) async fn all_offsets(&self, partitions: &[(String, i32, i32)], timestamp: i64) -> Result<Offsets> {
-        const PATIENCE: Duration = Duration::from_secs(2);
-        const PAUSE: Duration = Duration::from_millis(20);
-        let start = Instant::now();
-        loop {
-            let offsets = self.offsets(partitions, timestamp).await?;
-            if offsets.len() == partitions.len() || start.elapsed() >= PATIENCE {
-                return Ok(offsets);
-            }
-            sleep(PAUSE).await;
-        }
-    }
-}
-
-/// The partitions that have a leader, with that.
-pub(super) fn led(topics: &[MetadataResponseTopic]) -> Vec<(String, i32, i32)> {
-    let of_topic = |topic: &MetadataResponseTopic| {
-        let name = topic.name.clone().unwrap_or_default();
-        let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
-        led.map(|partition| (name.clone(), partition.partition_index, partition.leader_id)).collect::<Vec<_>>()
-    };
-    topics.iter().filter(|topic| topic.error_code == ErrorCode::None.code()).flat_map(of_topic).collect()
 }
 
 fn entry(topic: MetadataResponseTopic, starts: &Offsets, ends: &Offsets, bytes: &HashMap<String, i64>) -> TopicEntry {
@@ -330,20 +231,5 @@ fn entry(topic: MetadataResponseTopic, starts: &Offsets, ends: &Offsets, bytes: 
         under_replicated: topic.partitions.iter().filter(|p| p.isr_nodes.len() < p.replica_nodes.len()).count(),
         offline: topic.partitions.iter().filter(|partition| partition.leader_id < 0).count(),
         name,
-    }
-}
-
-fn config(found: DescribeConfigsResourceResult) -> TopicConfig {
-    TopicConfig {
-        // Kafka's numbers: 1 is the topic's own, 5 the default; the others are settings of brokers.
-        source: match found.config_source {
-            1 => "topic",
-            5 => "default",
-            _ => "broker",
-        },
-        name: found.name,
-        value: found.value.filter(|_| !found.is_sensitive),
-        read_only: found.read_only,
-        documentation: found.documentation,
     }
 }

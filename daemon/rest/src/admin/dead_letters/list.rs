@@ -2,12 +2,13 @@
 
 use super::{
     marks::Queue,
+    marks_log::MarksTopic,
     record::{self, DeadLetter},
 };
-use crate::admin::{AdminError, Cursor, LogAdmin, Result, records::Span, topics::led};
-use levada_client::admin::{EARLIEST, LATEST};
+use crate::admin::{AdminError, ClusterAdmin, Cursor, Format, InternalTopics, Result, records::Span};
+use levada_converters::BuiltinRegistry;
 use levada_env::{Instant, time::Duration};
-use levada_wire::{ErrorCode, records::Record};
+use levada_wire::records::Record;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -80,10 +81,27 @@ pub struct ErrorGroup {
     pub last: i64,
 }
 
-impl LogAdmin {
+/// Reads dead letter queues.
+pub struct DeadLetterQueues {
+    pub(super) cluster: Arc<ClusterAdmin>,
+    pub(super) internal: Arc<InternalTopics>,
+    schemas: Option<BuiltinRegistry>,
+    pub(super) marks: Arc<MarksTopic>,
+}
+
+impl DeadLetterQueues {
+    pub(in crate::admin) fn new(
+        cluster: Arc<ClusterAdmin>,
+        internal: Arc<InternalTopics>,
+        schemas: Option<BuiltinRegistry>,
+        marks: Arc<MarksTopic>,
+    ) -> Self {
+        Self { cluster, internal, schemas, marks }
+    }
+
     /// A page of a queue. One that was never made is empty.
-    pub async fn dead_letters(&self, queue: &str, query: &DeadLetterQuery) -> Result<DeadLetters> {
-        self.shared.own.may_read(queue)?;
+    pub(crate) async fn page(&self, queue: &str, query: &DeadLetterQuery) -> Result<DeadLetters> {
+        self.internal.may_read(queue)?;
         let mut page = DeadLetters {
             topic: queue.to_owned(),
             records: 0,
@@ -92,16 +110,15 @@ impl LogAdmin {
             letters: Vec::new(),
             before: None,
         };
-        let partitions = match self.queue(queue).await {
+        let partitions = match self.cluster.partition_bounds(queue).await {
             Ok(partitions) => partitions,
             Err(AdminError::NotFound(_)) => return Ok(page),
             Err(error) => return Err(error),
         };
-        let id = self.topic_id(queue).await?;
-        let mut log = self.shared.resends.marks.lock().await;
-        self.refresh_marks(&mut log).await?;
+        let id = self.cluster.topic_id(queue).await?;
+        let log = self.marks.lock_current().await?;
         let topic: Arc<str> = queue.into();
-        let format = self.format("", false)?;
+        let format = Format::parse("", false, self.schemas.as_ref())?;
         let until = Instant::now() + PATIENCE;
         let mut found: Vec<VecDeque<DeadLetter>> = Vec::new();
         let mut next = Vec::new();
@@ -132,7 +149,7 @@ impl LogAdmin {
                     }
                     true
                 };
-                self.read_span(&topic, span, None, each).await?;
+                self.cluster.read_span(&topic, span, None, each).await?;
                 letters.extend(newer);
                 from = span.from;
             }
@@ -153,34 +170,6 @@ impl LogAdmin {
         let (offsets, has_more): (Vec<_>, Vec<bool>) = next.into_iter().zip(&found).map(goes_on).unzip();
         page.before = has_more.contains(&true).then(|| Cursor { back: true, offsets }.to_string());
         Ok(page)
-    }
-
-    /// The id of the topic that has this name now.
-    pub(super) async fn topic_id(&self, name: &str) -> Result<String> {
-        let metadata = self.metadata(Some(name)).await?;
-        let topic = metadata.topics.first().filter(|topic| !topic.topic_id.is_nil());
-        topic.map(|topic| topic.topic_id.to_string()).ok_or_else(|| AdminError::no_topic(name))
-    }
-
-    /// All partitions of a topic with their first and end offsets. Whoever decides by what a topic has must see all of it.
-    pub(super) async fn queue(&self, name: &str) -> Result<Vec<(i32, i64, i64)>> {
-        let metadata = self.metadata(Some(name)).await?;
-        let partitions = led(&metadata.topics);
-        let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        let topic = metadata.topics.first().filter(|topic| topic.error_code != unknown);
-        let topic = topic.ok_or_else(|| AdminError::no_topic(name))?;
-        let (starts, ends) =
-            (self.all_offsets(&partitions, EARLIEST).await?, self.all_offsets(&partitions, LATEST).await?);
-        let bounds = |(topic, partition, _): (String, i32, i32)| {
-            let key = (topic, partition);
-            Some((partition, *starts.get(&key)?, *ends.get(&key)?))
-        };
-        let mut found: Vec<_> = partitions.into_iter().filter_map(bounds).collect();
-        if found.is_empty() || found.len() < topic.partitions.len() {
-            return Err(AdminError::Log(format!("a partition of topic {name} is unavailable; try again later")));
-        }
-        found.sort_unstable();
-        Ok(found)
     }
 }
 

@@ -14,14 +14,12 @@ mod snapshot_offer;
 mod superseded;
 mod unsent;
 
-pub(super) use marks_log::TOPIC as MARKS;
-
 pub(crate) use list::DeadLetterQuery;
-pub use list::DeadLetters;
+pub use list::{DeadLetterQueues, DeadLetters};
+pub(super) use marks_log::MarksTopic;
 pub use record::Origin;
 pub use resend::Resend;
-pub(super) use resend::Resends;
-pub(crate) use resend::{Choice, LetterChange, ResendRequest};
+pub(crate) use resend::{Choice, LetterChange, ResendRequest, Resender};
 pub use snapshot_offer::SnapshotOffer;
 pub(crate) use superseded::{CdcSource, KeyOrder};
 pub use unsent::UnsentCounts;

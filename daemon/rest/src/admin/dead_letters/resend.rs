@@ -2,16 +2,20 @@
 
 use super::{
     marks::{Mark, Queue, VERSION},
-    marks_log::MarksLog,
+    marks_log::MarksTopic,
     record::{self, SENT_FROM},
     snapshot_offer::{SnapshotOffer, SnapshotOffers},
     superseded::{KeyOrder, Superseded},
 };
 use crate::admin::{
-    AdminError, LogAdmin, NewRecord, Result,
+    AdminError, ClusterAdmin, Format, InternalTopics, NewRecord, Result,
     records::{Span, send},
 };
-use levada_env::time::{self, Duration};
+use levada_converters::BuiltinRegistry;
+use levada_env::{
+    Clock,
+    time::{self, Duration},
+};
 use levada_wire::records::Record;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -116,15 +120,6 @@ pub struct Resend {
     pub error: Option<String>,
 }
 
-/// Resends of this node. They take turns, a batch each.
-pub(in crate::admin) struct Resends {
-    node: i32,
-    process: String,
-    pub(super) marks: tokio::sync::Mutex<MarksLog>,
-    turn: tokio::sync::Mutex<()>,
-    jobs: Mutex<BTreeMap<String, Arc<Job>>>,
-}
-
 /// One request on its way.
 struct Job {
     progress: Mutex<Resend>,
@@ -145,27 +140,49 @@ pub(super) struct Outgoing {
     pub(super) record: NewRecord,
 }
 
-impl Resends {
-    pub(in crate::admin) fn new(node: i32) -> Self {
-        let process = uuid::Uuid::new_v4().to_string();
+/// Runs this node's resend requests. They take turns, one batch at a time.
+pub(crate) struct Resender {
+    cluster: Arc<ClusterAdmin>,
+    internal: Arc<InternalTopics>,
+    schemas: Option<BuiltinRegistry>,
+    marks: Arc<MarksTopic>,
+    clock: Arc<dyn Clock>,
+    node: i32,
+    /// Identifies this run of the process in marks.
+    process: String,
+    turn: tokio::sync::Mutex<()>,
+    jobs: Mutex<BTreeMap<String, Arc<Job>>>,
+}
+
+impl Resender {
+    pub(in crate::admin) fn new(
+        cluster: Arc<ClusterAdmin>,
+        internal: Arc<InternalTopics>,
+        schemas: Option<BuiltinRegistry>,
+        marks: Arc<MarksTopic>,
+        clock: Arc<dyn Clock>,
+        node: i32,
+    ) -> Self {
         Self {
+            cluster,
+            internal,
+            schemas,
+            marks,
+            clock,
             node,
-            process,
-            marks: tokio::sync::Mutex::default(),
+            process: uuid::Uuid::new_v4().to_string(),
             turn: tokio::sync::Mutex::default(),
             jobs: Mutex::default(),
         }
     }
-}
 
-impl LogAdmin {
     /// Sends letters of `queue` again, in the background. `owner` is the connector: it has one such request at a time.
-    pub async fn resend(&self, owner: &str, queue: &str, request: ResendRequest) -> Result<Resend> {
+    pub(crate) async fn start(self: &Arc<Self>, owner: &str, queue: &str, request: ResendRequest) -> Result<Resend> {
         let id = uuid::Uuid::new_v4().to_string();
         let state = if request.dry_run { "dry run" } else { "running" };
         let progress = Mutex::new(Resend { id, state: state.to_owned(), ..Resend::default() });
         let job = Arc::new(Job { progress, offers: Mutex::default(), stopped: AtomicBool::new(false) });
-        let own = &self.shared.own;
+        let own = &self.internal;
         if let Some(topic) =
             [Some(queue), request.topic.as_deref()].into_iter().flatten().find(|topic| own.is_own(topic))
         {
@@ -178,8 +195,8 @@ impl LogAdmin {
             return Ok(job.progress.lock().clone());
         }
         self.remember(owner, &job)?;
-        let (admin, queue, of_work) = (self.clone(), queue.to_owned(), Arc::clone(&job));
-        let work = tokio::spawn(async move { admin.run(&queue, &request, &of_work).await });
+        let (resender, queue, of_work) = (Arc::clone(self), queue.to_owned(), Arc::clone(&job));
+        let work = tokio::spawn(async move { resender.run(&queue, &request, &of_work).await });
         let of_end = Arc::clone(&job);
         let end = tokio::spawn(async move {
             let ended =
@@ -198,7 +215,7 @@ impl LogAdmin {
     }
 
     fn remember(&self, owner: &str, job: &Arc<Job>) -> Result<()> {
-        let mut jobs = self.shared.resends.jobs.lock();
+        let mut jobs = self.jobs.lock();
         let is_running = |job: &Arc<Job>| job.progress.lock().state == "running";
         if jobs.get(owner).is_some_and(is_running) {
             let text = format!("A resend of {owner} is already running; wait for it or stop it");
@@ -212,14 +229,14 @@ impl LogAdmin {
     }
 
     /// How the connector's last request is doing.
-    pub(crate) fn last_resend(&self, owner: &str) -> Option<Resend> {
-        let jobs = self.shared.resends.jobs.lock();
+    pub(crate) fn last(&self, owner: &str) -> Option<Resend> {
+        let jobs = self.jobs.lock();
         jobs.get(owner).map(|job| job.progress.lock().clone())
     }
 
     /// Stops the connector's request after the batch under way.
-    pub(crate) fn stop_resend(&self, owner: &str) -> Option<Resend> {
-        let jobs = self.shared.resends.jobs.lock();
+    pub(crate) fn stop(&self, owner: &str) -> Option<Resend> {
+        let jobs = self.jobs.lock();
         let job = jobs.get(owner)?;
         job.stopped.store(true, Ordering::Relaxed);
         Some(job.progress.lock().clone())
@@ -227,9 +244,9 @@ impl LogAdmin {
 
     async fn run(&self, queue: &str, request: &ResendRequest, job: &Job) -> Result<()> {
         self.settle_doubts().await?;
-        let id = self.topic_id(queue).await?;
+        let id = self.cluster.topic_id(queue).await?;
         let queue = Queue { name: queue, id: &id };
-        for round in rounds(spans(&request.choice, &self.queue(queue.name).await?)?) {
+        for round in rounds(spans(&request.choice, &self.cluster.partition_bounds(queue.name).await?)?) {
             self.run_round(queue, round, request, job).await?;
         }
         let offers = job.offers.lock().list();
@@ -240,16 +257,17 @@ impl LogAdmin {
     async fn run_round(&self, queue: Queue<'_>, spans: Vec<Span>, request: &ResendRequest, job: &Job) -> Result<()> {
         let mut superseded = Superseded::default();
         if !request.include_superseded && !job.is_stopped() {
-            superseded = self.watch_keys(queue.name, &spans, request).await?;
+            let format = Format::parse("", false, self.schemas.as_ref())?;
+            superseded = Superseded::watch(&self.cluster, &self.internal, format, queue.name, &spans, request).await?;
         }
         for mut span in spans {
             while span.from < span.to {
                 // Before each batch, because producers keep writing. The first scan is long, so it does not hold the turn.
-                self.scan_topics(&mut superseded, || job.is_stopped()).await?;
+                superseded.scan_topics(&self.cluster, || job.is_stopped()).await?;
                 if job.is_stopped() {
                     return Ok(());
                 }
-                let turn = self.shared.resends.turn.lock().await;
+                let turn = self.turn.lock().await;
                 let (letters, next) = self.gather(queue, span, request, &superseded, job).await?;
                 span.from = next;
                 let count = letters.len();
@@ -277,10 +295,9 @@ impl LogAdmin {
         superseded: &Superseded,
         job: &Job,
     ) -> Result<(Vec<Outgoing>, i64)> {
-        let mut log = self.shared.resends.marks.lock().await;
-        self.refresh_marks(&mut log).await?;
+        let log = self.marks.lock_current().await?;
         let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
-        let format = self.format("", false)?;
+        let format = Format::parse("", false, self.schemas.as_ref())?;
         let (mut letters, mut bytes) = (Vec::new(), 0);
         let each = |record: Record| {
             if !request.selects(&record) {
@@ -300,7 +317,7 @@ impl LogAdmin {
             }
             // Whoever can write a letter could name any topic in it.
             let letter = outgoing(queue.name, span.partition, &record, request);
-            match letter.filter(|letter| !self.shared.own.is_own(&letter.topic)) {
+            match letter.filter(|letter| !self.internal.is_own(&letter.topic)) {
                 Some(letter) => {
                     let part = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
                     bytes += part(&letter.record.key) + part(&letter.record.value);
@@ -310,15 +327,14 @@ impl LogAdmin {
             }
             letters.len() < most && bytes < BATCH_BYTES
         };
-        let next = self.read_span(&queue.name.into(), span, None, each).await?;
+        let next = self.cluster.read_span(&queue.name.into(), span, None, each).await?;
         Ok((letters, next))
     }
 
     async fn send_batch(&self, queue: Queue<'_>, mut letters: Vec<Outgoing>, job: &Job) -> Result<()> {
-        let resends = &self.shared.resends;
         let mut targets = Vec::new();
         for topic in letters.iter().map(|letter| letter.topic.clone()).collect::<BTreeSet<_>>() {
-            let ends = self.queue(&topic).await?;
+            let ends = self.cluster.partition_bounds(&topic).await?;
             targets.extend(ends.into_iter().map(|(partition, _, end)| (topic.clone(), partition, end)));
         }
         let batch = uuid::Uuid::new_v4().to_string();
@@ -329,13 +345,13 @@ impl LogAdmin {
             queue_id: Some(queue.id.to_owned()),
             letters: letters.iter().map(|letter| letter.place).collect(),
             targets,
-            node: resends.node,
-            process: resends.process.clone(),
-            at: self.shared.clock.wall_ms(),
+            node: self.node,
+            process: self.process.clone(),
+            at: self.clock.wall_ms(),
         };
-        let mut log = resends.marks.lock().await;
-        self.write_mark(&batch, Some(&mark)).await?;
-        self.refresh_marks(&mut log).await?;
+        let mut log = self.marks.lock().await;
+        self.marks.write(&batch, Some(&mark)).await?;
+        self.marks.refresh(&mut log).await?;
         // Another node may have marked some of them first.
         let before = letters.len();
         letters.retain(|letter| log.marks.is_of(queue, letter.place, &batch));
@@ -348,11 +364,11 @@ impl LogAdmin {
         count_sent(job, letters.iter().map(|letter| letter.topic.as_str()));
         mark.letters = letters.iter().map(|letter| letter.place).collect();
         (mark.sent, mark.targets) = (true, Vec::new());
-        self.write_mark(&batch, Some(&mark)).await
+        self.marks.write(&batch, Some(&mark)).await
     }
 
     async fn write_letters(&self, letters: &[Outgoing]) -> Result<()> {
-        let mut producer = self.producer(false).await?;
+        let mut producer = self.cluster.producer(false).await?;
         for letter in letters {
             send(&mut producer, &letter.topic, &letter.record).await?;
         }
@@ -362,15 +378,14 @@ impl LogAdmin {
 
     /// Finds out what became of letters whose sender is gone.
     async fn settle_doubts(&self) -> Result<()> {
-        let mut log = self.shared.resends.marks.lock().await;
-        self.refresh_marks(&mut log).await?;
+        let mut log = self.marks.lock_current().await?;
         // `send_batch` holds the marks until its mark is final. So an open mark of this node has no sender any more.
-        let (node, now) = (self.shared.resends.node, self.shared.clock.wall_ms());
+        let (node, now) = (self.node, self.clock.wall_ms());
         let doubts = log.marks.in_doubt(|mark| mark.node == node || now - mark.at > SILENCE_MS);
         for (batch, mark) in doubts {
             self.settle(&batch, mark).await?;
         }
-        self.refresh_marks(&mut log).await
+        self.marks.refresh(&mut log).await
     }
 
     /// Makes a mark final by what the target topics have of its letters.
@@ -379,7 +394,7 @@ impl LogAdmin {
         let wanted: HashSet<Vec<u8>> = mark.letters.iter().map(place).collect();
         let mut arrived: HashSet<Vec<u8>> = HashSet::new();
         for (topic, partition, from) in &mark.targets {
-            let bounds = match self.queue(topic).await {
+            let bounds = match self.cluster.partition_bounds(topic).await {
                 // A topic that is gone has nothing of them.
                 Err(AdminError::NotFound(_)) => continue,
                 bounds => bounds?,
@@ -392,13 +407,13 @@ impl LogAdmin {
                 arrived.extend(places.filter(|place| wanted.contains(place)));
                 true
             };
-            self.read_span(&topic.as_str().into(), span, None, each).await?;
+            self.cluster.read_span(&topic.as_str().into(), span, None, each).await?;
         }
         let queue = mark.queue.clone();
         mark.letters
             .retain(|(partition, offset)| arrived.contains(record::place(&queue, *partition, *offset).as_bytes()));
         (mark.sent, mark.targets) = (true, Vec::new());
-        self.write_mark(batch, Some(&mark).filter(|mark| !mark.letters.is_empty())).await
+        self.marks.write(batch, Some(&mark).filter(|mark| !mark.letters.is_empty())).await
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     record,
     resend::{self, ResendRequest},
 };
-use crate::admin::{AdminError, Format, LogAdmin, Result, records::Span};
+use crate::admin::{AdminError, ClusterAdmin, Format, InternalTopics, Result, records::Span};
 use bytes::Bytes;
 use levada_wire::records::Record;
 use std::collections::{BTreeMap, HashMap};
@@ -66,7 +66,7 @@ struct Scan {
     bounds: BTreeMap<i32, (i64, i64)>,
 }
 
-/// Knows which records of a part of a queue are superseded, as of the last [`LogAdmin::scan_topics`].
+/// Knows which records of a part of a queue are superseded, as of the last [`Self::scan_topics`].
 #[derive(Default)]
 pub(super) struct Superseded {
     format: Format,
@@ -127,13 +127,17 @@ impl Superseded {
         let candidate = Candidate { topic, keys, key_schema, position, is_delete: operation == Some("d") };
         self.candidates.insert((partition, letter.offset), candidate);
     }
-}
 
-impl LogAdmin {
     /// Collects the keys of the records that `request` selects in `spans` of a queue.
-    pub(super) async fn watch_keys(&self, queue: &str, spans: &[Span], request: &ResendRequest) -> Result<Superseded> {
-        let (format, value_key) = (self.format("", false)?, request.order.value_key.clone());
-        let mut found = Superseded { format, value_key, ..Superseded::default() };
+    pub(super) async fn watch(
+        cluster: &ClusterAdmin,
+        internal: &InternalTopics,
+        format: Format,
+        queue: &str,
+        spans: &[Span],
+        request: &ResendRequest,
+    ) -> Result<Self> {
+        let mut found = Self { format, value_key: request.order.value_key.clone(), ..Self::default() };
         for span in spans {
             let each = |letter: Record| {
                 if request.selects(&letter) {
@@ -141,22 +145,22 @@ impl LogAdmin {
                 }
                 true
             };
-            self.read_span(&queue.into(), *span, None, each).await?;
+            cluster.read_span(&queue.into(), *span, None, each).await?;
         }
         for (topic, mut scan) in std::mem::take(&mut found.scans) {
             // Whoever can write a dead letter record could name any topic in it.
-            if self.shared.own.is_own(&topic) {
+            if internal.is_own(&topic) {
                 continue;
             }
-            let partitions = match self.queue(&topic).await {
+            let partitions = match cluster.partition_bounds(&topic).await {
                 Err(AdminError::NotFound(_)) => continue,
                 partitions => partitions?,
             };
-            if !(request.order.sink_overwrites || scan.is_cdc || self.is_compacted(&topic).await?) {
+            if !(request.order.sink_overwrites || scan.is_cdc || is_compacted(cluster, &topic).await?) {
                 continue;
             }
             let all: Vec<_> = partitions.iter().map(|(partition, ..)| (topic.clone(), *partition, 0)).collect();
-            let by_time = self.all_offsets(&all, scan.earliest.unwrap_or_default().max(0)).await?;
+            let by_time = cluster.all_offsets(&all, scan.earliest.unwrap_or_default().max(0)).await?;
             for (partition, start, end) in partitions {
                 // A negative offset means that no record is that new.
                 let from =
@@ -169,10 +173,10 @@ impl LogAdmin {
     }
 
     /// Reads the original topics up to their current ends, or until `is_stopped`.
-    pub(super) async fn scan_topics(&self, found: &mut Superseded, is_stopped: impl Fn() -> bool) -> Result<()> {
-        let Superseded { format, value_key, scans, index, .. } = found;
+    pub(super) async fn scan_topics(&mut self, cluster: &ClusterAdmin, is_stopped: impl Fn() -> bool) -> Result<()> {
+        let Self { format, value_key, scans, index, .. } = self;
         for (topic, scan) in scans {
-            for (partition, start, end) in self.queue(topic).await? {
+            for (partition, start, end) in cluster.partition_bounds(topic).await? {
                 scan.bounds.insert(partition, (start, end));
                 let from = scan.next.get(&partition).map_or(start, |next| start.max(*next));
                 let (has_registry_keys, is_cdc) = (scan.has_registry_keys, scan.is_cdc);
@@ -199,16 +203,16 @@ impl LogAdmin {
                     !is_stopped()
                 };
                 let next =
-                    self.read_span(&topic.as_str().into(), Span { partition, from, to: end }, None, each).await?;
+                    cluster.read_span(&topic.as_str().into(), Span { partition, from, to: end }, None, each).await?;
                 scan.next.insert(partition, next);
             }
         }
         Ok(())
     }
+}
 
-    async fn is_compacted(&self, topic: &str) -> Result<bool> {
-        let configs = self.topic_configs(topic).await?;
-        let policy = configs.into_iter().find(|config| config.name == "cleanup.policy");
-        Ok(policy.and_then(|policy| policy.value).is_some_and(|policy| policy.contains("compact")))
-    }
+async fn is_compacted(cluster: &ClusterAdmin, topic: &str) -> Result<bool> {
+    let configs = cluster.topic_configs(topic).await?;
+    let policy = configs.into_iter().find(|config| config.name == "cleanup.policy");
+    Ok(policy.and_then(|policy| policy.value).is_some_and(|policy| policy.contains("compact")))
 }

@@ -1,8 +1,8 @@
 //! Counts the dead letter records of each sink that have not been resent. The counts come from the queues and the marks, so they
 //! survive restarts.
 
-use super::{marks::Queue, record};
-use crate::admin::{AdminError, LogAdmin, Result, records::Span};
+use super::{list::DeadLetterQueues, marks::Queue, record};
+use crate::admin::{AdminError, Result, records::Span};
 use levada_connect::herder::{HerderHandle, View};
 use levada_env::{
     Instant,
@@ -29,9 +29,9 @@ pub struct UnsentCounts(Mutex<BTreeMap<String, u64>>);
 
 impl UnsentCounts {
     /// Counts on the current runtime until the result is dropped.
-    pub fn follow(admin: LogAdmin, herder: HerderHandle) -> Arc<Self> {
+    pub fn follow(dead_letters: Arc<DeadLetterQueues>, herder: HerderHandle) -> Arc<Self> {
         let counts = Arc::default();
-        tokio::spawn(follow(Arc::downgrade(&counts), admin, herder));
+        tokio::spawn(follow(Arc::downgrade(&counts), dead_letters, herder));
         counts
     }
 
@@ -55,7 +55,7 @@ pub(crate) fn queue_of(view: &View, connector: &str) -> Option<String> {
     (!topic.is_empty()).then(|| topic.to_owned())
 }
 
-async fn follow(counts: Weak<UnsentCounts>, admin: LogAdmin, herder: HerderHandle) {
+async fn follow(counts: Weak<UnsentCounts>, dead_letters: Arc<DeadLetterQueues>, herder: HerderHandle) {
     herder.view().wait_ready().await;
     let mut queues: BTreeMap<String, QueueIndex> = BTreeMap::new();
     while let Some(counts) = counts.upgrade() {
@@ -70,7 +70,7 @@ async fn follow(counts: Weak<UnsentCounts>, admin: LogAdmin, herder: HerderHandl
         counts.0.lock().retain(|name, _| sinks.values().flatten().any(|sink| sink == name));
         for (queue, sinks) in sinks {
             let index = queues.entry(queue.clone()).or_default();
-            match admin.count_unsent(&queue, &sinks, index).await {
+            match dead_letters.count_unsent(&queue, &sinks, index).await {
                 Ok(found) => counts.0.lock().extend(sinks.into_iter().zip(found)),
                 Err(error) => tracing::debug!(queue, %error, "unsent dead letter records could not be counted"),
             }
@@ -135,18 +135,18 @@ impl PartitionIndex {
     }
 }
 
-impl LogAdmin {
+impl DeadLetterQueues {
     async fn count_unsent(&self, queue: &str, sinks: &[String], index: &mut QueueIndex) -> Result<Vec<u64>> {
         let mut counts = vec![0; sinks.len()];
-        self.shared.own.may_read(queue)?;
-        let partitions = match self.queue(queue).await {
+        self.internal.may_read(queue)?;
+        let partitions = match self.cluster.partition_bounds(queue).await {
             Err(AdminError::NotFound(_)) => return Ok(counts),
             partitions => partitions?,
         };
         if partitions.iter().all(|(_, start, end)| start == end) {
             return Ok(counts);
         }
-        let id = self.topic_id(queue).await?;
+        let id = self.cluster.topic_id(queue).await?;
         if id != index.topic_id {
             *index = QueueIndex { topic_id: id.clone(), ..QueueIndex::default() };
         }
@@ -163,11 +163,10 @@ impl LogAdmin {
                 known.next = letter.offset + 1;
                 true
             };
-            let next = self.read_span(&queue.into(), span, Some(until), each).await?;
+            let next = self.cluster.read_span(&queue.into(), span, Some(until), each).await?;
             known.next = next;
         }
-        let mut log = self.shared.resends.marks.lock().await;
-        self.refresh_marks(&mut log).await?;
+        let log = self.marks.lock_current().await?;
         for (partition, _, end) in partitions {
             let sent = |from, to| log.marks.count_sent(Queue { name: queue, id: &id }, partition, from..to);
             index.partitions.entry(partition).or_default().count(end, sinks, sent, &mut counts);

@@ -7,11 +7,11 @@ mod query;
 mod readable;
 mod span;
 
-pub(crate) use page::FoundHeader;
+pub(crate) use page::{FoundHeader, RecordReader};
 pub use page::{FoundRecord, Page};
 pub use part::{Format, Part};
 pub(super) use produce::send;
-pub(crate) use produce::{NewRecord, Written};
+pub(crate) use produce::{NewRecord, RecordWriter, Written};
 pub(crate) use query::{Cursor, Query, Start};
 pub use readable::readable;
 pub(super) use span::Span;

@@ -8,17 +8,21 @@ use super::{
     query::{Cursor, Query, Start},
     span::Span,
 };
-use crate::admin::{AdminError, LogAdmin, Result, topics::led};
+use crate::admin::{AdminError, ClusterAdmin, Format, InternalTopics, Result, TransportFactory, cluster_admin::led};
 use levada_client::{
     PartitionReader, ReaderOptions,
     admin::{EARLIEST, LATEST},
 };
+use levada_converters::BuiltinRegistry;
 use levada_env::{Instant, time::Duration};
 use levada_transforms::{Condition, ExpressionError, RecordView};
 use levada_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
+use tokio::sync::Semaphore;
 
+/// Maximum concurrent page reads and searches. Further ones wait (invariant 9).
+const MAX_READERS: usize = 8;
 /// How long a search looks before it answers with what it has.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long one partition is read before it is the next one's turn.
@@ -115,26 +119,54 @@ impl Lane {
     }
 }
 
-impl LogAdmin {
-    /// A page of records.
-    pub async fn records(&self, topic: &str, query: &Query) -> Result<Page> {
-        self.shared.own.may_read(topic)?;
-        let page = self.look(topic, query).await?;
+/// Reads and searches the records of topics.
+pub(crate) struct RecordReader {
+    cluster: Arc<ClusterAdmin>,
+    internal: Arc<InternalTopics>,
+    schemas: Option<BuiltinRegistry>,
+    transports: TransportFactory,
+    readers: Semaphore,
+}
+
+impl RecordReader {
+    pub(in crate::admin) fn new(
+        cluster: Arc<ClusterAdmin>,
+        internal: Arc<InternalTopics>,
+        schemas: Option<BuiltinRegistry>,
+        transports: TransportFactory,
+    ) -> Self {
+        Self { cluster, internal, schemas, transports, readers: Semaphore::new(MAX_READERS) }
+    }
+
+    /// Selects how keys or values are decoded: by detection (`auto` or empty), or by the named converter.
+    pub(crate) fn format(&self, name: &str, is_key: bool) -> Result<Format> {
+        Format::parse(name, is_key, self.schemas.as_ref())
+    }
+
+    /// Whether `topic` holds the worker's source offsets or statuses.
+    pub(crate) fn has_offsets_or_statuses(&self, topic: &str) -> bool {
+        topic != self.internal.config && self.internal.others.contains(topic)
+    }
+
+    /// Reads one page. If it is empty, waits for new records as long as the query allows.
+    pub(crate) async fn page(&self, topic: &str, query: &Query) -> Result<Page> {
+        self.internal.may_read(topic)?;
+        let page = self.scan(topic, query).await?;
         if !page.records.is_empty() || page.looked_at.left > 0 || query.wait.is_zero() {
             return Ok(page);
         }
         let cursor: Cursor = page.newer.parse()?;
         self.wait_for_record(topic, &cursor, query).await?;
         let start = Start::Cursor(cursor);
-        self.look(topic, &Query { start, ..query.clone() }).await
+        self.scan(topic, &Query { start, ..query.clone() }).await
     }
 
     /// Ends with the first new record after the cursor, or after the query's `wait`.
     async fn wait_for_record(&self, topic: &str, cursor: &Cursor, query: &Query) -> Result<()> {
         // On a way of its own, so that nobody else waits for it.
-        let way = (self.shared.transports)("levada-admin-live");
+        let transport = (self.transports)("levada-admin-live");
         let mut reader = PartitionReader::new(
-            way,
+            transport,
             ReaderOptions { read_committed: query.read_committed, ..ReaderOptions::default() },
         );
         let name: Arc<str> = topic.into();
@@ -144,8 +176,8 @@ impl LogAdmin {
         Ok(())
     }
 
-    async fn look(&self, topic: &str, query: &Query) -> Result<Page> {
-        let _turn = self.shared.readers.acquire().await.map_err(|_| AdminError::Log("the log is shut down".into()))?;
+    async fn scan(&self, topic: &str, query: &Query) -> Result<Page> {
+        let _turn = self.readers.acquire().await.map_err(|_| AdminError::Log("the log is shut down".into()))?;
         let name: Arc<str> = topic.into();
         let (mut lanes, offline_partitions) = self.lanes(topic, query).await?;
         let back = match &query.start {
@@ -168,7 +200,7 @@ impl LogAdmin {
 
     /// The partitions to read with where to begin, and the wanted partitions that have no leader that answers.
     async fn lanes(&self, topic: &str, query: &Query) -> Result<(Vec<Lane>, Vec<i32>)> {
-        let metadata = self.metadata(Some(topic)).await?;
+        let metadata = self.cluster.metadata(Some(topic)).await?;
         let mut partitions = led(&metadata.topics);
         if metadata.topics.iter().all(|topic| topic.error_code != 0) {
             return Err(AdminError::no_topic(topic));
@@ -183,10 +215,10 @@ impl LogAdmin {
                 None => AdminError::Log(format!("no partition of topic {topic} has a leader; try again later")),
             });
         }
-        let starts = self.offsets(&partitions, EARLIEST).await?;
-        let ends = self.offsets_isolated(&partitions, LATEST, query.read_committed).await?;
+        let starts = self.cluster.offsets(&partitions, EARLIEST).await?;
+        let ends = self.cluster.offsets_isolated(&partitions, LATEST, query.read_committed).await?;
         let by_time = match query.start {
-            Start::Timestamp(timestamp) => Some(self.offsets(&partitions, timestamp).await?),
+            Start::Timestamp(timestamp) => Some(self.cluster.offsets(&partitions, timestamp).await?),
             _ => None,
         };
         let lane = |(name, partition, _): (String, i32, i32)| {
@@ -241,6 +273,7 @@ impl LogAdmin {
             found.len() < limit
         };
         lane.at = self
+            .cluster
             .read_span_isolated(topic, span, filter.query.read_committed, Some(Instant::now() + TURN), each)
             .await?;
         Ok(())
@@ -269,7 +302,7 @@ impl LogAdmin {
             true
         };
         let began = Instant::now();
-        self.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
+        self.cluster.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
         looked.timestamp = oldest.or(looked.timestamp);
         lane.found.extend(window.into_iter().rev());
         lane.at = from;
@@ -391,9 +424,9 @@ impl<'a> Filter<'a> {
         let Self { topic, query, max_chars, .. } = *self;
         let header = |header: &RecordHeader| FoundHeader {
             name: String::from_utf8_lossy(&header.key).into_owned(),
-            value: super::Format::default().read(topic, header.value.as_ref(), max_chars),
+            value: Format::default().read(topic, header.value.as_ref(), max_chars),
         };
-        let read = if query.decode { super::Format::read_decoded } else { super::Format::read };
+        let read = if query.decode { Format::read_decoded } else { Format::read };
         FoundRecord {
             partition,
             offset: record.offset,
@@ -406,7 +439,7 @@ impl<'a> Filter<'a> {
 
     fn is_found(&self, record: &Record, wanted: &[u8]) -> bool {
         let raw = |bytes: &Option<bytes::Bytes>| bytes.as_ref().is_some_and(|bytes| contains(bytes, wanted));
-        let read = |format: &super::Format, bytes: &Option<bytes::Bytes>| {
+        let read = |format: &Format, bytes: &Option<bytes::Bytes>| {
             let part = || format.read(self.topic, bytes.as_ref(), usize::MAX);
             bytes.as_ref().is_some_and(|bytes| format.converts(bytes))
                 && part().is_some_and(|part| contains(part.text.as_bytes(), wanted))

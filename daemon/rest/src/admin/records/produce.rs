@@ -1,7 +1,7 @@
 //! New records by hand.
 
-use crate::admin::{AdminError, DEADLINE, LogAdmin, Result};
-use levada_client::{Producer, ProducerOptions, ProducerRecord};
+use crate::admin::{AdminError, ClusterAdmin, InternalTopics, Result};
+use levada_client::{Producer, ProducerRecord};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -29,11 +29,21 @@ pub struct Written {
     pub offset: i64,
 }
 
-impl LogAdmin {
+/// Produces records on behalf of a user.
+pub(crate) struct RecordWriter {
+    cluster: Arc<ClusterAdmin>,
+    internal: Arc<InternalTopics>,
+}
+
+impl RecordWriter {
+    pub(in crate::admin) fn new(cluster: Arc<ClusterAdmin>, internal: Arc<InternalTopics>) -> Self {
+        Self { cluster, internal }
+    }
+
     /// Writes records in order and waits until each is on disk on every in-sync replica. Never makes a topic.
-    pub async fn produce(&self, topic: &str, records: &[NewRecord]) -> Result<Vec<Written>> {
-        self.shared.own.may_write(topic)?;
-        let mut producer = self.producer(true).await?;
+    pub(crate) async fn produce(&self, topic: &str, records: &[NewRecord]) -> Result<Vec<Written>> {
+        self.internal.may_write(topic)?;
+        let mut producer = self.cluster.producer(true).await?;
         if producer.load_topic(topic, false).await?.is_none() {
             return Err(AdminError::no_topic(topic));
         }
@@ -51,16 +61,6 @@ impl LogAdmin {
             written.push((batch, Written { partition: delivery.partition, offset: first + before }));
         }
         Ok(written.into_iter().map(|(_, written)| written).collect())
-    }
-
-    pub(in crate::admin) async fn producer(&self, deliveries: bool) -> Result<Producer> {
-        let options = ProducerOptions {
-            delivery_timeout: Some(DEADLINE * 3),
-            create_topics: false,
-            deliveries,
-            ..ProducerOptions::default()
-        };
-        Ok(Producer::new(Arc::clone(&self.shared.transport), options).await?)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads a part of a partition in order.
 
-use crate::admin::{LogAdmin, Result};
+use crate::admin::{ClusterAdmin, Result};
 use levada_client::{PartitionReader, ReaderOptions};
 use levada_env::{Instant, time::Duration};
 use levada_wire::records::Record;
@@ -17,7 +17,7 @@ pub(in crate::admin) struct Span {
 /// Fetches without a record after which a span counts as read: the end of a compacted log may have none.
 const EMPTY_FETCHES: usize = 3;
 
-impl LogAdmin {
+impl ClusterAdmin {
     /// Reads a span until `until`; where it got to. `each` says whether it wants more.
     pub(in crate::admin) async fn read_span(
         &self,
@@ -44,7 +44,7 @@ impl LogAdmin {
         }
         let options =
             ReaderOptions { read_committed, request_timeout: crate::admin::DEADLINE, ..ReaderOptions::default() };
-        let mut reader = PartitionReader::new(Arc::clone(&self.shared.transport), options);
+        let mut reader = PartitionReader::new(Arc::clone(&self.transport), options);
         reader.assign(&[(Arc::clone(topic), partition, Some(from))]).await?;
         let (mut at, mut empty, mut wants_more) = (from, 0, true);
         while at < to && wants_more && empty < EMPTY_FETCHES {
