@@ -1,17 +1,10 @@
 //! Records that name their schema in a registry: a zero byte, the schema's id, and the data.
 
 use super::{FormatError, avro::Avro, protobuf::Protobuf, registry_client::RegistryClient};
+use levada_registry_client::{MAX_REFERENCES, ResolveError, Route, resolve_references};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
-    fmt,
-    sync::Arc,
-};
-
-/// Most schemas that one schema may refer to, directly or not.
-const MAX_REFERENCES: usize = 1000;
+use std::{borrow::Cow, collections::HashMap, fmt, sync::Arc};
 
 /// A schema registry with Confluent's API, such as Levada's at `http://127.0.0.1:8083/registry`. Clones share the schemas that were fetched.
 ///
@@ -94,7 +87,7 @@ impl SchemaRegistry {
             return Ok(*id);
         }
         let body = json!({ "schemaType": schema.language, "schema": &*schema.text });
-        let response = self.0.client.call(&["subjects", subject, "versions"], false, Some(&body))?;
+        let response = self.0.client.call(Route::Register(subject, &body), false)?;
         let id = response["id"].as_u64().and_then(|id| u32::try_from(id).ok());
         let id =
             id.ok_or_else(|| FormatError::Fatal(format!("the schema registry returned no id for subject {subject}")))?;
@@ -106,14 +99,14 @@ impl SchemaRegistry {
         if let Some(codec) = self.0.codecs.read().get(&id) {
             return Ok(codec.clone());
         }
-        let path = ["schemas", "ids", &id.to_string()];
-        let found = self.0.client.call(&path, false, None)?;
+        let route = Route::ById(id.into());
+        let found = self.0.client.call(route, false)?;
         let unusable =
             |error: FormatError| FormatError::Fatal(format!("the schema with id {id} can't be used: {error}"));
         let codec = Arc::new(match found["schemaType"].as_str() {
             Some("JSON") => Codec::Json,
             Some("PROTOBUF") => {
-                let found = self.0.client.call(&path, true, None)?;
+                let found = self.0.client.call(route, true)?;
                 Codec::Protobuf(Protobuf::new(text(&found), &self.references(&found, true)?).map_err(unusable)?)
             }
             _ => Codec::Avro(Box::new(Avro::new(text(&found), &self.references(&found, false)?).map_err(unusable)?)),
@@ -124,28 +117,21 @@ impl SchemaRegistry {
 
     /// The name and text of every schema that `schema` refers to, each after those that it refers to itself: Avro resolves them in order.
     fn references(&self, schema: &Value, serialized: bool) -> Result<Vec<(String, String)>, FormatError> {
-        let listed = |schema: &Value| -> Vec<(Value, Option<String>)> {
-            schema["references"].as_array().into_iter().flatten().map(|reference| (reference.clone(), None)).collect()
+        let listed = |schema: &Value| schema["references"].as_array().into_iter().flatten().rev().cloned().collect();
+        let name = |reference: &Value| reference["name"].as_str().unwrap_or_default().to_owned();
+        let fetch = |reference: &Value| {
+            let (subject, version) =
+                (reference["subject"].as_str().unwrap_or_default(), reference["version"].to_string());
+            let used = self.0.client.call(Route::Version(subject, &version), serialized)?;
+            Ok((text(&used).to_owned(), listed(&used)))
         };
-        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::new(), listed(schema));
-        while let Some((reference, fetched)) = open.pop() {
-            let member = |name: &str| reference[name].as_str().unwrap_or_default();
-            if let Some(fetched) = fetched {
-                found.push((member("name").to_owned(), fetched));
-                continue;
+        let resolved = resolve_references(listed(schema), name, fetch).map_err(|error| match error {
+            ResolveError::TooMany => {
+                FormatError::Fatal(format!("a schema refers to more than {MAX_REFERENCES} others"))
             }
-            if !seen.insert(member("name").to_owned()) {
-                continue;
-            }
-            if seen.len() > MAX_REFERENCES {
-                return Err(FormatError::Fatal(format!("a schema refers to more than {MAX_REFERENCES} others")));
-            }
-            let path = ["subjects", member("subject"), "versions", &reference["version"].to_string()];
-            let used = self.0.client.call(&path, serialized, None)?;
-            open.push((reference.clone(), Some(text(&used).to_owned())));
-            open.extend(listed(&used));
-        }
-        Ok(found)
+            ResolveError::Fetch(error) => error,
+        })?;
+        Ok(resolved.into_iter().map(|(reference, text)| (name(&reference), text)).collect())
     }
 }
 

@@ -10,6 +10,9 @@ use levada_http::{
     shown,
 };
 use levada_registry::{Content, Reference};
+use levada_registry_client::{
+    MAX_REFERENCES, MAX_RESPONSE_BYTES, MEDIA_TYPE, Request, ResolveError, Response, Route, resolve_references,
+};
 use serde_json::{Map, Value as Json, json};
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -18,11 +21,6 @@ use std::{
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Largest answer that is read.
-const LARGEST: usize = 16 << 20;
-/// Schemas that one schema may use, those that they use included (invariant 9).
-const MOST_REFERENCES: usize = 1000;
-const TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// See the module's documentation.
 pub(super) struct HttpRegistry {
@@ -63,13 +61,7 @@ impl HttpRegistry {
     }
 
     /// The answer of the first server that gives one. Whatever is no refusal of the question itself may pass.
-    fn ask(
-        &self,
-        method: &Method,
-        path: &[&str],
-        query: &[(&str, &str)],
-        body: Option<&Json>,
-    ) -> Result<Json, ConvertError> {
+    fn send(&self, route: Route<'_>, query: &[(&str, &str)]) -> Result<Json, ConvertError> {
         let Some(runtime) = &self.runtime else {
             return Err(ConvertError::new("no async runtime for registry requests"));
         };
@@ -77,14 +69,17 @@ impl HttpRegistry {
         for turn in 0..self.servers.len() {
             let at = (first + turn) % self.servers.len();
             let Some((base, client)) = self.servers.get(at) else { continue };
-            let call = call_to(base, method, path, query, body);
+            let call = http_call(Request::new(base, route, query));
             let place = shown(&call.url);
-            match block_on(runtime, client.call(&call, LARGEST)) {
-                Ok(answer) if is_final(answer.status.as_u16(), &answer.body, path) => {
-                    self.last.store(at, Ordering::Relaxed);
-                    return read(&answer, &place);
+            match block_on(runtime, client.call(&call, MAX_RESPONSE_BYTES)) {
+                Ok(raw) => {
+                    let decoded = Response::new(raw.status.as_u16(), &raw.body);
+                    if decoded.is_final(route) {
+                        self.last.store(at, Ordering::Relaxed);
+                        return body_of(decoded, &raw, &place);
+                    }
+                    failures.push(format!("{place} responded with {}", raw.text()));
                 }
-                Ok(answer) => failures.push(format!("{place} responded with {}", answer.text())),
                 Err(CallError::NoAnswer(text) | CallError::Credentials(text)) => failures.push(text),
             }
         }
@@ -103,78 +98,39 @@ impl HttpRegistry {
 
     /// The schemas that a schema uses, each once and behind those that it uses itself.
     fn resolve(&self, references: &[Reference]) -> Result<Vec<(Reference, Content)>, ConvertError> {
-        let mut found: Vec<(Reference, Content)> = Vec::new();
-        let mut open: Vec<(Reference, Option<Content>)> =
-            references.iter().rev().map(|it| (it.clone(), None)).collect();
-        while let Some((reference, content)) = open.pop() {
-            if found.iter().any(|(known, _)| *known == reference) {
-                continue;
-            }
-            if let Some(content) = content {
-                found.push((reference, content));
-                continue;
-            }
-            if open.len() + found.len() > MOST_REFERENCES {
-                return Err(ConvertError::new(format!("the schema uses more than {MOST_REFERENCES} others")));
-            }
+        let fetch = |reference: &Reference| {
             let version = reference.version.to_string();
-            let path = ["subjects", &reference.subject, "versions", &version];
-            let answer = self.ask(&Method::GET, &path, &[("deleted", "true")], None)?;
-            let content = answer.as_object().and_then(Content::from_json).ok_or_else(|| unexpected("a schema"))?;
-            let inner: Vec<_> = content.references.iter().rev().map(|it| (it.clone(), None)).collect();
-            open.push((reference, Some(content)));
-            open.extend(inner);
-        }
-        Ok(found)
+            let json = self.send(Route::Version(&reference.subject, &version), &[("deleted", "true")])?;
+            let content = json.as_object().and_then(Content::from_json).ok_or_else(|| unexpected("a schema"))?;
+            let inner = content.references.clone();
+            Ok((content, inner))
+        };
+        resolve_references(references.to_vec(), Reference::clone, fetch).map_err(|error| match error {
+            ResolveError::TooMany => ConvertError::new(format!("the schema uses more than {MAX_REFERENCES} others")),
+            ResolveError::Fetch(error) => error,
+        })
     }
 }
 
-/// Whether no other server, and no later moment, would answer otherwise. A login that is refused says nothing about the
-/// record: it is waited out, and shown, until somebody mends it.
-/// The same holds for an answer that no registry gave, such as the 404 of a proxy whose registry is away.
-fn is_final(status: u16, body: &[u8], path: &[&str]) -> bool {
-    let json: Option<Json> = serde_json::from_slice(body).ok();
-    let code = json.as_ref().and_then(|json| json.get("error_code"));
-    match (status, path) {
-        (401 | 403 | 407 | 408 | 425 | 429 | 500.., _) => false,
-        (200..300, _) => json.is_some(),
-        // Some registries lack these two routes.
-        (_, ["schemas", "ids", _, "versions"]) => true,
-        (_, ["schemas", "guids", _]) => code.is_some(),
-        // A missing subject or schema has a longer code. A plain 404 is a wrong path, or a registry that is off.
-        _ => code.is_some_and(|code| code.as_u64() != Some(404)),
-    }
+fn http_call(Request { url, body }: Request) -> Call {
+    let headers = HeaderMap::from_iter([ACCEPT, CONTENT_TYPE].map(|name| (name, HeaderValue::from_static(MEDIA_TYPE))));
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    Call { method, url, headers, body: body.unwrap_or_default().into() }
 }
 
-fn read(answer: &HttpResponse, place: &str) -> Result<Json, ConvertError> {
-    let json: Option<Json> = serde_json::from_slice(&answer.body).ok();
-    match json {
-        Some(json) if answer.status.is_success() => Ok(json),
-        Some(json) if json.get("error_code").is_some() => {
-            let message = json.get("message").and_then(Json::as_str).unwrap_or_default();
-            let code = json.get("error_code").map(Json::to_string).unwrap_or_default();
-            Err(ConvertError::new(format!("{message} (error {code} of {place})")))
+/// The body of a final response, or the error that it reports.
+fn body_of(decoded: Response, raw: &HttpResponse, place: &str) -> Result<Json, ConvertError> {
+    match (decoded.error_code().map(Json::to_string), decoded) {
+        (_, Response { status: 200..300, json: Some(json) }) => Ok(json),
+        (Some(code), decoded) => {
+            Err(ConvertError::new(format!("{} (error {code} of {place})", decoded.message().unwrap_or_default())))
         }
-        _ => Err(ConvertError::new(format!("{place} is not a schema registry: it responds with {}", answer.text()))),
+        _ => Err(ConvertError::new(format!("{place} is not a schema registry: it responds with {}", raw.text()))),
     }
 }
 
 fn unexpected(wanted: &str) -> ConvertError {
     ConvertError::new(format!("the schema registry's response is not {wanted}"))
-}
-
-fn call_to(base: &Url, method: &Method, path: &[&str], query: &[(&str, &str)], body: Option<&Json>) -> Call {
-    let mut url = base.clone();
-    if let Ok(mut segments) = url.path_segments_mut() {
-        segments.pop_if_empty().extend(path);
-    }
-    if !query.is_empty() {
-        url.query_pairs_mut().extend_pairs(query);
-    }
-    let mut headers = HeaderMap::new();
-    headers.insert(ACCEPT, HeaderValue::from_static(TYPE));
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(TYPE));
-    Call { method: method.clone(), url, headers, body: body.map(Json::to_string).unwrap_or_default().into() }
 }
 
 /// A key of the converter's own, or with the prefix that Confluent's clients take too.
@@ -235,8 +191,8 @@ fn request(content: &Content) -> Json {
 
 impl Registry for HttpRegistry {
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let (path, normalize) = (["subjects", subject, "versions"], normalize.to_string());
-        let answer = self.ask(&Method::POST, &path, &[("normalize", &normalize)], Some(&request(content)))?;
+        let answer =
+            self.send(Route::Register(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
         // Older registries answer with the id alone.
         let mut known = json!({ "id": answer.get("id"), "guid": answer.get("guid"), "version": answer.get("version") });
         // A new version inherits the rules of the one before it.
@@ -248,22 +204,19 @@ impl Registry for HttpRegistry {
     }
 
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let normalize = normalize.to_string();
-        let answer =
-            self.ask(&Method::POST, &["subjects", subject], &[("normalize", &normalize)], Some(&request(content)))?;
+        let answer = self.send(Route::LookUp(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
         self.known(&answer, None, None)
     }
 
     fn latest(&self, subject: &str) -> Result<Known, ConvertError> {
-        let answer = self.ask(&Method::GET, &["subjects", subject, "versions", "latest"], &[], None)?;
+        let answer = self.send(Route::Version(subject, "latest"), &[])?;
         self.known(&answer, None, None)
     }
 
     fn by_id(&self, id: i32, subject: &str) -> Result<Known, ConvertError> {
-        let number = id.to_string();
-        let answer = self.ask(&Method::GET, &["schemas", "ids", &number], &[("subject", subject)], None)?;
+        let answer = self.send(Route::ById(id.into()), &[("subject", subject)])?;
         // Its version is good to have; some registries do not tell it.
-        let versions = match self.ask(&Method::GET, &["schemas", "ids", &number, "versions"], &[], None) {
+        let versions = match self.send(Route::VersionsOfId(id.into()), &[]) {
             Err(error) if error.retriable => return Err(error),
             versions => versions.unwrap_or_default(),
         };
@@ -279,29 +232,7 @@ impl Registry for HttpRegistry {
     }
 
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {
-        let answer = self.ask(&Method::GET, &["schemas", "guids", guid], &[], None)?;
+        let answer = self.send(Route::ByGuid(guid), &[])?;
         self.known(&answer, Some(answer.get("id").and_then(Json::as_i64).unwrap_or(0) as i32), None)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_registrys_own_refusal_fails_a_record() {
-        for (status, body, expected) in [
-            (200, r#"{"schema": "{}"}"#, true),
-            (404, r#"{"error_code": 40403}"#, true),
-            (409, r#"{"error_code": 409}"#, true),
-            (404, "404 page not found", false),
-            (404, r#"{"error_code": 404}"#, false),
-            (200, "<html>maintenance</html>", false),
-            (401, r#"{"error_code": 40101}"#, false),
-            (500, r#"{"error_code": 50001}"#, false),
-        ] {
-            assert_eq!(is_final(status, body.as_bytes(), &["schemas", "ids", "1"]), expected, "{status} {body}");
-        }
-        assert!(is_final(404, b"", &["schemas", "ids", "1", "versions"]));
     }
 }
