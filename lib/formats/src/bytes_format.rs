@@ -1,4 +1,4 @@
-//! Bytes and texts as they are.
+//! Writes bytes and strings unchanged.
 
 use crate::{FormatError, FormatWriter, Result};
 use levada_connector_api::{Bytes, Schema, Value};

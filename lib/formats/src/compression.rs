@@ -8,7 +8,7 @@ use std::io::Write;
 /// How a file's bytes are compressed as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ConfigEnum)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip.
@@ -20,7 +20,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// What a file's name ends with, after its format's extension: `.gz`, `.snappy`, `.zst`, or nothing.
+    /// The suffix after the format's extension: `.gz`, `.snappy`, `.zst`, or nothing.
     pub const fn extension(self) -> &'static str {
         match self {
             Self::None => "",
@@ -33,10 +33,10 @@ impl Compression {
 
 /// Bytes of snappy that are compressed at a time; snappy-java's own default.
 const SNAPPY_BLOCK: usize = 32 * 1024;
-/// Magic, version 1, and the least version that reads it.
+/// The magic, version 1, and the minimum compatible version.
 pub(crate) const SNAPPY_MAGIC: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
-/// Compresses the bytes of one file as they come.
+/// Compresses one file incrementally.
 pub(crate) struct Compressor(Kind);
 
 enum Kind {
@@ -69,12 +69,12 @@ impl Compressor {
         }))
     }
 
-    /// Whether bytes come out as they go in.
+    /// Whether compression is off.
     pub(crate) fn is_none(&self) -> bool {
         matches!(self.0, Kind::None)
     }
 
-    /// Takes the next bytes of the file and appends what is ready to `out`.
+    /// Compresses the next bytes of the file, and appends any finished output to `out`.
     pub(crate) fn write(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<()> {
         match &mut self.0 {
             Kind::None => out.extend_from_slice(bytes),

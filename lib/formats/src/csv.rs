@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Options of CSV files.
 #[derive(Clone, Debug)]
 pub struct CsvOptions {
-    /// Between the fields of a row.
+    /// The field separator.
     pub separator: u8,
     /// Whether the first row has the names of the fields.
     pub header: bool,
@@ -20,7 +20,7 @@ impl Default for CsvOptions {
     }
 }
 
-/// Writes CSV files as RFC 4180 has them, with `\n` as the end of a line. Null is an empty field, an empty text `""`.
+/// Writes CSV files according to RFC 4180, with `\n` line endings. Null is an empty field, and an empty string is `""`.
 pub(crate) struct CsvWriter {
     options: CsvOptions,
     /// Names of the columns, known from the first row on.
@@ -43,7 +43,7 @@ impl CsvWriter {
                 json::write_json(schema, value, json::DecimalFormat::Numeric, &mut text)?;
                 self.text(&text, out);
             }
-            // Dates, times and decimals as numbers, as JSON has them.
+            // Dates, times and decimals are written as numbers, as in JSON.
             _ => json::write_json(schema, value, json::DecimalFormat::Numeric, out)?,
         }
         Ok(())
@@ -89,7 +89,7 @@ impl CsvWriter {
     }
 }
 
-/// Fields of a struct, or of a map with text keys; any other value is a row of one field.
+/// The fields of a struct, or of a map with string keys. Any other value is a row with one field.
 fn fields<'a>(schema: Option<&'a Schema>, value: &'a Value) -> Vec<(&'a str, Option<&'a Schema>, &'a Value)> {
     match value {
         Value::Struct(row) => {
@@ -149,7 +149,7 @@ mod tests {
         writer.write(None, &map(&[("b", Value::string("")), ("a", Value::Null)]), &mut out).unwrap();
         writer.write(None, &map(&[("a", Value::Boolean(true))]), &mut out).unwrap();
         let error = writer.write(None, &map(&[("c", Value::Int8(1))]), &mut out).unwrap_err();
-        assert!(matches!(&error, FormatError::Record(text) if text.contains("\"c\"")), "{error}");
+        assert!(matches!(&error, FormatError::Record(text) if text.to_string().contains("\"c\"")), "{error}");
         assert_eq!(String::from_utf8(out).unwrap(), "a,b\n1,\"x,\"\"y\"\"\"\n,\"\"\ntrue,\n");
     }
 }

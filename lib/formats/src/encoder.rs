@@ -1,4 +1,4 @@
-//! From values to the bytes of a file.
+//! Encodes values into the bytes of a file.
 
 use crate::{Compression, Compressor, CsvOptions, FormatError, JsonOptions, Result, avro, bytes_format, csv, json};
 use levada_connector_api::{Bytes, Schema, SchemaType, Value};
@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 /// Writes the values of one file. An error of [`FormatError::Record`] leaves the file as it was before that value.
 pub trait FormatWriter: Send {
-    /// Takes the next value and appends what is ready of the file to `out`.
+    /// Encodes the next value, and appends any finished output to `out`.
     fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()>;
 
     /// Appends the end of the file.
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()>;
 
-    /// About how many bytes it holds that are not in `out` yet.
+    /// Approximately how many bytes are buffered and not yet in `out`.
     fn held(&self) -> usize {
         0
     }
@@ -30,7 +30,7 @@ pub enum Format {
     Parquet(crate::ParquetOptions),
     /// Comma-separated values.
     Csv(CsvOptions),
-    /// Bytes and texts as they are, each with this behind it.
+    /// Bytes and strings unchanged, each followed by a separator.
     Bytes {
         /// What follows each value.
         separator: Bytes,
@@ -38,8 +38,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// What a file's name ends with, before the extension of its compression: `.json`, `.avro`, `.snappy.parquet`, `.csv`,
-    /// `.bin`.
+    /// The file extension, before that of the compression: `.json`, `.avro`, `.snappy.parquet`, `.csv`, `.bin`.
     pub fn extension(&self) -> &'static str {
         match self {
             Self::Json(_) => ".json",
@@ -66,7 +65,7 @@ impl Format {
         }
     }
 
-    /// Begins a file.
+    /// Starts a file.
     pub fn writer(&self) -> Box<dyn FormatWriter> {
         match self {
             Self::Json(options) => Box::new(json::JsonWriter::new(*options)),
@@ -91,14 +90,14 @@ pub struct FileEncoder {
 }
 
 impl FileEncoder {
-    /// Begins a file; `level` is that of the compression, `None` its default.
+    /// Starts a file. `level` is the compression level, and `None` selects the default.
     pub fn new(format: &Format, compression: Compression, level: Option<i32>) -> Result<Self> {
         let compressor = Compressor::new(compression, level)?;
         Ok(Self { writer: format.writer(), compressor, plain: Vec::new(), written: 0 })
     }
 
-    /// Takes the next value and appends what is ready of the file to `out`. An error of [`FormatError::Record`] leaves the
-    /// file as it was before that value.
+    /// Encodes the next value, and appends any finished output to `out`. A [`FormatError::Record`] leaves the file as
+    /// it was before that value.
     pub fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         if self.compressor.is_none() {
             self.writer.write(schema, value, out)?;
@@ -118,7 +117,7 @@ impl FileEncoder {
         self.written
     }
 
-    /// About how many bytes are held that are not in `out` yet.
+    /// Approximately how many bytes are buffered and not yet in `out`.
     pub fn held(&self) -> usize {
         self.writer.held() + self.plain.len()
     }
@@ -152,7 +151,7 @@ pub fn implied_schema(value: &Value) -> Option<Arc<Schema>> {
     Some(Arc::new(Schema::new(kind)))
 }
 
-/// Runs `write` and takes back what it has appended to `out` when it fails.
+/// Runs `write`, and removes what it appended to `out` if it fails.
 pub(crate) fn whole_or_nothing(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let before = out.len();
     write(out).inspect_err(|_: &FormatError| out.truncate(before))

@@ -8,7 +8,7 @@ use crate::{
 use levada_connector_api::{ConfigEnum, Schema, Value};
 use std::sync::Arc;
 
-/// How decimals stand in JSON.
+/// How decimals are represented in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ConfigEnum)]
 pub enum DecimalFormat {
     /// Their bytes in base64.
@@ -23,7 +23,7 @@ pub enum DecimalFormat {
 /// Options of JSON files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct JsonOptions {
-    /// How decimals stand.
+    /// How decimals are represented.
     pub decimals: DecimalFormat,
     /// One array instead of a value for each line.
     pub array: bool,
@@ -66,7 +66,7 @@ impl FormatWriter for JsonWriter {
     }
 }
 
-/// Appends a value as JSON. `schema` tells decimals from bytes, and maps with text keys from others.
+/// Appends a value as JSON. `schema` distinguishes decimals from bytes, and maps with string keys from other maps.
 pub fn write_json(schema: Option<&Schema>, value: &Value, decimals: DecimalFormat, out: &mut Vec<u8>) -> Result<()> {
     let decimals = match decimals {
         DecimalFormat::Base64 => Decimals::Base64,

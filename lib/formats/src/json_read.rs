@@ -1,4 +1,4 @@
-//! Cuts JSON documents out of a stream and parses them, within [`ReadLimits`].
+//! Splits a stream into JSON documents and parses them, within [`ReadLimits`].
 
 use crate::{FormatError, ReadLimits, Result};
 use std::io::{self, BufRead};

@@ -1,10 +1,10 @@
 //! Codecs between Connect values and files: JSON, CSV, Avro, Parquet and compression.
 //!
-//! - [`Format`] names a file format and its options; a [`FileEncoder`] turns Connect's values into the bytes of one file of
-//!   it, compressed or not. It does no I/O: whoever writes files or objects takes the bytes as they come.
-//! - [`ReadFormat`] gives a [`RecordReader`], which turns the bytes of a file back into values.
+//! - [`Format`] names a file format and its options. A [`FileEncoder`] encodes Connect values into one file of that
+//!   format, optionally compressed. It does no I/O: the caller writes the bytes as they are produced.
+//! - [`ReadFormat`] creates a [`RecordReader`], which decodes a file into values.
 //!
-//! Invariant 9: whatever a record or a file contains gives an error at worst, and memory is bounded by what is there.
+//! Invariant 9: no content of a record or a file causes worse than an error, and memory is bounded by the actual input.
 
 pub mod avro;
 mod bytes_format;
@@ -32,7 +32,7 @@ pub(crate) use compression::Compressor;
 pub use csv::CsvOptions;
 pub(crate) use encoder::FormatWriter;
 pub use encoder::{FileEncoder, Format, implied_schema};
-pub use error::{FormatError, Result};
+pub use error::{FormatError, Reason, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]

@@ -1,6 +1,7 @@
 //! Limits that all schema languages share (invariant 9).
 //!
-//! Names and references let a small schema stand for a huge one, and a schema lets a few bytes stand for many values.
+//! Names and references let a small schema expand into a huge one, and a schema lets a few bytes expand into many
+//! values.
 
 use levada_connector_api::Value;
 use std::cell::Cell;
@@ -32,7 +33,7 @@ pub enum LimitError {
     Values,
 }
 
-/// What the expansion of one schema into Connect's model, which has no references, has used.
+/// The resources used while expanding one schema into Connect's model, which has no references.
 #[derive(Debug, Default)]
 pub struct Expansion {
     bytes: usize,
@@ -78,7 +79,7 @@ impl Expansion {
 pub struct ValueCount(Cell<usize>);
 
 impl ValueCount {
-    /// Counts a struct of so many fields.
+    /// Counts a struct with `fields` fields.
     #[inline]
     pub fn add_struct(&self, fields: usize) -> Result<(), LimitError> {
         self.add(fields + STRUCT_VALUES)

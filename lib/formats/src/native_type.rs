@@ -1,4 +1,4 @@
-//! Schema parameters that tell the writers of files which of their own types a value has.
+//! Schema parameters that select a file format's own logical type for a value.
 
 use levada_connector_api::{Schema, SchemaType};
 

@@ -1,4 +1,4 @@
-//! From the bytes of a file to values.
+//! Decodes the bytes of a file into values.
 
 use crate::{
     Compression, FormatError, ReadLimits, Result, avro::AvroReader, compression::SNAPPY_MAGIC, csv_read::CsvRecords,
@@ -19,24 +19,24 @@ pub trait RecordReader: Send {
     /// The next value; `None` at the end of the file.
     fn next(&mut self) -> Result<Option<Datum>>;
 
-    /// Bytes of the file, unpacked, up to where the next value begins; `None` where reading can't begin there.
+    /// The decompressed offset of the next value; `None` if reading cannot resume there.
     fn position(&self) -> Option<u64> {
         None
     }
 }
 
-/// What a file's values are.
+/// The format of a file that is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadFormat {
-    /// JSON documents, one behind the other or in one array.
+    /// JSON documents, concatenated or in one array.
     Json,
-    /// JSON documents, one behind the other.
+    /// Concatenated JSON documents.
     JsonLines,
-    /// Texts with this behind each.
+    /// Strings, each followed by this separator.
     Text(Bytes),
-    /// Bytes with this behind each; the whole file is one value when it is empty.
+    /// Byte strings, each followed by this separator. With an empty separator, the whole file is one value.
     Bytes(Bytes),
-    /// Bytes, at most so many in a value.
+    /// Chunks of at most this many bytes.
     Chunks(usize),
     /// An Avro object container file.
     Avro,
@@ -45,7 +45,7 @@ pub enum ReadFormat {
     Parquet,
     /// CSV with a header.
     Csv {
-        /// The byte between fields; `None` finds it in the file.
+        /// The field separator; `None` detects it.
         separator: Option<u8>,
         /// Encoding of a file without a byte order mark; `None` is UTF-8.
         encoding: Option<&'static Encoding>,
@@ -61,7 +61,7 @@ pub const XZ_MEMORY_KIB: u32 = 130 * 1024;
 type Input = Box<dyn Read + Send>;
 
 impl ReadFormat {
-    /// Reads a file within the default limits. Without a `compression`, its first bytes tell.
+    /// Reads a file within the default limits. Without `compression`, it is detected from the first bytes.
     pub fn reader(&self, input: Input, compression: Option<Compression>) -> Result<Box<dyn RecordReader>> {
         self.reader_with(input, compression, ReadLimits::default())
     }
@@ -92,7 +92,7 @@ pub(crate) fn failed(cause: &io::Error) -> FormatError {
     FormatError::file(format!("the file can't be read: {cause}"))
 }
 
-/// Unpacks a file; without a compression its first bytes tell which it has.
+/// Decompresses a file. Without `compression`, it is detected from the first bytes.
 pub(crate) fn decompressed(input: Input, compression: Option<Compression>) -> io::Result<Input> {
     let (compression, input) = match compression {
         Some(known) => (known, input),
@@ -129,7 +129,7 @@ pub fn detected(mut input: Input) -> io::Result<(Compression, Input)> {
     Ok((found, Box::new(whole)))
 }
 
-/// Reads a file as values of a most length.
+/// Reads a file in chunks of a maximum length.
 struct ChunkReader {
     input: Input,
     most: u64,
@@ -184,7 +184,7 @@ impl<R: Read> Read for SnappyReader<R> {
     }
 }
 
-/// Reads values that have something behind each.
+/// Reads values that are each followed by a separator.
 struct SeparatedReader {
     input: BufReader<Input>,
     separator: Bytes,
@@ -257,7 +257,7 @@ impl JsonReader {
         Self { input: BufReader::with_capacity(64 * 1024, input), array, position: 0, limits }
     }
 
-    /// The next byte that is no blank, left where it is.
+    /// Peeks at the next byte that is not whitespace.
     fn peek(&mut self, also: u8) -> io::Result<Option<u8>> {
         loop {
             let Some(next) = self.input.fill_buf()?.first().copied() else { return Ok(None) };
@@ -278,7 +278,7 @@ impl RecordReader for JsonReader {
     fn next(&mut self) -> Result<Option<Datum>> {
         let mut next = self.peek(0).map_err(|cause| failed(&cause))?;
         if self.array.is_none() {
-            // An array that is alone in its file holds the values; lines of arrays are values themselves.
+            // A top-level array holds the file's values. With one array per line, each array is a value.
             let array = next == Some(b'[') && self.begins_array().map_err(|cause| failed(&cause))?;
             if array {
                 self.skip();
@@ -310,7 +310,7 @@ impl RecordReader for JsonReader {
 }
 
 impl JsonReader {
-    /// What comes after the list would be left out silently.
+    /// Rejects content after the array, which would otherwise be skipped silently.
     fn end_list(&mut self) -> Result<()> {
         self.skip();
         self.array = Some(false);
@@ -320,7 +320,7 @@ impl JsonReader {
         }
     }
 
-    /// Whether the `[` that comes next is the file's, which ends its line or is followed by an object.
+    /// Whether the next `[` opens a top-level array. It does if it ends its line or is followed by an object.
     fn begins_array(&mut self) -> io::Result<bool> {
         let buffer = self.input.fill_buf()?;
         let behind = buffer.iter().skip(1).find(|byte| !matches!(byte, b' ' | b'\t' | b'\r'));
@@ -328,7 +328,7 @@ impl JsonReader {
     }
 }
 
-/// A JSON document as Connect has it without a schema.
+/// Converts a JSON document to a schemaless Connect value.
 pub fn value_of(json: serde_json::Value) -> Value {
     match json {
         serde_json::Value::Null => Value::Null,
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn compression_is_told_by_the_first_bytes() {
+    fn compression_is_detected_from_the_first_bytes() {
         let lines = (0..50_000).map(|number| format!("line {number}\n")).collect::<Vec<_>>().concat();
         for compression in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Zstd] {
             let (mut compressor, mut packed) = (Compressor::new(compression, None).unwrap(), Vec::new());

@@ -4,7 +4,7 @@ use crate::FormatError;
 use levada_connector_api::Value;
 use std::fmt::Display;
 
-/// Most columns of a table.
+/// Maximum columns of a table.
 pub const MAX_COLUMNS: usize = 65_536;
 
 const DEFAULT_RECORD_BYTES: usize = 16 * 1024 * 1024;
@@ -33,7 +33,7 @@ impl ReadLimits {
         self.record_bytes
     }
 
-    /// Most values in a record, at any depth. A value of one byte in a file can take a hundred in memory.
+    /// Maximum values in a record, at any depth. A value of one byte in a file can take a hundred in memory.
     pub fn values(self) -> usize {
         self.buffer_bytes(1) / 16
     }

@@ -13,7 +13,7 @@ pub fn fill(slot: &mut Value, value: Value) {
     std::mem::forget(std::mem::replace(slot, value));
 }
 
-/// So many slots.
+/// Creates `count` slots.
 #[inline]
 pub fn nulls(count: usize) -> Vec<Value> {
     (0..count).map(|_| Value::Null).collect()

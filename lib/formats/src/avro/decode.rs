@@ -1,4 +1,4 @@
-//! Reads Avro's binary form out of bytes that nobody vouches for (invariant 9).
+//! Decodes Avro's binary encoding from untrusted bytes (invariant 9).
 
 use crate::{
     FormatError, Result,
@@ -10,7 +10,7 @@ use levada_connector_api::{Bytes, Str};
 const FREE_VALUES: usize = 16_384;
 const VALUES_PER_BYTE: usize = 32;
 
-/// Bytes and a place in them.
+/// A read position in a byte buffer.
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     bytes: Bytes,
@@ -26,7 +26,7 @@ fn cut() -> FormatError {
 }
 
 impl Cursor {
-    /// At the beginning.
+    /// Starts at the first byte.
     pub(super) fn new(bytes: Bytes) -> Self {
         Self { bytes, ..Self::default() }
     }
@@ -71,7 +71,7 @@ impl Cursor {
     /// An `int` or `long`.
     #[inline]
     pub(super) fn long(&mut self) -> Result<i64> {
-        // Most are the branch of a union or a short length.
+        // Most numbers are a union index or a short length, and fit one byte.
         let Some(&byte @ ..0x80) = self.bytes.get(self.at) else { return self.long_of_several_bytes() };
         self.at += 1;
         Ok(i64::from(byte >> 1) ^ -i64::from(byte & 1))
@@ -129,14 +129,14 @@ impl Cursor {
         Ok(array)
     }
 
-    /// Length and bytes.
+    /// A length-prefixed byte string.
     #[inline]
     pub(super) fn bytes(&mut self) -> Result<Bytes> {
         let length = usize::try_from(self.long()?).map_err(|_| cut())?;
         self.take(length)
     }
 
-    /// Length and text.
+    /// A length-prefixed string.
     #[inline]
     pub(super) fn text(&mut self) -> Result<Str> {
         Str::from_utf8(self.bytes()?)

@@ -1,6 +1,6 @@
-//! The parts of Avro's binary form.
+//! The primitives of Avro's binary encoding.
 
-/// An `int` or `long`: zigzag, seven bits a byte, the least first.
+/// An `int` or `long` as a zigzag varint.
 #[inline]
 pub fn long(number: i64, out: &mut Vec<u8>) {
     let mut rest = ((number << 1) ^ (number >> 63)) as u64;
@@ -11,14 +11,14 @@ pub fn long(number: i64, out: &mut Vec<u8>) {
     out.push(rest as u8);
 }
 
-/// Length and bytes.
+/// A length-prefixed byte string.
 #[inline]
 pub fn bytes(bytes: &[u8], out: &mut Vec<u8>) {
     long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
 
-/// Items come in blocks; ours are one, and an empty one, which the caller writes, ends them.
+/// Starts the single block that holds all items. The caller writes the empty block that ends them.
 pub fn block(count: usize, out: &mut Vec<u8>) {
     if count > 0 {
         long(count as i64, out);

@@ -9,8 +9,8 @@ use std::{collections::HashSet, sync::Arc};
 /// The struct that stands for a `oneOf` of JSON Schema. Avro does not allow the names of its fields.
 const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 
-/// Makes each union of Avro or JSON Schema an Avro union, or a record if Avro cannot distinguish its branches. The values stay
-/// as they are, since their fields are matched by position.
+/// Converts each Avro or JSON Schema union to an Avro union, or to a record if Avro cannot distinguish its branches.
+/// The values are unchanged, because their fields are matched by position.
 pub(super) fn with_valid_unions(schema: &Schema) -> Schema {
     let mut schema = schema.clone();
     fix_unions(&mut schema, 0);

@@ -1,4 +1,4 @@
-//! What can be chosen about the mapping between Connect's schemas and Avro's.
+//! Options of the mapping between Connect schemas and Avro schemas.
 
 /// The keys of Confluent's AvroData.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,13 +9,13 @@ pub struct AvroMapping {
     pub enhanced: bool,
     /// `allow.optional.map.keys`: maps with keys that may be null are Avro maps.
     pub allow_optional_map_keys: bool,
-    /// `scrub.invalid.names`: letters that Avro does not allow in names are replaced.
+    /// `scrub.invalid.names`: characters that Avro does not allow in names are replaced.
     pub scrub_invalid_names: bool,
     /// `flatten.singleton.unions`: a union of one type is that type.
     pub flatten_singleton_unions: bool,
-    /// `ignore.default.for.nullables`: a null stays one where the schema has a default too.
+    /// `ignore.default.for.nullables`: a null is kept even if the schema has a default.
     pub keep_nulls: bool,
-    /// Microseconds are read under the names that change events have for them; AvroData reads them as plain numbers.
+    /// Whether microsecond types get the schema names that Debezium uses. AvroData reads them as plain numbers.
     pub named_microseconds: bool,
 }
 
@@ -35,7 +35,7 @@ impl Default for AvroMapping {
 }
 
 impl AvroMapping {
-    /// For files: what sinks write keeps its nulls, and sources know microseconds.
+    /// The mapping for files: sinks keep nulls, and sources recognize microseconds.
     pub(super) const FILES: Self = Self {
         connect_meta_data: true,
         enhanced: false,

@@ -1,8 +1,8 @@
 //! Avro with the mapping of Confluent's AvroData: what Java's connectors and converters write and read.
 //!
-//! The binary form is simple and Connect's schema says all that its writer needs, so values go straight from Connect's model
-//! to bytes and back. `AvroWriter` and [`AvroReader`] are for object container files; [`avro_schema`], [`AvroPlan`] and
-//! [`AvroSchema`] for single values, whose schema is kept elsewhere.
+//! The binary encoding is simple and the Connect schema has all that a writer needs, so values are converted directly
+//! between Connect's model and bytes. `AvroWriter` and [`AvroReader`] handle object container files. [`avro_schema`],
+//! [`AvroPlan`] and [`AvroSchema`] handle single values, whose schema is stored elsewhere.
 
 mod decode;
 mod default;
@@ -32,15 +32,15 @@ pub use writer::{AvroCodec, AvroOptions, container_file};
 /// Parameter with an Avro logical type that Connect has no name for, such as `timestamp-micros`. It lets sinks choose a native
 /// type, and is left out wherever a schema is written.
 pub const LOGICAL_TYPE: &str = "levada.avro.logical.type";
-/// Where AvroData puts the names that it makes up.
+/// The namespace of the names that AvroData generates.
 const NAMESPACE: &str = "io.confluent.connect.avro";
 /// Struct that stands for a union: a field for each branch, of which one is set.
 const UNION: &str = "io.confluent.connect.avro.Union";
-/// Parameter of a string that was an enum: its name; with `.SYMBOL` behind it, a symbol.
+/// The parameter of a string that was an enum, holding its name. With the suffix `.SYMBOL`, it holds a symbol.
 const ENUM: &str = "io.confluent.connect.avro.Enum";
 /// Parameter of a struct: the record's own documentation.
 const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
-/// With a field's name behind it, a parameter of a struct: the field's documentation.
+/// The prefix of a struct's parameter that holds a field's documentation. The field's name follows.
 const FIELD_DOC: &str = "io.confluent.connect.avro.field.doc.";
 /// Parameter of a schema whose default was that of a field.
 const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
@@ -48,7 +48,7 @@ const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
 const FIXED_SIZE: &str = "connect.fixed.size";
 /// Parameter of a Decimal whose precision is not the usual one.
 const PRECISION: &str = "connect.decimal.precision";
-/// The precision that AvroData writes where nobody says one.
+/// The precision that AvroData writes if none is given.
 const USUAL_PRECISION: i64 = 64;
-/// Deeper schemas and values are refused (invariant 9).
+/// Deeper schemas and values are rejected (invariant 9).
 const MAX_DEPTH: u32 = 64;

@@ -1,4 +1,4 @@
-//! An Avro schema that was read: Connect's schema with the tree by which values are read and written.
+//! A parsed Avro schema: the Connect schema, with the tree that drives reading and writing values.
 
 use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
 use crate::{FormatError, Result, limits::STRUCT_VALUES, slot};
@@ -6,7 +6,7 @@ use levada_connector_api::{Bytes, Field, Schema, Str, Value};
 use levada_registry::avro;
 use std::sync::Arc;
 
-/// An Avro schema and what Connect makes of it.
+/// An Avro schema with its Connect equivalent.
 #[derive(Clone, Debug)]
 pub struct AvroSchema(pub(super) Arc<Node>);
 
@@ -35,31 +35,17 @@ pub(super) enum Form {
     Enum(Vec<Str>),
     Array(Arc<Node>),
     Map(Arc<Node>),
-    /// Entries whose keys are no texts.
+    /// A map whose keys are not strings, stored as a list of entries.
     Entries(Arc<Node>, Arc<Node>),
     Record(Vec<Arc<Node>>),
-    /// Null and something else: the branch that is null, and the other. With -1, a union of one type.
+    /// A nullable union: the index of the null branch, and the other branch. With -1, a union of one type.
     Optional(i64, Arc<Node>),
     /// A struct with a field for each branch that is not null.
     Union(Vec<Arc<Node>>),
     /// A value without a schema.
     Anything,
-    /// A record inside itself, as JSON text.
+    /// A recursive record, converted as a JSON string.
     Recursive(Recursive),
-}
-
-/// The same error, about a field. Called from the inside out.
-#[cold]
-pub(super) fn inside(field: &str, error: FormatError) -> FormatError {
-    let within = |text: String| match text.strip_prefix("field ") {
-        Some(rest) => format!("field {field}.{rest}"),
-        None => format!("field {field}: {text}"),
-    };
-    match error {
-        FormatError::Record(text) => FormatError::Record(within(text)),
-        FormatError::File(text) => FormatError::File(within(text)),
-        other @ FormatError::Config(_) => other,
-    }
 }
 
 pub(super) fn wrong(reason: impl std::fmt::Display) -> FormatError {
@@ -77,7 +63,7 @@ impl AvroSchema {
         (!matches!(*self.0.form, Form::Anything)).then(|| Arc::clone(&self.0.schema))
     }
 
-    /// The same with a version, unless the schema brings one.
+    /// Sets the version, unless the schema has one.
     #[must_use]
     pub fn with_version(self, version: i32) -> Self {
         if self.0.schema.version.is_some() {
@@ -87,12 +73,12 @@ impl AvroSchema {
         Self(Arc::new(Node { schema: Arc::new(schema), form: Arc::clone(&self.0.form), default: None }))
     }
 
-    /// Whether values are bytes and nothing else: those come without their length in messages.
+    /// Whether the top-level type is bytes, which messages carry without a length prefix.
     pub fn is_bytes(&self) -> bool {
         matches!(*self.0.form, Form::Bytes)
     }
 
-    /// A single value that is all of `bytes`.
+    /// Reads a single value that spans all of `bytes`.
     pub fn read(&self, bytes: Bytes) -> Result<Value> {
         let mut cursor = Cursor::new(bytes);
         let value = self.0.value(&mut cursor)?;
@@ -176,7 +162,7 @@ impl Node {
             Form::Record(fields) => {
                 let mut values = slot::nulls(fields.len());
                 for ((node, Field { name, .. }), slot) in fields.iter().zip(&self.schema.fields).zip(&mut values) {
-                    node.field(cursor, slot).map_err(|error| inside(name, error))?;
+                    node.field(cursor, slot).map_err(|error| error.in_path(name))?;
                 }
                 cursor.count(fields.len() + STRUCT_VALUES)?;
                 Value::structure(Arc::clone(&self.schema), values)

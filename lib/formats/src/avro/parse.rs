@@ -108,7 +108,8 @@ impl Mapper<'_> {
                 let default = other.schema.default.clone().filter(|_| !self.mapping.keep_nulls);
                 (Schema { optional: true, default, ..(*other.schema).clone() }, null as i64, other)
             }
-            // Its values have the number of the branch before them: a union of one, whose value is taken out of it.
+            // Its values are still prefixed with the branch index, so read it as a union of one type and unwrap the
+            // value.
             ([one], None) if self.mapping.flatten_singleton_unions => ((*one.schema).clone(), -1, one),
             _ => return self.union_struct(nodes, null.is_some()),
         };
@@ -221,17 +222,17 @@ impl Mapper<'_> {
             schema.fields.push(Field { name: name.clone(), schema: Arc::clone(&node.schema) });
             nodes.push(node);
         }
-        // The name that AvroData makes up stands for none.
-        let made_up = named.name.starts_with(&format!("{NAMESPACE}.ConnectDefault"));
-        schema.name = (!made_up).then(|| named.name.clone());
+        // A name that AvroData generated means that the schema has no name.
+        let is_generated = named.name.starts_with(&format!("{NAMESPACE}.ConnectDefault"));
+        schema.name = (!is_generated).then(|| named.name.clone());
         Ok((schema, Form::Record(nodes)))
     }
 
     /// A field's type with the field's own default, unless the type has one.
     ///
-    /// Connect puts a schema's default in place of a null, while Avro uses it only for a missing field. So, as in AvroData, the
-    /// Connect schema of a nullable field does not get it. That of another field is marked, so that the same Avro schema is
-    /// made of it again.
+    /// Connect substitutes a schema's default for a null, while Avro uses it only for a missing field. So, as in
+    /// AvroData, the Connect schema of a nullable field does not get the default. That of any other field is marked, so
+    /// that it converts back to the same Avro schema.
     fn with_field_default(&mut self, node: Arc<Node>, json: Option<&Json>) -> Result<Arc<Node>> {
         let Some(default) = self.default(&node, json.filter(|_| node.default.is_none()))? else { return Ok(node) };
         let mut schema = Arc::clone(&node.schema);
@@ -245,7 +246,7 @@ impl Mapper<'_> {
         Ok(Arc::new(Node { schema, form: Arc::clone(&node.form), default: Some(default) }))
     }
 
-    /// What Avro's logical types and AvroData's own attributes say.
+    /// Applies Avro's logical types and AvroData's own attributes.
     fn attributes(&self, object: &Attributes, schema: &mut Schema) {
         let named_microseconds = self.mapping.named_microseconds;
         let logical_type = object.get("logicalType").and_then(Json::as_str);
@@ -261,7 +262,7 @@ impl Mapper<'_> {
             (Some("date"), SchemaType::Int32) => logical::DATE,
             (Some("time-millis"), SchemaType::Int32) => logical::TIME,
             (Some("timestamp-millis"), SchemaType::Int64) => logical::TIMESTAMP,
-            // Connect's own have no microseconds; these names are known to those who read change events.
+            // Connect's logical types have no microseconds, so use the names that consumers of change events know.
             (Some("time-micros"), SchemaType::Int64) if named_microseconds => "io.debezium.time.MicroTime",
             (Some("timestamp-micros"), SchemaType::Int64) if named_microseconds => "io.debezium.time.MicroTimestamp",
             _ => "",
@@ -369,7 +370,7 @@ mod tests {
                 assert_eq!((&found.unwrap(), read), (&schema, value(number)), "{codec:?} {number}");
             }
             assert!(reader.next().unwrap().is_none());
-            // Damage gives an error at worst.
+            // Corrupt input causes at worst an error.
             for at in (0..out.len()).step_by(out.len() / 50) {
                 let mut damaged = out.clone();
                 damaged[at] ^= 0x55;

@@ -1,12 +1,12 @@
-//! How values of a Connect schema are written as an Avro schema wants them, worked out once for many values.
+//! A precomputed plan for writing values of a Connect schema with an Avro schema.
 //!
-//! The Avro schema need not be the one that is made of Connect's: fields are found by their names, what the Avro schema has
-//! beyond them comes of its defaults, and numbers may become wider.
+//! The Avro schema need not be derived from the Connect schema: fields are matched by name, extra Avro fields get their
+//! defaults, and numbers may be widened.
 
 use super::{
     AvroMapping, UNION,
     encode::{block, bytes, long},
-    node::{AvroSchema, Form, Node, inside},
+    node::{AvroSchema, Form, Node},
     recursive::Recursive,
     schema::scrubbed,
     schemaless, units,
@@ -15,7 +15,7 @@ use crate::{FormatError, Result, embedded_json};
 use levada_connector_api::{Schema, SchemaType, Str, Value};
 use std::{collections::HashMap, sync::Arc};
 
-/// See the module's documentation.
+/// The plan for one pair of an Avro schema and a Connect schema.
 #[derive(Debug)]
 pub struct AvroPlan(Step);
 
@@ -23,16 +23,16 @@ pub struct AvroPlan(Step);
 #[derive(Debug)]
 struct Step {
     what: What,
-    /// What stands in for a null.
+    /// The value that replaces a null.
     default: Option<Value>,
 }
 
 #[derive(Debug)]
 enum What {
     Boolean,
-    /// An `int` or `long` of any whole number.
+    /// An `int` or `long`, from any integer type.
     Whole,
-    /// An `int` that Connect reads as an integer of so many bits.
+    /// An `int` that Connect reads as an integer with this many bits.
     Narrow(u32),
     Float,
     Double,
@@ -48,9 +48,9 @@ enum What {
     Map(Box<Step>),
     Entries(Box<Step>, Box<Step>),
     Record(Vec<Slot>),
-    /// The branch that is null, and the other with its number.
+    /// The index of the null branch, and the other branch with its index.
     Optional(i64, i64, Box<Step>),
-    /// For each field of the union's struct the number of its branch.
+    /// The branch index for each field of the union's struct.
     Union(Option<i64>, Vec<(i64, Step)>),
     Anything,
     Null,
@@ -61,15 +61,15 @@ enum What {
 /// A field of an Avro record.
 #[derive(Debug)]
 enum Slot {
-    /// Of the struct's field of this number and name.
+    /// The struct's field with this index and name.
     Field(usize, Str, Step),
     /// The bytes of the Avro field's default.
     Constant(Vec<u8>),
 }
 
 impl AvroPlan {
-    /// Works out how values of `schema` are written; without one, values are written by their own types. The error names the
-    /// field that does not fit.
+    /// Builds the plan for values of `schema`. Without a schema, values are written by their own types. The error names
+    /// the field that does not match.
     pub fn new(avro: &AvroSchema, schema: Option<&Schema>, mapping: AvroMapping) -> Result<Self> {
         let step = match schema {
             Some(schema) => step(&avro.0, schema, mapping)?,
@@ -79,7 +79,7 @@ impl AvroPlan {
         Ok(Self(step))
     }
 
-    /// For messages, where a value that is bytes alone comes without its length.
+    /// Adapts the plan to messages, in which a top-level bytes value has no length prefix.
     #[must_use]
     pub fn for_message(mut self) -> Self {
         if let What::Bytes = self.0.what {
@@ -88,7 +88,7 @@ impl AvroPlan {
         self
     }
 
-    /// Appends a value; an error may leave a part of it.
+    /// Appends a value. After an error, `out` may end with a part of it.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         self.0.write(value, out)
     }
@@ -158,7 +158,7 @@ impl Step {
                                 .values
                                 .get(*index)
                                 .ok_or_else(|| unfit(value, "a struct with more fields"))?;
-                            step.write(value, out).map_err(|error| inside(name, error))?;
+                            step.write(value, out).map_err(|error| error.in_path(name))?;
                         }
                     }
                 }
@@ -233,7 +233,7 @@ fn number(value: &Value) -> Result<f64> {
     })
 }
 
-/// A shorter number of a Decimal is filled up with its sign.
+/// Writes a `fixed`. A shorter Decimal is sign-extended.
 fn fixed(size: usize, raw: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let missing = size.checked_sub(raw.len());
     let missing = missing.ok_or_else(|| FormatError::record(format!("{} bytes do not fit into {size}", raw.len())))?;
@@ -289,7 +289,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
             union(node, branches, schema, mapping)?
         }
         (Form::Union(branches), _) => {
-            // A plain value where the Avro schema has a union: the branch of its own type, or else the first that takes it.
+            // For a plain value in an Avro union, use the branch of its own type, or else the first that accepts it.
             let null = branches.iter().position(|branch| matches!(*branch.form, Form::Null)).map(|at| at as i64);
             let fits = |(at, branch): (usize, &Arc<Node>)| Some((at as i64, step(branch, schema, mapping).ok()?));
             let mut ranked: Vec<_> = branches.iter().enumerate().collect();
@@ -334,7 +334,7 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
     let mut slots = Vec::with_capacity(fields.len());
     for (avro, field) in fields.iter().zip(&node.schema.fields) {
         if let Some(&(index, own)) = own_fields.get(&field.name) {
-            let step = step(avro, &own.schema, mapping).map_err(|error| inside(&own.name, error))?;
+            let step = step(avro, &own.schema, mapping).map_err(|error| error.in_path(&own.name))?;
             slots.push(Slot::Field(index, Str::from(own.name.as_str()), step));
             continue;
         }
@@ -343,7 +343,7 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
             None if field.schema.optional => &Value::Null,
             None => {
                 let text = "the Avro schema requires the field and the record has none";
-                return Err(inside(&field.name, FormatError::record(text)));
+                return Err(FormatError::record(text).in_path(&field.name));
             }
         };
         let mut bytes = Vec::new();
@@ -366,7 +366,7 @@ fn union(node: &Node, branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapp
     let mut steps = Vec::with_capacity(others.len());
     for (field, (at, branch)) in schema.fields.iter().zip(by_name.unwrap_or(others)) {
         let inner = Schema { optional: false, ..(*field.schema).clone() };
-        steps.push((at as i64, step(branch, &inner, mapping).map_err(|error| inside(&field.name, error))?));
+        steps.push((at as i64, step(branch, &inner, mapping).map_err(|error| error.in_path(&field.name))?));
     }
     Ok(What::Union(null, steps))
 }
@@ -381,7 +381,7 @@ mod tests {
         Arc::new(Schema::new(kind))
     }
 
-    /// Writes the value by the Avro schema that is made of Connect's and reads it.
+    /// Writes the value with the Avro schema derived from its Connect schema, and reads it back.
     fn there_and_back(schema: &Schema, value: &Value, mapping: AvroMapping) -> (Arc<Schema>, Value) {
         let text = avro_schema(Some(schema), mapping).unwrap().to_string();
         let avro = AvroSchema::parse(&text, &[], mapping).unwrap();
@@ -407,9 +407,9 @@ mod tests {
             let plan = |own: Schema| AvroPlan::new(&avro, Some(&Schema::structure([("at", Arc::new(own))])), mapping);
             assert!(plan(Schema::new(SchemaType::Int64)).is_ok());
             for (found, name) in units {
-                let refused = plan(Schema::new(SchemaType::Int64).named(name)).err().map(|error| error.to_string());
-                assert_eq!(refused.is_some(), found != wanted, "{name} as {kind}-{wanted}");
-                assert!(refused.is_none_or(|text| text.contains("field at: the record has")));
+                let rejection = plan(Schema::new(SchemaType::Int64).named(name)).err().map(|error| error.to_string());
+                assert_eq!(rejection.is_some(), found != wanted, "{name} as {kind}-{wanted}");
+                assert!(rejection.is_none_or(|text| text.contains("field at: the record has")));
             }
         }
     }

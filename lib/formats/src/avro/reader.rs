@@ -8,7 +8,7 @@ use crate::{
 use levada_connector_api::Bytes;
 use std::io::{self, BufReader, Read};
 
-/// Most records of a file that take no bytes: a block may declare any number of them (invariant 9).
+/// Maximum zero-byte records in a file. A block may declare any number of them (invariant 9).
 const MAX_EMPTY_RECORDS: u64 = 1_000_000;
 
 /// The codecs of Avro's specification, which are more than the writer has.
@@ -41,7 +41,7 @@ impl Codec {
     }
 }
 
-/// Reads the values of a file, with the schema that it brings.
+/// Reads the values of a file with its embedded schema.
 pub struct AvroReader {
     input: BufReader<Box<dyn Read + Send>>,
     codec: Codec,

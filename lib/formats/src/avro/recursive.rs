@@ -3,7 +3,7 @@
 //! A nullable union is its plain value. Any other union is an object with the branch's name as its only key, as in Avro's JSON
 //! encoding, so that the branch is never guessed. Bytes are base64, and logical types keep their underlying value.
 
-use super::{decode::Cursor, default::latin1, encode, node::inside};
+use super::{decode::Cursor, default::latin1, encode};
 use crate::{
     FormatError, Result,
     embedded_json::{float_of, json_type},
@@ -253,14 +253,14 @@ impl Encoder<'_> {
             used += usize::from(given.is_some_and(|json| !json.is_null()));
             self.in_default |= given.is_none();
             let json = given.or(field.default.as_ref()).unwrap_or(&Json::Null);
-            self.value(&field.schema, json, depth + 1).map_err(|error| inside(&field.name, error))?;
+            self.value(&field.schema, json, depth + 1).map_err(|error| error.in_path(&field.name))?;
             self.in_default = outer;
         }
         let mut set = object.iter().filter(|(_, json)| !json.is_null()).map(|(name, _)| name);
         if set.clone().count() > used
             && let Some(name) = set.find(|name| fields.iter().all(|field| field.name != **name))
         {
-            return Err(inside(name, FormatError::record("the Avro schema has no such field")));
+            return Err(FormatError::record("the Avro schema has no such field").in_path(name));
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Connect's schemas as Avro's, attribute for attribute as AvroData writes them: a registry that knows a schema from Java
-//! knows it again.
+//! Converts Connect schemas to Avro exactly as AvroData does, so that a registry recognizes a schema that Java
+//! registered.
 
 use super::{
     AvroMapping, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, MAX_DEPTH, NAMESPACE, PRECISION, RECORD_DOC, UNION,
@@ -10,7 +10,7 @@ use levada_connector_api::{Schema, SchemaType, Value, logical};
 use serde_json::{Map, Value as Json, json};
 use std::{fmt::Write as _, iter};
 
-/// The Avro schema of values of `schema`; without one, that of values which say their type themselves.
+/// The Avro schema for values of `schema`. Without one, the schema for self-describing values.
 pub fn avro_schema(schema: Option<&Schema>, mapping: AvroMapping) -> Result<Json> {
     match schema {
         None => Ok(serde_json::from_str(ANYTHING_SCHEMA).unwrap_or_default()),
@@ -25,7 +25,7 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// With its union, where null is a value.
+    /// Wraps the schema in a union if it is optional.
     fn schema(&mut self, schema: &'a Schema, depth: u32) -> Result<Json> {
         if schema.kind == SchemaType::Struct && schema.name.as_deref() == Some(UNION) {
             let mut branches = Vec::with_capacity(schema.fields.len() + 1);
@@ -83,7 +83,7 @@ impl<'a> Writer<'a> {
         Ok(if json.len() == 1 { json.remove("type").unwrap_or_default() } else { Json::Object(json) })
     }
 
-    /// The record of an entry, for maps whose keys are no texts.
+    /// The record for an entry of a map whose keys are not strings.
     fn entry(&mut self, schema: &'a Schema, value: &'a Schema, depth: u32) -> Result<Json> {
         let key = part(schema.key_schema.as_deref())?;
         let wanted = schema.name.as_deref().map_or_else(|| format!("{NAMESPACE}.MapEntry"), |name| self.name(name));
@@ -114,7 +114,8 @@ impl<'a> Writer<'a> {
         json
     }
 
-    /// The same type again, as "before" and "after" of a change event, is named and not defined anew.
+    /// A repeated type, such as "before" and "after" in a change event, is referenced by name instead of being
+    /// redefined.
     fn known(&self, schema: &Schema) -> Option<Json> {
         let same = |known: &Schema| {
             (known.kind, &known.name, &known.fields) == (schema.kind, &schema.name, &schema.fields)
@@ -123,7 +124,7 @@ impl<'a> Writer<'a> {
         self.names.iter().find(|(_, known)| known.is_some_and(same)).map(|(name, _)| json!(name))
     }
 
-    /// The name, or with the first number behind it that makes it a free one.
+    /// The name itself if it is unused, or else with the first numeric suffix that makes it unique.
     fn free(&self, wanted: &str) -> String {
         let taken = |name: &String| self.names.iter().any(|(known, _)| known == name);
         let numbered = (2..).map(|number: u32| format!("{wanted}{number}"));
@@ -214,7 +215,7 @@ impl<'a> Writer<'a> {
         name.split('.').map(part).collect::<Vec<_>>().join(".")
     }
 
-    /// What Connect knows and Avro does not, and Avro's logical type, in AvroData's order.
+    /// Adds the Connect attributes that Avro lacks, and Avro's logical type, in AvroData's order.
     fn attributes(&self, schema: &Schema, json: &mut Map<String, Json>) {
         let decimal = schema.name.as_deref() == Some(logical::DECIMAL);
         if decimal {
@@ -265,7 +266,7 @@ fn null_first(schema: &Schema) -> bool {
     schema.default.as_ref().is_none_or(Value::is_null)
 }
 
-/// Whether a map is one of Avro's, whose keys are text.
+/// Whether a map has string keys, and so can be an Avro map.
 pub(super) fn has_text_keys(schema: &Schema, mapping: AvroMapping) -> bool {
     let text = |key: &Schema| key.kind == SchemaType::String && (!key.optional || mapping.allow_optional_map_keys);
     schema.key_schema.as_ref().is_none_or(|key| text(key))
@@ -281,7 +282,7 @@ pub(super) fn is_avro_name(name: &str) -> bool {
         && characters.all(|other| other.is_ascii_alphanumeric() || other == '_')
 }
 
-/// A part of a name with an underscore for each letter that Avro does not allow.
+/// Replaces each character that Avro does not allow in a name with an underscore.
 fn plain_letters(part: &str) -> String {
     let mut name: String = part.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     if !name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
@@ -290,7 +291,7 @@ fn plain_letters(part: &str) -> String {
     name
 }
 
-/// The same as `scrub.invalid.names` has it: as in the address of a web page, with underscores for its special characters.
+/// The name under `scrub.invalid.names`: URL-encoded, with underscores in place of special characters.
 pub(super) fn scrubbed(name: &str) -> String {
     if name.is_empty() || is_avro_name(name) {
         return name.to_owned();
@@ -346,8 +347,8 @@ mod tests {
         );
         assert_eq!(text, expected);
         let bad = Schema::structure([("order-id", Arc::new(Schema::new(SchemaType::Int64)))]);
-        let refused = avro_schema(Some(&bad), AvroMapping::default()).unwrap_err().to_string();
-        assert!(refused.contains("ReplaceField") && refused.contains("scrub.invalid.names"), "{refused}");
+        let rejection = avro_schema(Some(&bad), AvroMapping::default()).unwrap_err().to_string();
+        assert!(rejection.contains("ReplaceField") && rejection.contains("scrub.invalid.names"), "{rejection}");
         let scrubbing = AvroMapping { scrub_invalid_names: true, ..AvroMapping::default() };
         assert_eq!(avro_schema(Some(&bad), scrubbing).unwrap()["fields"][0]["name"], "order_id");
         assert_eq!((scrubbed("1 é"), scrubbed("a+b")), ("x1__C3_A9".to_owned(), "a_2Bb".to_owned()));

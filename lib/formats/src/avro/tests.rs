@@ -1,4 +1,4 @@
-//! Avro values and schemas from outside: their meaning, and their limits.
+//! Tests the meaning and the limits of untrusted Avro values and schemas.
 
 use super::*;
 use crate::embedded_json;
@@ -31,9 +31,9 @@ fn long(number: i64) -> Vec<u8> {
 }
 
 #[track_caller]
-fn rejected<T>(result: crate::Result<T>, said: &str) {
+fn rejected<T>(result: crate::Result<T>, expected_text: &str) {
     let error = result.err().expect("an error").to_string();
-    assert!(error.contains(said), "{error}");
+    assert!(error.contains(expected_text), "{error}");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn keeping_nulls_drops_connects_own_default_of_a_nullable_field() {
 
 #[test]
 fn a_number_out_of_range_is_an_error_that_names_the_field() {
-    for (of, bytes, said) in [
+    for (of, bytes, expected_text) in [
         (json!("int"), long(1 << 31), "out of range for int"),
         (json!({"type": "int", "connect.type": "int8"}), long(128), "out of range for int8"),
         (json!(["null", "int"]), vec![4, 2], "union of 2"),
@@ -68,7 +68,7 @@ fn a_number_out_of_range_is_an_error_that_names_the_field() {
         (json!("long"), [vec![0xff; 9], vec![0x7f]].concat(), "too long"),
     ] {
         let error = read(&record("R", json!([{"name": "a", "type": of}])), &bytes).unwrap_err().to_string();
-        assert!(error.starts_with("field a: ") && error.contains(said), "{error}");
+        assert!(error.starts_with("field a: ") && error.contains(expected_text), "{error}");
     }
     assert_eq!(read(&json!("long"), &long(i64::MIN)).unwrap(), Value::Int64(i64::MIN));
     let (int8, int32) = (
@@ -138,7 +138,7 @@ fn a_recursive_value_is_bounded_in_depth() {
     rejected(read(&record("R", json!([{"name": "again", "type": "R"}])), &[]), "deeper than 120 levels");
 }
 
-/// Parses the last of `count` types, each of which has the fields that `fields` makes of the name of the type before it.
+/// Parses the last of `count` types, each with the fields that `fields` builds from the previous type's name.
 fn layers(count: usize, fields: impl Fn(&str) -> Json) -> crate::Result<AvroSchema> {
     let layer =
         |at: usize| record(&format!("T{at}"), if at == 0 { json!([]) } else { fields(&format!("T{}", at - 1)) });

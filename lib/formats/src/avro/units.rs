@@ -1,4 +1,4 @@
-//! Refuses a value whose bytes would mean another amount under the Avro schema: another scale, or another unit of time.
+//! Rejects a value whose meaning would change under the Avro schema, because of a different scale or time unit.
 
 use super::{LOGICAL_TYPE, node::Node};
 use crate::{FormatError, Result};

@@ -8,7 +8,7 @@ use std::{io::Write, sync::Arc};
 /// How the blocks of a file are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ConfigEnum)]
 pub enum AvroCodec {
-    /// Not at all.
+    /// No compression.
     #[default]
     Null,
     /// Deflate.
@@ -72,7 +72,7 @@ impl Begun {
 }
 
 impl AvroWriter {
-    /// Begins a file.
+    /// Starts a file.
     pub(crate) fn new(options: AvroOptions) -> Self {
         Self { options, begun: None, block: Vec::new(), count: 0 }
     }
@@ -117,7 +117,7 @@ pub fn container_file(
     Ok(out)
 }
 
-/// Sixteen bytes that are the same for the same schema, so that the same records give the same file: FNV-1a twice.
+/// The sync marker: FNV-1a of the schema, twice. It is deterministic, so that the same records give the same file.
 fn marker(text: &[u8]) -> [u8; 16] {
     let hash =
         |seed: u64| text.iter().fold(seed, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3));

@@ -1,4 +1,4 @@
-//! What a CSV file says of itself: its line ends and its separator.
+//! Detects the line ending and the separator of a CSV file.
 
 use super::{
     parser::{CsvField, Dialect, RowParser},
@@ -6,9 +6,9 @@ use super::{
 };
 use crate::{FormatError, Result};
 
-/// Separators that are looked for.
+/// The candidate separators.
 const SEPARATORS: [u8; 4] = *b",;\t|";
-/// Rows that are looked at.
+/// Number of rows that are sampled.
 const ROWS: usize = 100;
 
 /// The byte that ends lines: a carriage return only if no line feed occurs outside of quotes.
@@ -35,7 +35,7 @@ pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec
                 first = number + 1;
             }
             Ok(false) => {}
-            // The reader will say it with its line.
+            // The reader will report the error with its line number.
             Err(_) => break,
         }
         if rows.len() == ROWS {
@@ -45,7 +45,8 @@ pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec
     rows
 }
 
-/// How many shorter rows stand above those that all have the same number of fields, two at least.
+/// The number of shorter rows above the remaining ones, which must all have the same number of fields, and at least
+/// two.
 fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
     let most = rows.iter().map(|(_, row)| row.len()).max().filter(|most| *most > 1)?;
     let above = rows.iter().take_while(|(_, row)| row.len() < most).count();
@@ -53,7 +54,7 @@ fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
     (above <= MAX_TITLE_ROWS && below.iter().all(|(_, row)| row.len() == most)).then_some(above)
 }
 
-/// The separator that a first line such as `sep=;` declares, as files for Excel have it.
+/// The separator that a first line such as `sep=;` declares, as in files for Excel.
 pub(crate) fn declared_separator(sample: &str) -> Option<u8> {
     let line = sample.split(['\r', '\n']).next()?;
     SEPARATORS
@@ -61,9 +62,9 @@ pub(crate) fn declared_separator(sample: &str) -> Option<u8> {
         .find(|separator| line.strip_prefix("sep=").is_some_and(|rest| rest.as_bytes() == [*separator]))
 }
 
-/// The separator that makes rows of equal length; an error where several do.
+/// The separator that yields rows of equal length. Fails if several do.
 pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
-    // Rows are no title where another separator splits them and the row below: `a;b` above `1,5;2`.
+    // Rows are not a title if another separator splits both them and the next row: `a;b` above `1,5;2`.
     let is_title = |count: usize, separator: u8| {
         SEPARATORS.into_iter().filter(|other| *other != separator).all(|other| {
             let rows = rows(sample, whole, Dialect { separator: other, ..dialect });
@@ -77,7 +78,7 @@ pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u
             .map(|above| (above, *separator, rows.first().map_or(1, |(line, _)| *line)))
     };
     let fitting: Vec<(usize, u8, u64)> = SEPARATORS.iter().filter_map(fits).collect();
-    // One that fits from the first row on says more than one that leaves rows out.
+    // Prefer a separator that matches from the first row over one that skips rows.
     let least = fitting.iter().map(|(above, ..)| *above).min();
     let fitting: Vec<(u8, u64)> = fitting
         .iter()

@@ -1,8 +1,7 @@
-//! Reads CSV files as people save them.
+//! Reads CSV files, including those that people edit or export by hand.
 //!
-//! What a file says clearly is taken from it where the options leave it open: encoding, separator, line ends, a title above
-//! the header, blank rows, a last column without name and content. What is ambiguous is an error that names the line and the
-//! key to set.
+//! Unless the options specify them, the reader detects the encoding, the separator, the line ending, a title above the
+//! header, blank rows, and an empty, unnamed last column. Ambiguity is an error that names the line and the key to set.
 
 mod detect;
 mod parser;
@@ -28,7 +27,7 @@ use std::{
 };
 use title::HeaderLine;
 
-/// Bytes that are looked at to tell what the options leave open.
+/// Bytes that are sampled to detect what the options do not specify.
 const SAMPLE: usize = 64 * 1024;
 /// The sample grows up to this size until it has a few whole lines.
 const MAX_SAMPLE: usize = 4 * 1024 * 1024;
@@ -36,13 +35,13 @@ const MAX_SAMPLE: usize = 4 * 1024 * 1024;
 /// How to read a CSV file.
 #[derive(Clone, Debug, Default)]
 pub struct CsvReadOptions {
-    /// How rows are written; its separator counts only with `separator_given`.
+    /// The CSV dialect. Its separator applies only with `separator_given`.
     pub dialect: Dialect,
-    /// Whether the separator is known, not to be found in the file.
+    /// Whether the separator is configured rather than detected.
     pub separator_given: bool,
     /// Encoding of a file without byte order mark; UTF-8 where it is not known.
     pub encoding: Option<&'static Encoding>,
-    /// Lines to leave out at the start; with `None` a title above the header is left out.
+    /// Lines to skip at the start. With `None`, a title above the header is detected and skipped.
     pub skip_lines: Option<u64>,
     /// Whether the first row has the names of the columns.
     pub header: bool,
@@ -52,7 +51,7 @@ pub struct CsvReadOptions {
     pub keep_carriage_return: bool,
     /// Whether line ends inside quotes become line feeds, as in OpenCSV. Otherwise they stay as they are.
     pub normalize_line_ends: bool,
-    /// Names that the header is expected to have, which tell it from a title.
+    /// The names expected in the header, which distinguish it from a title.
     pub expected_names: Vec<String>,
     /// The key that sets `skip_lines`, if the connector has one.
     pub skip_lines_key: Option<&'static str>,
@@ -82,7 +81,7 @@ pub struct CsvReader {
 }
 
 impl CsvReader {
-    /// Begins a file, unpacked, at its start.
+    /// Starts reading a decompressed file from its beginning.
     pub fn new(input: Box<dyn Read + Send>, options: &CsvReadOptions) -> Result<Self> {
         let mut text = TextReader::new(input, options.encoding).map_err(|cause| failed(&cause, 1))?;
         let (sample, complete) = sample(&mut text)?;
@@ -162,7 +161,7 @@ impl CsvReader {
             return Ok(());
         }
         let mut names: Vec<String> = row.cells().map(|field| field.text.trim().to_owned()).collect();
-        // A separator at the end of each line makes no column.
+        // A trailing separator on each line does not add a column.
         while names.last().is_some_and(String::is_empty) {
             names.pop();
         }
@@ -189,7 +188,7 @@ impl CsvReader {
         Ok(())
     }
 
-    /// Gives a row as many fields as there are columns, if what it has more is empty.
+    /// Trims a row to the number of columns, if its extra fields are empty.
     fn fit<'a>(&self, row: Row<'a>) -> Result<Row<'a>> {
         let (found, expected) = (row.spans.len(), self.columns.len());
         if found == expected {
@@ -229,7 +228,7 @@ impl CsvReader {
     /// Reads a line without its end. False at the end of the file.
     fn next_line(&mut self) -> Result<bool> {
         self.line.clear();
-        // Room for CRLF and one byte too many.
+        // Allow for CRLF, plus one byte to detect an oversized line.
         let most = self.limits.record_bytes() + 3;
         let read = (&mut self.input).take(most as u64).read_until(self.line_end, &mut self.line);
         let read = read.map_err(|cause| failed(&cause, self.lines + 1))?;
@@ -259,7 +258,7 @@ fn sample(text: &mut impl Read) -> Result<(Vec<u8>, bool)> {
         let wanted = sample.len().max(SAMPLE);
         let complete = match text.by_ref().take(wanted as u64).read_to_end(&mut sample) {
             Ok(length) => length < wanted,
-            // This error comes again when the rows reach the bytes; then their line is known.
+            // This error recurs when parsing reaches these bytes, and their line number is known then.
             Err(cause) if cause.get_ref().is_some_and(|inner| inner.is::<NotText>()) => return Ok((sample, false)),
             Err(cause) => return Err(failed(&cause, 1)),
         };
@@ -312,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_declares_the_separator_is_no_row() {
+    fn a_line_that_declares_the_separator_is_not_a_row() {
         let (columns, rows) = read(b"sep=,\r\nemail\r\na@x.org\r\n", &with_header()).unwrap();
         assert_eq!(columns, ["email"]);
         assert_eq!(rows, [["a@x.org"]]);
@@ -322,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn files_as_people_save_them_say_the_same() {
+    fn common_file_variants_yield_the_same_rows() {
         let plain = "id,name,note\n1,Müller,\"a\nb\"\n2,Ana,\"x, y\"\n";
         let expected = read(plain.as_bytes(), &with_header()).unwrap();
         assert_eq!(expected.0, ["id", "name", "note"]);
@@ -360,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_is_refused_with_its_line() {
+    fn ambiguous_input_is_rejected_with_its_line() {
         for (text, part) in [
             ("a,b\n1,2\n3\n", "line 3 has 1 fields"),
             ("a,b\n1,2\n3,4,5\n", "line 3 has 3 fields"),
@@ -382,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_counted_as_they_stand_in_the_file() {
+    fn line_numbers_match_the_file() {
         let text = "title\nid,name\n1,\"a\nb\"\n\n2,c\n";
         let mut reader = CsvReader::new(Box::new(Cursor::new(text.as_bytes())), &with_header()).unwrap();
         assert_eq!((reader.next_row().unwrap().unwrap().line, reader.lines()), (3, 4));

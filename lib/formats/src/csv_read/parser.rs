@@ -1,7 +1,7 @@
-//! Rows out of CSV text, line by line. Pure.
+//! Parses CSV text into rows, line by line. Pure.
 //!
-//! The `csv` crate keeps neither which fields had quotes, which tells an empty text from none, nor the line that a row began
-//! in, and so can't say what this must; it is the oracle in the tests.
+//! The `csv` crate reports neither which fields were quoted, which distinguishes an empty string from null, nor the
+//! line on which a row began. It is used only as the oracle in the tests.
 
 use super::row::{Row, Span};
 use crate::{FormatError, MAX_COLUMNS, ReadLimits, Result};
@@ -10,15 +10,15 @@ use memchr::{memchr, memchr2};
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
-    /// Between the fields of a row.
+    /// The field separator.
     pub separator: u8,
-    /// Around fields that hold a separator, a quote or a line break; `None` where quotes are text.
+    /// Encloses fields that contain a separator, a quote or a line break. With `None`, quotes are ordinary characters.
     pub quote: Option<u8>,
-    /// Before a quote or itself inside quotes; text elsewhere.
+    /// Escapes a quote or itself inside quotes, and is an ordinary character elsewhere.
     pub escape: Option<u8>,
     /// Whether only what is in quotes counts.
     pub strict_quotes: bool,
-    /// Whether blanks before an opening quote are none of the field.
+    /// Whether whitespace before an opening quote is ignored.
     pub ignore_leading_blanks: bool,
 }
 
@@ -41,16 +41,16 @@ enum Place {
     Start,
     Plain,
     Quoted,
-    /// Behind the closing quote.
-    Behind,
+    /// After the closing quote.
+    AfterQuote,
 }
 
-/// Puts lines together to a row.
+/// Assembles lines into a row.
 #[derive(Debug, Default)]
 pub(super) struct RowParser {
     /// The fields so far of the row in progress, without quotes and escapes.
     bytes: Vec<u8>,
-    /// Of the row in progress, or else of the last complete row.
+    /// The fields of the row in progress, or else of the last complete row.
     spans: Vec<Span>,
     /// The fields of the last complete row.
     text: String,
@@ -88,18 +88,18 @@ impl RowParser {
                 Place::Start => self.start(rest, number, dialect),
                 Place::Plain => {
                     let end = memchr(dialect.separator, rest).unwrap_or(rest.len());
-                    let (text, behind) = rest.split_at(end);
+                    let (text, after) = rest.split_at(end);
                     self.bytes.extend_from_slice(text);
-                    behind
+                    after
                 }
                 Place::Quoted => self.quoted(rest, dialect),
-                Place::Behind => {
+                Place::AfterQuote => {
                     let end = memchr(dialect.separator, rest).unwrap_or(rest.len());
-                    let (text, behind) = rest.split_at(end);
+                    let (text, after) = rest.split_at(end);
                     if !text.iter().all(u8::is_ascii_whitespace) {
                         return Err(stray(text, number, dialect));
                     }
-                    behind
+                    after
                 }
             };
             if self.place == Place::Quoted {
@@ -111,9 +111,9 @@ impl RowParser {
                 return Ok(false);
             }
             match rest.split_first() {
-                Some((byte, behind)) if *byte == dialect.separator && self.place != Place::Start => {
+                Some((byte, after)) if *byte == dialect.separator && self.place != Place::Start => {
                     self.end_field(dialect);
-                    rest = behind;
+                    rest = after;
                     if self.spans.len() >= MAX_COLUMNS {
                         return Err(FormatError::record(format!("line {number} has more than {MAX_COLUMNS} fields")));
                     }
@@ -137,7 +137,7 @@ impl RowParser {
         Row { line, text: &self.text, spans: &self.spans }
     }
 
-    /// An error if the last row goes on behind the end of the file.
+    /// Fails if the file ends in the middle of a row.
     pub(super) fn end(&self, dialect: Dialect) -> Result<()> {
         if self.place == Place::Quoted { Err(self.unclosed(dialect)) } else { Ok(()) }
     }
@@ -146,9 +146,9 @@ impl RowParser {
         let blanks = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t') && **byte != dialect.separator).count();
         let skipped = if dialect.ignore_leading_blanks { blanks } else { 0 };
         match (dialect.quote, rest.get(skipped..).and_then(<[u8]>::split_first)) {
-            (Some(quote), Some((first, behind))) if *first == quote => {
+            (Some(quote), Some((first, after))) if *first == quote => {
                 (self.place, self.quoted, self.opened) = (Place::Quoted, true, number);
-                behind
+                after
             }
             _ => {
                 self.place = Place::Plain;
@@ -157,7 +157,7 @@ impl RowParser {
         }
     }
 
-    /// Takes text up to the closing quote, or all there is.
+    /// Consumes text up to the closing quote, or to the end of the line.
     fn quoted<'a>(&mut self, mut rest: &'a [u8], dialect: Dialect) -> &'a [u8] {
         let Some(quote) = dialect.quote else { return rest };
         let escape = dialect.escape.unwrap_or(quote);
@@ -166,21 +166,21 @@ impl RowParser {
                 self.bytes.extend_from_slice(rest);
                 return &[];
             };
-            let (text, behind) = rest.split_at(at);
+            let (text, tail) = rest.split_at(at);
             self.bytes.extend_from_slice(text);
-            let (byte, next) = (behind.first().copied(), behind.get(1).copied());
-            let after = behind.get(1..).unwrap_or_default();
+            let (byte, next) = (tail.first().copied(), tail.get(1).copied());
+            let after = tail.get(1..).unwrap_or_default();
             if byte == Some(quote) {
                 if next != Some(quote) {
-                    self.place = Place::Behind;
+                    self.place = Place::AfterQuote;
                     return after;
                 }
                 self.bytes.push(quote);
                 rest = after.get(1..).unwrap_or_default();
                 continue;
             }
-            // An escape. Right before the quote that ends the field it is text: `"C:\"`.
-            let ends = next == Some(quote) && behind.get(2).is_none_or(|byte| *byte == dialect.separator);
+            // An escape character directly before the closing quote is literal: `"C:\"`.
+            let ends = next == Some(quote) && tail.get(2).is_none_or(|byte| *byte == dialect.separator);
             if (next == Some(quote) && !ends) || next == Some(escape) {
                 self.bytes.extend(next);
                 rest = after.get(1..).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The rows of a CSV file with a header, as structs of texts.
+//! Reads the rows of a CSV file with a header as structs of strings.
 
 use super::{Cell, CsvReadOptions, CsvReader};
 use crate::{Datum, ReadLimits, Result, read::RecordReader};
@@ -6,14 +6,14 @@ use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::{io::Read, sync::Arc};
 
-/// Gives a struct for each row. An empty field without quotes is null, as the CSV writer has it.
+/// Returns a struct for each row. An unquoted empty field is null, matching the CSV writer.
 pub(crate) struct CsvRecords {
     rows: CsvReader,
     schema: Arc<Schema>,
 }
 
 impl CsvRecords {
-    /// Reads the header. A separator that is not given is found in the file.
+    /// Reads the header, and detects the separator unless it is given.
     pub(crate) fn new(
         input: Box<dyn Read + Send>,
         separator: Option<u8>,

@@ -4,7 +4,7 @@
 
 use super::parser::CsvField;
 
-/// Most rows that may stand above the header.
+/// Maximum rows above the header.
 pub(super) const MAX_TITLE_ROWS: usize = 10;
 
 /// Where the header is.

@@ -86,7 +86,7 @@ fn escape(c: char, out: &mut Vec<u8>) {
         '\n' => out.extend_from_slice(b"\\n"),
         '\u{c}' => out.extend_from_slice(b"\\f"),
         '\r' => out.extend_from_slice(b"\\r"),
-        // A character beyond the first plane: the Java writer makes two escapes of it.
+        // A character beyond the Basic Multilingual Plane, which Java writes as two escapes.
         other => {
             for unit in other.encode_utf16(&mut [0; 2]) {
                 let _ = write!(out, "\\u{unit:04X}");
@@ -99,7 +99,7 @@ fn escape(c: char, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
-    /// As the writer's words do it, one character after the other.
+    /// The reference implementation, one character at a time.
     fn slowly(value: &str) -> Vec<u8> {
         let mut out = vec![b'"'];
         for c in value.chars() {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn every_character_is_told_at_every_place() {
+    fn every_character_is_escaped_correctly_at_every_position() {
         let ascii = (0..128u8).map(char::from);
         for c in
             ascii.chain(['\u{80}', '\u{a0}', '\u{7ff}', '\u{800}', '\u{ffff}', '\u{10000}', '\u{1f600}', '\u{10ffff}'])

@@ -21,7 +21,7 @@ pub(super) type ReadAt = dyn Fn(u64) -> parquet::errors::Result<Box<dyn Read>> +
 const MAX_SCHEMA_DEPTH: usize = 130;
 /// The library stores the whole path of each column.
 const MAX_PATH_BYTES: u64 = 64 * 1024 * 1024;
-/// Most rows that are decoded at a time, and the memory that they should stay within.
+/// Maximum rows that are decoded at once, and their target memory.
 const BATCH_ROWS: u64 = 1024;
 const BATCH_BYTES: u64 = 32 * 1024 * 1024;
 

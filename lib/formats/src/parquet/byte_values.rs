@@ -44,7 +44,7 @@ impl ByteValues {
             .collect()
     }
 
-    /// Makes room for so many bytes.
+    /// Reserves capacity for `bytes` more bytes.
     pub fn reserve(&mut self, bytes: usize) {
         self.data.reserve(bytes);
     }

@@ -1,4 +1,4 @@
-//! Values on their way into a row group: for each column its values, and the levels that say where nulls and lists are.
+//! Buffers the values of a row group: for each column its values, and its definition and repetition levels.
 
 use super::{
     byte_values::ByteValues,
@@ -21,9 +21,9 @@ use parquet::{
 /// The columns of a row group.
 pub(super) struct Columns {
     all: Vec<Column>,
-    /// Records that are whole.
+    /// Number of complete records.
     pub rows: usize,
-    /// About how large their values are, including those that are already encoded.
+    /// The approximate size of their values, including those that are already encoded.
     pub bytes: usize,
 }
 
@@ -32,7 +32,7 @@ struct Column {
     values: Values,
     definitions: Vec<i16>,
     repetitions: Vec<i16>,
-    /// Records that have begun in it.
+    /// Number of records that have started in this column.
     records: usize,
     /// Holds the records before those in `values`.
     early: Option<Box<EarlyChunk>>,
@@ -62,7 +62,7 @@ impl Values {
         }
     }
 
-    /// Adds a value and tells how much memory it takes.
+    /// Adds a value, and returns the memory that it uses.
     fn push(&mut self, value: &Value) -> Result<usize> {
         match (self, value) {
             (Self::Boolean(values), Value::Boolean(yes)) => values.push(*yes),
@@ -100,17 +100,17 @@ fn uuid(text: &str) -> Result<[u8; 16]> {
     number.map(u128::to_be_bytes).ok_or_else(|| FormatError::record("the value is not a valid UUID"))
 }
 
-/// Greatest number of as many digits as a column has.
-const MOST: i128 = 10_i128.pow(super::schema::DECIMAL_DIGITS as u32) - 1;
+/// The largest number that fits a decimal column.
+const MAX_DECIMAL: i128 = 10_i128.pow(super::schema::DECIMAL_DIGITS as u32) - 1;
 
-/// Two's complement of any length as one of a column's length.
+/// Resizes a two's complement number to the column's width.
 fn decimal(unscaled: &[u8]) -> Result<[u8; DECIMAL_BYTES]> {
     let sign = if unscaled.first().is_some_and(|byte| byte & 0x80 != 0) { 0xff } else { 0 };
     let needed = unscaled.iter().position(|byte| *byte != sign).map_or(&[][..], |first| &unscaled[first..]);
     let mut bytes = [sign; DECIMAL_BYTES];
     let fits = bytes.len().checked_sub(needed.len()).map(|start| bytes[start..].copy_from_slice(needed));
     let number = i128::from_be_bytes(bytes);
-    if fits.is_none() || (number < 0) != (sign != 0) || !(-MOST..=MOST).contains(&number) {
+    if fits.is_none() || (number < 0) != (sign != 0) || !(-MAX_DECIMAL..=MAX_DECIMAL).contains(&number) {
         let text =
             format!("a decimal has more than {} digits, which Parquet has no type for", super::schema::DECIMAL_DIGITS);
         return Err(FormatError::record(text));
@@ -174,7 +174,7 @@ impl Columns {
             (Kind::Struct(nodes), Value::Struct(structure)) if structure.values.len() == nodes.len() => {
                 for (((name, node), value), field) in nodes.iter().zip(&structure.values).zip(&schema.fields) {
                     self.value(node, &field.schema, value, definition, repetition)
-                        .map_err(|error| inside(name, error))?;
+                        .map_err(|error| error.in_field(name))?;
                 }
             }
             (Kind::Empty(node), Value::Struct(structure)) if structure.values.is_empty() => {
@@ -205,7 +205,7 @@ impl Columns {
         Ok(())
     }
 
-    /// Nothing in all columns below `node`.
+    /// Adds a null to all columns below `node`.
     fn null(&mut self, node: &Node, definition: i16, repetition: i16) {
         match &node.kind {
             Kind::Leaf(index) => {
@@ -223,7 +223,7 @@ impl Columns {
         }
     }
 
-    /// Takes back what a record that did not fit has left in some of the columns.
+    /// Removes the partial values of a rejected record.
     fn undo(&mut self) {
         for column in &mut self.all {
             while column.records > self.rows {
@@ -240,8 +240,8 @@ impl Columns {
 
     /// Encodes the string columns that have reached `threshold_bytes`.
     ///
-    /// The library cuts pages between batches of rows. Handing it whole batches gives the same file as one call at the end.
-    /// Columns inside lists have batches of varying length, and wait.
+    /// The library cuts pages between batches of rows. Passing it whole batches gives the same file as one call at the
+    /// end. Columns inside lists have batches of varying length, so they are not encoded early.
     pub(super) fn encode_large(
         &mut self,
         file: &SerializedFileWriter<Vec<u8>>,
@@ -321,26 +321,18 @@ fn part(schema: Option<&Schema>) -> Result<&Schema> {
     schema.ok_or_else(|| FormatError::record("the schema of a list or map does not say what is in it"))
 }
 
-pub(super) fn inside(field: &str, error: FormatError) -> FormatError {
-    match error {
-        FormatError::Record(text) if text.starts_with("field ") => FormatError::Record(text),
-        FormatError::Record(text) => FormatError::Record(format!("field {field:?}: {text}")),
-        other => other,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn decimals_are_widened_and_those_that_do_not_fit_are_refused() {
+    fn decimals_are_widened_and_oversized_ones_are_rejected() {
         assert_eq!(decimal(&[0x04, 0xd2]).unwrap(), 1234_i128.to_be_bytes());
         assert_eq!(decimal(&[0xff]).unwrap(), (-1_i128).to_be_bytes());
         assert_eq!(decimal(&[0xff, 0x7f]).unwrap(), (-129_i128).to_be_bytes());
         assert_eq!(decimal(&[]).unwrap(), 0_i128.to_be_bytes());
-        assert_eq!(decimal(&MOST.to_be_bytes()).unwrap(), MOST.to_be_bytes());
-        assert!(decimal(&(MOST + 1).to_be_bytes()).is_err());
+        assert_eq!(decimal(&MAX_DECIMAL.to_be_bytes()).unwrap(), MAX_DECIMAL.to_be_bytes());
+        assert!(decimal(&(MAX_DECIMAL + 1).to_be_bytes()).is_err());
         let mut wide = vec![0; 17];
         wide[0] = 1;
         assert!(decimal(&wide).is_err());

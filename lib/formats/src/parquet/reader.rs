@@ -99,7 +99,7 @@ pub fn without_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
 }
 
 impl ParquetReader {
-    /// Reads a file that comes as a stream: as a whole, since its schema stands at the end.
+    /// Reads a file from a stream. It is buffered whole, because its schema is in the footer.
     pub fn new(input: Box<dyn Read + Send>) -> Result<Self> {
         Self::buffered(input, ReadLimits::default())
     }
@@ -113,7 +113,7 @@ impl ParquetReader {
         Self::open_with(Bytes::from(bytes), limits, Unsigned64::Narrowest)
     }
 
-    /// Reads a file at any place, a row group at a time.
+    /// Reads a seekable file, one row group at a time.
     pub fn open(file: impl ChunkReader + 'static) -> Result<Self> {
         Self::open_with(file, ReadLimits::default(), Unsigned64::Narrowest)
     }
@@ -177,7 +177,7 @@ fn fits_signed(metadata: &ParquetMetaData) -> bool {
     chunks.filter(|chunk| chunk.column_descr().converted_type() == ConvertedType::UINT_64).all(fits)
 }
 
-/// Deeper schemas are refused (invariant 9).
+/// Deeper schemas are rejected (invariant 9).
 const MAX_DEPTH: u32 = 64;
 
 fn structure(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
@@ -251,7 +251,7 @@ fn primitive(kind: &Type, narrow: bool) -> Schema {
         (Some(LogicalType::Float16), _) => Schema::new(SchemaType::Float32),
         (_, ConvertedType::DATE) => named(SchemaType::Int32, logical::DATE),
         (_, ConvertedType::TIME_MILLIS) => named(SchemaType::Int32, logical::TIME),
-        // Connect's own types have no microseconds; these names are known to those who read change events.
+        // Connect's logical types have no microseconds, so use the names that consumers of change events know.
         (_, ConvertedType::TIME_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTime"),
         (_, ConvertedType::TIMESTAMP_MILLIS) => named(SchemaType::Int64, logical::TIMESTAMP),
         (_, ConvertedType::TIMESTAMP_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTimestamp"),
@@ -302,7 +302,7 @@ fn field_value(schema: &Arc<Schema>, field: Field) -> Result<Value> {
         Field::UShort(number) => Value::Int32(i32::from(number)),
         Field::UInt(number) => Value::Int64(i64::from(number)),
         Field::ULong(number) if schema.kind == SchemaType::Bytes => {
-            // The shortest two's complement has room for a sign bit.
+            // The shortest two's complement needs an extra sign bit.
             let length = (u64::BITS - number.leading_zeros()) as usize / 8 + 1;
             Value::Bytes(Bytes::copy_from_slice(&u128::from(number).to_be_bytes()[16 - length..]))
         }

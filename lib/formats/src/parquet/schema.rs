@@ -1,6 +1,5 @@
-//! Connect's schemas as Parquet's, with the tree by which values find their columns.
+//! Converts Connect schemas to Parquet, with the tree that maps values to columns.
 
-use super::columns::inside;
 use crate::{Clock, FormatError, NativeType, Result, native_type::is_nested_json};
 use levada_connector_api::{Schema, SchemaType, logical};
 use parquet::{
@@ -9,26 +8,26 @@ use parquet::{
 };
 use std::sync::Arc;
 
-/// Digits that a decimal column has; what Arrow, DuckDB and Spark read as a decimal.
+/// The precision of a decimal column, which Arrow, DuckDB and Spark can read as a decimal.
 pub(crate) const DECIMAL_DIGITS: i32 = 38;
-/// Bytes that hold so many digits.
+/// The bytes needed for that precision.
 pub(crate) const DECIMAL_BYTES: usize = 16;
-/// Deeper schemas are refused, since they are written by recursion (invariant 9).
+/// Deeper schemas are rejected, because they are written recursively (invariant 9).
 const MAX_DEPTH: u32 = 64;
 
 /// The only column of a struct without fields, which Parquet does not allow. It is always null.
 const PLACEHOLDER: &str = "__empty";
 
-/// Where the values of a schema go.
+/// Maps the values of a schema to columns.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// Whether null is a value: one more definition level.
+    /// Whether the value is nullable, which adds a definition level.
     pub optional: bool,
-    /// What it is made of.
+    /// The node's structure.
     pub kind: Kind,
 }
 
-/// What a node is made of.
+/// The structure of a node.
 #[derive(Debug)]
 pub(super) enum Kind {
     /// A column, by its index.
@@ -59,11 +58,11 @@ pub(crate) fn parquet_schema(schema: &Schema) -> Result<(TypePtr, Node, Vec<Leaf
     let mut builder = Builder { leaves: Vec::new() };
     let (fields, kind) = builder.fields(schema, Levels { definition: 0, repetition: 0, depth: 0 })?;
     let name = schema.name.as_deref().and_then(|name| name.rsplit('.').next()).unwrap_or("ConnectDefault");
-    let root = Type::group_type_builder(name).with_fields(fields).build().map_err(refused)?;
+    let root = Type::group_type_builder(name).with_fields(fields).build().map_err(library_error)?;
     Ok((Arc::new(root), Node { optional: false, kind }, builder.leaves))
 }
 
-fn refused(cause: parquet::errors::ParquetError) -> FormatError {
+fn library_error(cause: parquet::errors::ParquetError) -> FormatError {
     FormatError::record(format!("the schema can't be one of Parquet: {cause}"))
 }
 
@@ -87,7 +86,7 @@ impl Builder {
         let (mut types, mut nodes) = (Vec::new(), Vec::new());
         for field in &schema.fields {
             let (kind, node) =
-                self.node(&field.name, &field.schema, levels).map_err(|error| inside(&field.name, error))?;
+                self.node(&field.name, &field.schema, levels).map_err(|error| error.in_field(&field.name))?;
             types.push(kind);
             nodes.push((field.name.clone(), node));
         }
@@ -103,13 +102,13 @@ impl Builder {
         let repetition = if schema.optional { Repetition::OPTIONAL } else { Repetition::REQUIRED };
         let group = |logical, fields| {
             let group = Type::group_type_builder(name).with_repetition(repetition).with_logical_type(logical);
-            group.with_fields(fields).build().map(Arc::new).map_err(refused)
+            group.with_fields(fields).build().map(Arc::new).map_err(library_error)
         };
-        // Items of lists and maps stand in a repeated group of their own.
+        // The items of lists and maps are wrapped in a repeated group.
         let items = Levels { definition: levels.definition + 1, repetition: levels.repetition + 1, ..levels };
         let repeated = |name, fields| {
             let group = Type::group_type_builder(name).with_repetition(Repetition::REPEATED).with_fields(fields);
-            group.build().map(Arc::new).map_err(refused)
+            group.build().map(Arc::new).map_err(library_error)
         };
         let (kind, node) = match schema.kind {
             SchemaType::Struct => {
@@ -144,7 +143,7 @@ impl Builder {
                     column = column.with_length(16);
                 }
                 self.leaves.push(Leaf { physical, definition: levels.definition, repetition: levels.repetition });
-                (Arc::new(column.build().map_err(refused)?), Kind::Leaf(self.leaves.len() - 1))
+                (Arc::new(column.build().map_err(library_error)?), Kind::Leaf(self.leaves.len() - 1))
             }
         };
         Ok((kind, Node { optional: schema.optional, kind: node }))

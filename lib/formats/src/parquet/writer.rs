@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// How the pages of a file are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ConfigEnum)]
 pub enum ParquetCodec {
-    /// Not at all.
+    /// No compression.
     None,
     /// gzip.
     Gzip,
@@ -64,7 +64,7 @@ impl Default for ParquetOptions {
 }
 
 impl ParquetOptions {
-    /// What a file's name ends with.
+    /// The file extension.
     pub const fn extension(&self) -> &'static str {
         match self.codec {
             ParquetCodec::None => ".parquet",
@@ -99,7 +99,7 @@ fn failed(cause: ParquetError) -> FormatError {
 }
 
 impl ParquetWriter {
-    /// Begins a file.
+    /// Starts a file.
     pub(crate) fn new(options: ParquetOptions) -> Self {
         Self { options, early_bytes: EARLY_BYTES, begun: None }
     }
@@ -124,7 +124,7 @@ impl Begun {
         self.take(out)
     }
 
-    /// Moves what the file has got into `out`; the file counts its bytes by itself.
+    /// Moves the finished output into `out`. The file writer tracks its own position.
     fn take(&mut self, out: &mut Vec<u8>) -> Result<(), ParquetError> {
         self.file.flush()?;
         out.append(self.file.inner_mut());
@@ -193,7 +193,7 @@ mod tests {
             let row = Value::structure(Arc::clone(&schema), values.clone());
             writer.write(None, &row, &mut out).unwrap();
             if number % 1024 == 1023 {
-                // Its first columns are taken back.
+                // The values of its first columns are removed again.
                 values[3] = Value::Null;
                 writer.write(None, &Value::structure(Arc::clone(&schema), values), &mut out).unwrap_err();
             }

@@ -1,4 +1,4 @@
-//! Recognizes files that are not text, so that nobody is sent looking for their charset.
+//! Recognizes binary files, so that their error does not suggest a charset problem.
 
 /// A kind of file that is not text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,7 +1,8 @@
-//! From the bytes of a text file to UTF-8.
+//! Decodes a text file to UTF-8.
 //!
-//! A byte order mark says the encoding, then the configuration, then text of two-byte units is known by its zeros; else it is
-//! UTF-8. Bytes that are no text are an error with their place and the likely encoding: which one it is only people know.
+//! The encoding comes from a byte order mark, then from the configuration, then from the zero bytes of UTF-16, and
+//! otherwise is UTF-8. Invalid bytes are an error with their position and the likely encoding, which only the user can
+//! confirm.
 
 mod binary;
 
@@ -10,16 +11,16 @@ pub use binary::Binary;
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::io::{self, Read};
 
-/// Bytes that are read to tell the encoding.
+/// Bytes that are sampled to detect the encoding.
 const SAMPLE: usize = 4096;
 /// Bytes of one read.
 const CHUNK: usize = 64 * 1024;
 
-/// Bytes that are no text of the encoding.
+/// Bytes that are invalid in the file's encoding.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("byte {at} is not valid text in {encoding}; the file is likely to be in {likely}")]
 pub struct NotText {
-    /// Where they are in the file, unpacked.
+    /// Their offset in the decompressed file.
     pub at: u64,
     /// The encoding that the file was read in.
     pub encoding: &'static str,
@@ -27,7 +28,8 @@ pub struct NotText {
     pub likely: &'static str,
 }
 
-/// The encoding of a name as Java or the web knows it, any case; `utf-16` alone is big-endian where there is no mark.
+/// The encoding with a Java or WHATWG name, in any case. Plain `utf-16` is big-endian unless there is a byte order
+/// mark.
 pub fn encoding_named(name: &str) -> Option<&'static Encoding> {
     let name = name.trim();
     if name.eq_ignore_ascii_case("utf-16") {
@@ -37,7 +39,7 @@ pub fn encoding_named(name: &str) -> Option<&'static Encoding> {
         .or_else(|| Encoding::for_label_no_replacement(name.replace('_', "-").as_bytes()))
 }
 
-/// The encoding that `bytes` are likely to be in: a hint for people.
+/// The likely encoding of `bytes`, as a hint for the user.
 pub(crate) fn likely_encoding(bytes: &[u8]) -> &'static str {
     if let Some(wide) = wide(bytes) {
         return wide.name();
@@ -47,7 +49,7 @@ pub(crate) fn likely_encoding(bytes: &[u8]) -> &'static str {
     detector.guess(None, chardetng::Utf8Detection::Allow).name()
 }
 
-/// Text of two-byte units has zeros at every other place where most characters are Latin.
+/// Detects UTF-16, in which mostly Latin text has a zero in every other byte.
 fn wide(bytes: &[u8]) -> Option<&'static Encoding> {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let (even, odd, least) = (zeros(0), zeros(1), bytes.len() / 4);
@@ -58,8 +60,8 @@ fn wide(bytes: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Reads a text file as UTF-8. Its errors of the kind [`io::ErrorKind::InvalidData`] hold a [`NotText`] or a [`Binary`]; all text before the
-/// place is read first.
+/// Reads a text file as UTF-8. Its errors of the kind [`io::ErrorKind::InvalidData`] hold a [`NotText`] or a
+/// [`Binary`], and are returned after all preceding text.
 pub struct TextReader<R> {
     input: R,
     decoder: Decoder,
@@ -69,7 +71,7 @@ pub struct TextReader<R> {
     /// Position of the first byte of `raw` in the file.
     base: u64,
     ended: bool,
-    /// Whether the decoder was told of the end.
+    /// Whether the decoder has been given the end of the input.
     finished: bool,
     text: Vec<u8>,
     given: usize,
@@ -79,7 +81,7 @@ pub struct TextReader<R> {
 }
 
 impl<R: Read> TextReader<R> {
-    /// Over a file from its start.
+    /// Reads a file from its start.
     pub fn new(mut input: R, declared: Option<&'static Encoding>) -> io::Result<Self> {
         let mut raw = Vec::new();
         input.by_ref().take(SAMPLE as u64).read_to_end(&mut raw)?;
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_named_with_the_likely_encoding() {
+    fn invalid_bytes_are_reported_with_the_likely_encoding() {
         let mut bytes = "a line\n".repeat(20_000).into_bytes();
         bytes.extend(b"se\xf1or Mu\xf1oz\n");
         let error = read(&bytes, "").unwrap_err();

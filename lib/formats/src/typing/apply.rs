@@ -1,4 +1,4 @@
-//! Plain values as those of a schema.
+//! Converts schemaless values to values of a schema.
 
 use super::{Form, Node, Object, infer::position_from};
 use crate::{FormatError, Result, embedded_json, json_value::type_name, limits::ValueCount};
@@ -6,7 +6,7 @@ use jiff::{Timestamp, civil::Date};
 use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
 use std::sync::Arc;
 
-/// A plain value as one of a JSON Schema. Properties that the schema allows and does not declare are left out.
+/// Converts a schemaless value by a JSON Schema. Properties that the schema allows but does not declare are dropped.
 pub(super) fn by_plan(node: &Node, value: &Value, count: &ValueCount) -> Result<Value> {
     Ok(match (&node.form, value) {
         (Form::Json, Value::Null) if node.schema.optional => Value::Null,
@@ -35,19 +35,19 @@ fn by_properties(
         let name = name_of(name)?;
         match object.properties.get_full(name) {
             Some((index, _, node)) => {
-                values[index] = by_plan(node, value, count).map_err(|error| inside(name, error))?;
+                values[index] = by_plan(node, value, count).map_err(|error| error.in_field(name))?;
             }
             None if object.open || value.is_null() || is_empty(value) => {}
             None => {
                 let fix = "add it, or allow additionalProperties there to leave such fields out";
-                return Err(FormatError::record(format!("field {name:?} is not in the schema; {fix}")));
+                return Err(FormatError::of_field(format!("{name:?} is not in the schema; {fix}")));
             }
         }
     }
     complete(schema, values)
 }
 
-/// A plain value as one of `schema`; an error where it is none.
+/// Converts a schemaless value to `schema`, or fails if it does not match.
 pub(super) fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
     Ok(match (schema.kind, value) {
         (_, Value::Null) if schema.optional => Value::Null,
@@ -79,7 +79,7 @@ pub(super) fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
             let days = date.duration_since(Date::constant(1970, 1, 1)).as_hours() / 24;
             Value::Int32(days as i32)
         }
-        // Of a field that has had different kinds of values.
+        // The field has had values of different kinds.
         (SchemaType::String, other) if schema.optional => Value::String(embedded_json::text_of(other, None)?),
         (kind, _) => {
             let (found, wanted) = (embedded_json::value_type(value), type_name(kind));
@@ -94,11 +94,11 @@ fn structure(schema: &Arc<Schema>, entries: &[(Value, Value)]) -> Result<Value> 
         let name = name_of(name)?;
         match position_from(&schema.fields, next, |field| field.name == name) {
             Some(place) => {
-                values[place] = typed(&schema.fields[place].schema, value).map_err(|error| inside(name, error))?;
+                values[place] = typed(&schema.fields[place].schema, value).map_err(|error| error.in_field(name))?;
                 next = place + 1;
             }
             None if value.is_null() || is_empty(value) => {}
-            None => return Err(FormatError::record(format!("field {name:?} is not in the schema"))),
+            None => return Err(FormatError::of_field(format!("{name:?} is not in the schema"))),
         }
     }
     complete(schema, values)
@@ -115,12 +115,12 @@ fn name_of(key: &Value) -> Result<&str> {
 fn complete(schema: &Arc<Schema>, values: Vec<Value>) -> Result<Value> {
     let missing = schema.fields.iter().zip(&values).find(|(field, value)| value.is_null() && !field.schema.optional);
     if let Some((field, _)) = missing {
-        return Err(FormatError::record(format!("field {:?} is missing, and its schema requires it", field.name)));
+        return Err(FormatError::of_field(format!("{:?} is missing, and its schema requires it", field.name)));
     }
     Ok(Value::structure(Arc::clone(schema), values))
 }
 
-/// Whether an object has nothing in it that an inferred schema would have a place for.
+/// Whether an object has no field that an inferred schema would include.
 fn is_empty(value: &Value) -> bool {
     matches!(value, Value::Map(entries) if entries.iter().all(|(_, value)| value.is_null() || is_empty(value)))
 }
@@ -131,12 +131,4 @@ fn part(schema: Option<&Arc<Schema>>) -> Result<&Arc<Schema>> {
 
 fn not(text: &Str, what: &str) -> FormatError {
     FormatError::record(format!("{:?} is not {what}", text.as_str()))
-}
-
-fn inside(field: &str, error: FormatError) -> FormatError {
-    match error {
-        FormatError::Record(text) if text.starts_with("field ") => FormatError::Record(text),
-        FormatError::Record(text) => FormatError::Record(format!("field {field:?}: {text}")),
-        other => other,
-    }
 }

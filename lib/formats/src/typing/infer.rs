@@ -1,13 +1,13 @@
-//! What kind of values a field has had.
+//! Infers the kind of a field from its values.
 
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::sync::Arc;
 
-/// Kinds, each of which holds what those before it hold or stands beside them.
+/// The inferred kinds. Each either includes the values of an earlier one or is unrelated to it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Kind {
-    /// Nothing but null.
+    /// Only nulls so far.
     #[default]
     Unknown,
     /// True and false.
@@ -22,17 +22,17 @@ pub(super) enum Kind {
     List(Box<Kind>),
     /// Fields in the order in which they came.
     Object(Vec<(String, Kind)>),
-    /// Different kinds, as JSON texts.
+    /// Values of different kinds, stored as JSON strings.
     Mixed,
 }
 
-/// Deeper values are refused (invariant 9).
+/// Deeper values are rejected (invariant 9).
 const MAX_DEPTH: u32 = 64;
-/// Fields that an object may have: past them names are surely data (invariant 9).
+/// Maximum fields of an object. With more, the names are almost certainly data (invariant 9).
 const MAX_FIELDS: usize = 2000;
 
 impl Kind {
-    /// Makes room for a value; true when that has changed the kind.
+    /// Widens the kind to include a value, and returns whether it changed.
     pub(super) fn grow(&mut self, value: &Value, depth: u32) -> Result<bool> {
         if depth > MAX_DEPTH {
             return Err(FormatError::record(format!("the value is nested deeper than {MAX_DEPTH} levels")));

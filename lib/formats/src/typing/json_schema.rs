@@ -35,7 +35,7 @@ pub fn plan(root: JsonNode, dialect: Dialect) -> Result<Node> {
 struct Planner {
     dialect: Dialect,
     expansion: Expansion,
-    /// The schemas that declare the part being planned, or one around it. To meet one again is recursion.
+    /// The schemas that declare the part being planned or an enclosing part. Meeting one again means recursion.
     enclosing: Vec<HashSet<*const Json>>,
 }
 
@@ -90,7 +90,7 @@ impl Planner {
     fn merge<'a>(&mut self, schema: JsonNode<'a>, merged: &mut Merged<'a>, depth: usize) -> Result<()> {
         self.count(depth, 8 * (schema.list("oneOf").len() + schema.list("anyOf").len()))?;
         merged.schemas.push(schema);
-        // Branches that only add limits, such as `required`, make no union.
+        // Branches that only add constraints, such as `required`, do not form a union.
         let shapes = ["type", "properties", "items", "enum", "const", "$ref", "allOf", "anyOf", "oneOf"];
         for branches in [schema.list("oneOf"), schema.list("anyOf")] {
             if branches.iter().any(|branch| shapes.iter().any(|keyword| branch.get(keyword).is_some())) {

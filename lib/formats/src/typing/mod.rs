@@ -1,9 +1,9 @@
-//! Schemas for values that come without one, so that formats with types take plain JSON.
+//! Provides schemas for schemaless values, so that typed formats accept plain JSON.
 //!
-//! A [`Typing`] is given as a JSON Schema, or inferred by this rule: a topic's schema has every field that one of its records
-//! has had, all optional. Whole numbers are int64, and float64 once a number with a fraction has come; lists have one type of
-//! items; a field that has had values of different kinds is text, and holds them as JSON. A field that was never anything but
-//! null is left out.
+//! A [`Typing`] is given as a JSON Schema, or inferred as follows. A topic's schema has every field that any of its
+//! records has had, all optional. Integers are int64, and become float64 once a fraction appears. Lists have one item
+//! type. A field with values of different kinds is a string that holds them as JSON. A field that has only been null is
+//! omitted.
 //!
 //! [`plan`] maps a JSON Schema to Connect's model, for these sinks and for JsonSchemaConverter.
 
@@ -26,13 +26,13 @@ use std::{collections::HashMap, sync::Arc};
 /// Gives values a schema.
 #[derive(Debug)]
 pub enum Typing {
-    /// That of a JSON Schema.
+    /// Uses a JSON Schema.
     Given(Box<Given>),
     /// Inferred for each topic.
     Inferred(HashMap<Arc<str>, Inferred>),
 }
 
-/// What is known of a topic.
+/// The inferred schema of a topic.
 #[derive(Debug, Default)]
 pub struct Inferred {
     kind: Kind,
@@ -40,12 +40,12 @@ pub struct Inferred {
 }
 
 impl Typing {
-    /// By a JSON Schema.
+    /// Uses a JSON Schema.
     pub(crate) fn by_schema(text: &str) -> Result<Self> {
         Given::parse(text).map(|given| Self::Given(Box::new(given)))
     }
 
-    /// By a file with a JSON Schema. An error says what is wrong with the file.
+    /// Uses the JSON Schema in a file. The error describes the problem with the file.
     pub fn of_file(file: &str) -> std::result::Result<Self, String> {
         let text = std::fs::read_to_string(file).map_err(|cause| format!("the file can't be read: {cause}"))?;
         Self::by_schema(&text).map_err(|error| error.to_string())
@@ -59,7 +59,7 @@ impl Typing {
         Ok(self)
     }
 
-    /// By what the records have.
+    /// Infers schemas from the records.
     pub fn inferred() -> Self {
         Self::Inferred(HashMap::new())
     }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_schema_says_what_fields_are() {
+    fn a_json_schema_determines_the_field_types() {
         let schema = r##"{"title": "Order", "type": "object", "required": ["id", "at"], "additionalProperties": false, "properties": {
             "id": {"type": "integer"}, "at": {"type": "string", "format": "date-time"},
             "price": {"type": ["number", "null"]}, "home": {"$ref": "#/$defs/address"},
@@ -139,14 +139,17 @@ mod tests {
             (r#"{"id":1,"at":"2024-02-29T12:00:00Z","more":1}"#, "\"more\""),
         ] {
             let error = apply(&mut typing, json).unwrap_err();
-            assert!(matches!(&error, FormatError::Record(text) if text.contains(reason)), "{json}: {error}");
+            assert!(
+                matches!(&error, FormatError::Record(text) if text.to_string().contains(reason)),
+                "{json}: {error}"
+            );
         }
         for bad in ["{", r#"{"type":"array"}"#, r##"{"$ref":"#/$defs/x"}"##, r#"{"type":"object"}"#] {
             assert!(matches!(Typing::by_schema(bad), Err(FormatError::Config(_))), "{bad}");
         }
     }
 
-    /// The row that a JSON Schema makes of a value, as JSON.
+    /// The row that a JSON Schema produces for a value, as JSON.
     fn row(schema: serde_json::Value, validate: bool, json: &str) -> Result<String> {
         let (schema, value) = apply(&mut Typing::by_schema(&schema.to_string())?.validating(validate)?, json)?;
         Ok(crate::embedded_json::text_of(&value, schema.as_deref())?.to_string())
@@ -206,7 +209,7 @@ mod tests {
         assert_eq!(row(schema.clone(), false, r#"{"a":-5}"#).unwrap(), r#"{"a":-5}"#);
         let error = row(schema, true, r#"{"a":-5}"#).unwrap_err();
         assert!(
-            matches!(&error, FormatError::Record(text) if text.contains(r#""/a" violates the keyword "minimum""#)),
+            matches!(&error, FormatError::Record(text) if text.to_string().contains(r#""/a" violates the keyword "minimum""#)),
             "{error}"
         );
     }

@@ -7,7 +7,7 @@ use std::{collections::HashSet, sync::Arc};
 
 /// Name of the struct that stands for a union. Each branch is a field, and one field is set.
 pub const ONE_OF: &str = "io.confluent.connect.json.OneOf";
-/// Parameter of a string that is an enum. Each symbol is a further parameter, with `.SYMBOL` behind this name.
+/// The parameter of a string that is an enum. Each symbol is a further parameter, with the suffix `.SYMBOL`.
 pub const ENUM: &str = "io.confluent.connect.json.Enum";
 
 /// Connect's types that need `connect.type`, with their `type` and their `connect.type`.
@@ -26,13 +26,13 @@ pub const SCALARS: [(SchemaType, &str, &str); 7] = [
 pub struct Node {
     /// Connect's schema.
     pub schema: Arc<Schema>,
-    /// How a value looks in JSON.
+    /// How a value is represented in JSON.
     pub form: Form,
     /// The value of a missing property. Connect's schema may omit it, so that it does not replace an explicit null.
     pub default: Option<Value>,
 }
 
-/// How a value looks in JSON.
+/// How a value is represented in JSON.
 #[derive(Debug)]
 pub enum Form {
     /// Always null.
@@ -119,7 +119,7 @@ impl Node {
         node
     }
 
-    /// The schema, to change it.
+    /// The schema, for modification.
     pub fn edit(&mut self) -> &mut Schema {
         Arc::make_mut(&mut self.schema)
     }
@@ -128,7 +128,7 @@ impl Node {
     pub fn score<'a>(&self, names: impl Iterator<Item = &'a str>) -> usize {
         match &self.form {
             Form::Object(object) => 2 * names.filter(|name| object.properties.contains_key(*name)).count() + 1,
-            // These keep every property, and give way only to an object that declares them all.
+            // These keep every property, so only an object that declares them all scores higher.
             Form::Map(_) | Form::Free | Form::Json => 2 * names.count(),
             _ => 1,
         }
