@@ -22,7 +22,7 @@ pub struct CsvSource {
 }
 
 impl CsvSource {
-    /// Writes a file of so many rows, and starts the task.
+    /// Writes a file with `rows` rows, and starts the task.
     pub fn new(rows: usize) -> Result<Self, Error> {
         let home = tempfile::tempdir()?;
         let keys = [

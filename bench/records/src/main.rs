@@ -1,7 +1,8 @@
 //! Times the converters and the CSV source alone, on one thread and in CPU time.
 //!
-//! `records-bench [ROWS [FILTER]]` prints one JSON object for each measurement whose `converter`, `shape` and `direction`,
-//! joined by spaces, contain FILTER. `digest` is a hash of the results: two builds that agree on it convert alike.
+//! `records-bench [ROWS [FILTER]]` prints one JSON object for each measurement whose `converter`, `shape` and
+//! `direction`, joined by spaces, contain FILTER. `digest` is a hash of the results: two builds with the same digest
+//! convert identically.
 
 use levada_records_bench::{CONVERTERS, Codec, CsvSource, Error, Shape};
 use std::{

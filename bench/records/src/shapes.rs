@@ -10,7 +10,7 @@ pub enum Shape {
     Row,
     /// A change event with the 8 columns of the PostgreSQL bench.
     Event,
-    /// A row of so many columns, numbers and strings in turn.
+    /// A row with this many columns, alternating numbers and strings.
     Wide(usize),
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use levada_connector_api::{Header, Schema, SchemaType, Value};
 use std::sync::Arc;
 
-/// Bytes as they are.
+/// Passes bytes through unchanged.
 #[derive(Debug)]
 pub(crate) struct ByteArrayConverter {
     schema: Arc<Schema>,

@@ -8,7 +8,7 @@ use super::{
 use levada_connector_api::Config;
 use std::sync::Arc;
 
-/// What `GET /connector-plugins` says of a converter.
+/// A converter as `GET /connector-plugins` lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConverterInfo {
     /// Full class name.
@@ -48,8 +48,8 @@ fn unknown(name: &str) -> ConvertError {
     ConvertError::new(format!("class {name} could not be found; known converters are {}", known.join(", ")))
 }
 
-/// A converter for keys (`is_key`) or values; `config` holds its own keys, without a prefix. Those whose schemas are in a
-/// registry need one that their keys name.
+/// Creates a converter for keys (`is_key`) or values. `config` holds its keys without a prefix. A converter that uses a
+/// schema registry needs `schema.registry.url`.
 pub fn create(class: &str, is_key: bool, config: &Config) -> Result<Arc<dyn Converter>, ConvertError> {
     create_with(class, is_key, config, None)
 }

@@ -3,17 +3,16 @@
 use levada_connector_api::ConnectorError;
 use levada_formats::{FormatError, limits::LimitError};
 
-/// A failed conversion: of the kind that Java reports as `DataException` or `SerializationException`, where trying again
-/// does not help, or a retriable one.
+/// A failed conversion. It is either permanent, like Java's `DataException` and `SerializationException`, or retriable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{message}", place(.field))]
 pub struct ConvertError {
-    /// Lower-case text; holds no part of the record's data (invariant 12).
+    /// The message, in lower case. It contains no record data (invariant 12).
     pub message: String,
     /// Where in the value, as `order.items[2].price`; empty for the value itself.
     pub field: String,
-    /// Whether the same conversion may succeed later, since what it needs does not answer now. The record must then be
-    /// neither skipped nor failed.
+    /// Whether the conversion may succeed later, because a service that it needs is unavailable. The record must then
+    /// be neither skipped nor failed.
     pub retriable: bool,
 }
 
@@ -22,17 +21,17 @@ fn place(field: &str) -> String {
 }
 
 impl ConvertError {
-    /// An error with a text.
+    /// A permanent error.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), field: String::new(), retriable: false }
     }
 
-    /// An error that may pass.
+    /// A transient error.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self { retriable: true, ..Self::new(message) }
     }
 
-    /// The same of a part of a value: a field's name, or `[2]` for an item. Called from the inside out.
+    /// Prepends a field's name, or `[2]` for an item, to the error's path. Called from the innermost part outwards.
     #[must_use]
     pub fn within(mut self, part: &str) -> Self {
         let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };

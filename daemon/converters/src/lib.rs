@@ -1,19 +1,19 @@
 //! Converters between records' bytes and Connect values.
 //!
-//! Called by the task runners for each key, value and header, and by nobody else; so the byte paths
-//! are built to copy nothing where the value is bytes or text already.
+//! The task runners call them for every key, value and header, so values that are already bytes or strings are not
+//! copied.
 
 mod bytes_converter;
 mod catalog;
 mod error;
-#[cfg(test)]
-mod golden_tests;
 mod json;
 mod plugin;
 mod primitive;
 mod schema;
 mod simple_header;
 mod string;
+#[cfg(test)]
+mod tests;
 mod values_text;
 
 pub(crate) use bytes_converter::ByteArrayConverter;
@@ -48,10 +48,10 @@ pub trait Converter: Send + Sync {
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>, ConvertError>;
 
-    /// The value behind bytes, sharing them where it can.
+    /// Deserializes a value, sharing the input bytes where possible.
     fn to_connect(&self, topic: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError>;
 
-    /// As [`Converter::to_connect`], for converters that look at the record's headers too.
+    /// As [`Converter::to_connect`], for converters that also read the record's headers.
     fn to_connect_with(
         &self,
         topic: &str,
@@ -62,7 +62,7 @@ pub trait Converter: Send + Sync {
         self.to_connect(topic, bytes)
     }
 
-    /// The header that a record needs beside the bytes of [`Converter::from_connect`]; none for most converters.
+    /// The header that must accompany the bytes from [`Converter::from_connect`]. Most converters have none.
     fn header(
         &self,
         topic: &str,
@@ -73,13 +73,13 @@ pub trait Converter: Send + Sync {
         Ok(None)
     }
 
-    /// Whether a conversion may wait for something outside of the process, so that somebody has to watch it. Such a
-    /// converter writes all values but null into `scratch`.
+    /// Whether a conversion may block on an external service, and so must be monitored. Such a converter writes every
+    /// non-null value into `scratch`.
     fn may_wait(&self) -> bool {
         false
     }
 
-    /// The converter as one that takes whole batches, if it comes from a plugin.
+    /// The batch interface, if the converter comes from a plugin.
     fn as_plugin(&self) -> Option<&PluginConverter> {
         None
     }
@@ -94,10 +94,10 @@ pub trait HeaderConverter: Send + Sync {
     #[expect(clippy::wrong_self_convention, reason = "the name is that of Connect's interface")]
     fn from_connect_header(&self, topic: &str, header: &Header) -> Result<Option<Bytes>, ConvertError>;
 
-    /// The value behind a header's bytes.
+    /// Deserializes a header's value.
     fn to_connect_header(&self, topic: &str, key: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError>;
 
-    /// The converter as one that takes whole batches, if it comes from a plugin.
+    /// The batch interface, if the converter comes from a plugin.
     fn as_plugin(&self) -> Option<&PluginConverter> {
         None
     }

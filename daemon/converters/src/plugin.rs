@@ -158,7 +158,7 @@ pub fn serialized_header(header: &RawHeader) -> Header {
     Header { key: header.key.clone(), schema: None, value: serialized_value(header.value.clone()) }
 }
 
-/// Serialized headers as the log has them.
+/// Serialized headers in the log's format.
 pub fn raw_headers(headers: &[Header]) -> Vec<RawHeader> {
     let raw = |header: &Header| RawHeader { key: header.key.clone(), value: serialized_bytes(&header.value).cloned() };
     headers.iter().map(raw).collect()

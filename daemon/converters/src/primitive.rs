@@ -1,4 +1,4 @@
-//! The converters of numbers and booleans: Kafka's serializers' bytes.
+//! Converters for numbers and booleans, in the formats of Kafka's serializers.
 
 use super::{ConvertError, Converter, HeaderConverter, SchemaAndValue};
 use bytes::Bytes;
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_primitive_survives_both_ways() {
+    fn every_primitive_round_trips() {
         for (kind, value, bytes) in [
             (PrimitiveKind::Short, Value::Int16(-2), &b"\xff\xfe"[..]),
             (PrimitiveKind::Integer, Value::Int32(1), b"\0\0\0\x01"),

@@ -1,4 +1,5 @@
-//! `org.apache.kafka.connect.storage.SimpleHeaderConverter`: text out, and a guess at the type in.
+//! `org.apache.kafka.connect.storage.SimpleHeaderConverter`: writes values as strings, and infers their type when
+//! reading.
 
 use super::{ConvertError, HeaderConverter, SchemaAndValue, values_text};
 use bytes::Bytes;
@@ -6,7 +7,7 @@ use levada_connector_api::{Header, Schema, SchemaType, Value};
 use levada_java::values;
 use std::sync::Arc;
 
-/// See the module's documentation.
+/// The default header converter.
 #[derive(Debug, Default)]
 pub(crate) struct SimpleHeaderConverter {}
 
@@ -23,7 +24,7 @@ impl HeaderConverter for SimpleHeaderConverter {
     fn from_connect_header(&self, _topic: &str, header: &Header) -> Result<Option<Bytes>, ConvertError> {
         match &header.value {
             Value::Null => return Ok(None),
-            // As it is, without a copy.
+            // Avoid a copy.
             Value::String(text) => return Ok(Some(text.as_bytes().clone())),
             Value::Int64(number) if header.schema.as_ref().is_none_or(|schema| schema.name.is_none()) => {
                 return Ok(Some(number.to_string().into()));

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use levada_connector_api::{Config, Header, Schema, SchemaType, Str, Value};
 use std::sync::Arc;
 
-/// Text to text; other values as Java's `toString` prints them.
+/// Passes strings through, and prints other values as Java's `toString` does.
 #[derive(Debug)]
 pub(crate) struct StringConverter {
     schema: Arc<Schema>,

@@ -1,4 +1,4 @@
-//! Our converters against what Apache's print, captured by `tests/data/ConverterGoldens.java`.
+//! Compares the converters with the output of Apache Kafka's, captured by `tests/data/ConverterGoldens.java`.
 
 use super::{Converter, HeaderConverter, JsonConverter, SchemaAndValue, SimpleHeaderConverter, StringConverter};
 use bytes::Bytes;
@@ -181,10 +181,10 @@ fn headers_are_written_as_apache_writes_them() {
 fn header_types_are_guessed_as_apache_guesses_them() {
     for line in lines("infer") {
         let (text, expected) = line.split_once('\t').unwrap();
-        // Java reads no further than the comma and loses the rest; ours stays a string.
+        // Java stops at the comma and drops the rest. Levada keeps the whole string.
         let expected = match text {
             "1,2" => "string 1,2",
-            // Java prints the shortest digits only since its version 19; this was captured with 17.
+            // Java prints the shortest digits only since version 19. This was captured with 17.
             "123456789.123456789" => "float32 1.2345679E8",
             _ => expected,
         };
@@ -199,15 +199,15 @@ fn json_is_read_as_apache_reads_it() {
     for line in lines("read") {
         let [name, text, config, expected] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let expected = match name {
-            // By the contract no bytes are no value.
+            // By contract, empty bytes are null.
             "empty" => "- null",
-            // Java makes 0 of what is no number; ours is an error, which errors.tolerance may pass over.
+            // Java reads a non-number as 0. Levada reports an error, which errors.tolerance may skip.
             "wrong-type" => "<error>",
-            // Java wraps around to a negative number, and cuts the fraction.
+            // Java overflows to a negative number, and truncates the fraction.
             "big-int" | "fraction-as-int" => "<error>",
-            // What Java writes for a NaN it reads as 0.0.
+            // Java reads its own output for NaN as 0.0.
             "nan" => "float64 NaN",
-            // The schema's scale holds for the value too.
+            // The value is rescaled to the schema's scale.
             "decimal-rescaled" => "bytes/Decimal 123.40",
             _ => expected,
         };

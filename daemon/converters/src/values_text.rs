@@ -5,7 +5,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use levada_connector_api::{Schema, Value, java_text, schema::logical};
 use levada_java::calendar;
 
-/// Appends `value`; texts inside of containers are `embedded` and get quotes.
+/// Appends `value`. Strings inside containers are `embedded`, and are quoted.
 pub(super) fn print(value: &Value, schema: Option<&Schema>, embedded: bool, out: &mut String) {
     let name = schema.and_then(|schema| schema.name.as_deref());
     match (value, name) {

@@ -136,3 +136,6 @@ fn each<R>(records: &[R], mut apply: impl FnMut(&R) -> Result<Outcome<R>>) -> Ve
     }
     outcomes
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,7 @@ use levada_connector_api::{
     abi::stage::{BatchRecord, Stage, StageClass, StageKind},
 };
 
-/// A record kind that chains can be made for.
+/// A record type to which a chain can be applied.
 pub trait Chained: ConnectRecord + BatchRecord {
     /// An instance of `class` for records of this kind.
     fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>>;
@@ -152,7 +152,7 @@ fn guard(config: &Config, alias: &str, plugins: FindPlugin<'_>) -> Result<Instan
     predicate::create(&below(config, &prefix)).map(Instance::BuiltIn)
 }
 
-/// A transform that is applied only where its predicate says so; other records pass it as they are.
+/// A transform that is applied only to the records that its predicate selects. Others pass through unchanged.
 struct Guarded<R> {
     predicate: Predicate,
     negate: bool,
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negated_predicate_spares_what_it_matches() {
+    fn a_negated_predicate_skips_matching_records() {
         let config = config(&[
             ("transforms", "drop"),
             ("transforms.drop.type", "Filter"),

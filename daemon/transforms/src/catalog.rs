@@ -1,11 +1,11 @@
-//! All transform classes by name, and how an instance is made of a configuration.
+//! The transform classes by name, and their instantiation from a configuration.
 
 use super::{ConnectRecord, Part, Plugin, Transform, aiven, apache, cel, confluent, debezium, iceberg};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
 };
 
-/// Instances over one kind of record.
+/// Creates an instance for one record type.
 type Make<R> = fn(&'static str, Part, &Config) -> Result<Box<dyn Transform<R>>>;
 
 /// One class that `transforms.A.type` can name.
@@ -21,7 +21,7 @@ pub struct Class {
 }
 
 impl Class {
-    /// A class that looks at whole records.
+    /// A class that works on whole records.
     pub(super) const fn whole<T: Plugin>(name: &'static str) -> Self {
         Self::of::<T>(name, Part::Value)
     }
@@ -43,8 +43,7 @@ impl Class {
         (self.def)()
     }
 
-    /// What the keys' own checks do not find: whether an instance can be made. Only for a configuration that passed
-    /// them.
+    /// Checks that an instance can be created. Call it only after the configuration's keys have been validated.
     pub fn check(&self, config: &Config) -> Result<(), KeyError> {
         (self.check)(self.part, config)
     }
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_a_name_and_a_text() {
+    fn every_key_has_a_name_and_documentation() {
         for class in classes() {
             for key in class.config_def().keys {
                 assert!(!key.documentation.is_empty(), "{} {}", class.name, key.name);

@@ -1,11 +1,11 @@
-//! Names of fields, in the two syntaxes that Connect knows (KIP-821).
+//! Field paths, in Connect's two syntaxes (KIP-821).
 
 use levada_connector_api::{ConfigEnum, Field, Schema, Struct, Value};
 
 /// `field.syntax.version`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ConfigEnum)]
 pub(super) enum Syntax {
-    /// The text is the name.
+    /// The whole string is the name.
     #[default]
     #[config(name = "V1")]
     V1,
@@ -14,14 +14,14 @@ pub(super) enum Syntax {
     V2,
 }
 
-/// A field, maybe a nested one.
+/// The path of a field, which may be nested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FieldPath {
     steps: Vec<String>,
 }
 
 impl FieldPath {
-    /// Reads a name; the error says what is wrong with it.
+    /// Parses a path.
     pub(super) fn parse(text: &str, syntax: Syntax) -> Result<Self, String> {
         if syntax == Syntax::V1 || !text.contains(['.', '`']) {
             return Ok(Self { steps: vec![text.to_owned()] });
@@ -56,7 +56,7 @@ impl FieldPath {
         Some(schema.field(last)?.1)
     }
 
-    /// The field's definition and raw value in a struct; a null on the way gives a null.
+    /// The field's definition and raw value in a struct. A null parent yields null.
     pub(super) fn of_struct<'a>(&self, value: &'a Struct) -> Option<(Option<&'a Field>, &'a Value)> {
         let mut value = value;
         let (last, parents) = self.steps.split_last()?;

@@ -1,16 +1,14 @@
-//! Single message transforms: a chain of them stands between a task and its converters.
+//! Single message transforms, which run as a chain between a task and its converters.
 //!
-//! Called by the task runners, one record at a time on the task's thread, and by validation for the keys
-//! of a class. [`chain`] makes a connector's chain from its configuration; [`classes`] lists what
-//! there is. Transforms look at a record through [`ConnectRecord`], so that one piece of code serves
-//! sources and sinks. Their behaviour is that of the Java classes of the same names, to which golden
-//! cases hold them (`tests/data/TransformGoldens.java`). A link with a plugin's class is a [`BatchLink`].
+//! The task runners call them for each record on the task's thread, and validation uses their keys. [`chain`] builds a
+//! connector's chain from its configuration, and [`classes`] lists the available classes. Transforms access a record
+//! through [`ConnectRecord`], so the same code serves sources and sinks. They behave like the Java classes of the same
+//! names, which golden cases verify (`tests/data/TransformGoldens.java`). A link with a plugin's class is a
+//! [`BatchLink`].
 
 mod aiven;
 mod apache;
 mod batch;
-#[cfg(test)]
-mod batch_tests;
 mod build;
 mod catalog;
 mod cel;
@@ -18,16 +16,14 @@ mod confluent;
 mod debezium;
 mod expression;
 mod field_path;
-#[cfg(test)]
-mod golden_tests;
 mod iceberg;
 pub mod predicate;
 mod record;
-#[cfg(test)]
-mod reference_tests;
 mod schemas;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod topics;
 mod values;
 
@@ -75,8 +71,8 @@ trait Plugin: Sized + Send + 'static {
     /// Its keys, without a prefix.
     type Config: ConnectorConfig;
 
-    /// Makes one for a part of the record (which only classes with a `$Key` or `$Value` suffix look at).
-    /// The error names a key, as the configuration's own check did not find it.
+    /// Creates an instance. Only classes with a `$Key` or `$Value` suffix use `part`. The error names a key whose
+    /// problem validation did not detect.
     fn new(part: Part, config: Self::Config) -> Result<Self, KeyError>;
 
     /// See [`Transform::apply`].

@@ -1,6 +1,6 @@
-//! Predicates: which records a transform is for (KIP-585).
+//! Predicates, which select the records that a transform applies to (KIP-585).
 //!
-//! Made by [`crate::chain`] for the links that name one, and by validation for the keys of a class.
+//! [`crate::chain`] creates them for the links that name one, and validation uses their keys.
 
 use crate::{
     ConnectRecord, cel,

@@ -1,9 +1,9 @@
-//! A record as transforms and predicates see it, whichever way it goes.
+//! A source or sink record as transforms and predicates see it.
 
 use levada_connector_api::{Headers, Schema, SinkRecord, SourceRecord, Value};
 use std::sync::Arc;
 
-/// The half of a record that a `$Key` or `$Value` transform works on.
+/// The part of a record that a `$Key` or `$Value` transform works on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The key.
@@ -38,13 +38,13 @@ pub trait ConnectRecord: Clone + Send + 'static {
     /// Headers.
     fn headers(&self) -> &Headers;
 
-    /// Headers, to change.
+    /// The headers, for modification.
     fn headers_mut(&mut self) -> &mut Headers;
 
-    /// Schema and value of one half.
+    /// The schema and content of the key or the value.
     fn part(&self, part: Part) -> (&Option<Arc<Schema>>, &Value);
 
-    /// Schema and value of one half, to change.
+    /// The schema and content of the key or the value, for modification.
     fn part_mut(&mut self, part: Part) -> (&mut Option<Arc<Schema>>, &mut Value);
 
     /// Whether the value is null.
@@ -52,7 +52,7 @@ pub trait ConnectRecord: Clone + Send + 'static {
         self.part(Part::Value).1.is_null()
     }
 
-    /// Replaces one half.
+    /// Replaces the key or the value.
     fn set_part(&mut self, part: Part, schema: Option<Arc<Schema>>, value: Value) {
         let (old_schema, old_value) = self.part_mut(part);
         (*old_schema, *old_value) = (schema, value);

@@ -1,12 +1,12 @@
-//! Schemas that transforms make of other schemas, kept so that records of one schema share one result.
+//! Caches the schemas that transforms derive, so that records with the same schema share one result.
 
 use levada_connector_api::{ConnectorError, Field, Result, Schema, SchemaType, Value};
 use std::sync::Arc;
 
-/// Results kept; a connector's records rarely have more schemas alive than it has tables.
+/// Maximum cached results. A connector rarely has more live schemas than tables.
 const CAPACITY: usize = 64;
 
-/// Schemas made of others. The oldest goes when there are too many.
+/// A cache of derived schemas, which evicts the oldest entry when full.
 #[derive(Debug)]
 pub(super) struct SchemaCache<K = ()> {
     entries: Vec<(Arc<Schema>, K, Arc<Schema>)>,
@@ -20,7 +20,7 @@ impl<K> Default for SchemaCache<K> {
 }
 
 impl<K: PartialEq> SchemaCache<K> {
-    /// What was made of `schema` under `key`, else what `make` makes of it now.
+    /// The cached result for `schema` and `key`. `make` computes it on a miss.
     pub(super) fn get(
         &mut self,
         schema: &Arc<Schema>,
@@ -31,7 +31,7 @@ impl<K: PartialEq> SchemaCache<K> {
         if let Some((_, _, made)) = self.entries.iter().find(same) {
             return Ok(Arc::clone(made));
         }
-        // The same schema may come as another object, from another batch.
+        // Another batch may carry an equal schema as a different instance.
         let equal = self.entries.iter().find(|entry| entry.1 == key && *entry.0 == **schema);
         let made = match equal {
             Some((_, _, made)) => Arc::clone(made),
@@ -48,8 +48,8 @@ impl<K: PartialEq> SchemaCache<K> {
     }
 }
 
-/// A struct schema with the name, version, doc and parameters of another and no fields. As Java's builder of the same
-/// purpose it is required and has no default.
+/// An empty struct schema with the name, version, doc and parameters of another. As with Java's `copySchemaBasics`, it
+/// is required and has no default.
 pub(super) fn basics(source: &Schema) -> Schema {
     Schema {
         name: source.name.clone(),
@@ -100,7 +100,7 @@ pub(super) fn logical(kind: SchemaType, name: &str, optional: bool) -> Schema {
     Schema { version: Some(1), optional, ..Schema::new(kind).named(name) }
 }
 
-/// An error when a struct's value may not be null and is.
+/// Fails if a required field is null.
 pub(super) fn check_null(field: &Field, value: &Value) -> Result<()> {
     if value.is_null() && !field.schema.optional && field.schema.default.is_none() {
         let kind = format!("{:?}", field.schema.kind).to_uppercase();
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_schemas_share_what_was_made_of_them() {
+    fn equal_schemas_share_a_cache_entry() {
         let mut cache = SchemaCache::default();
         let schema = |name: &str| Arc::new(Schema::new(SchemaType::Struct).named(name));
         let first = cache.get(&schema("a"), 1, |schema| Ok(basics(schema))).unwrap();

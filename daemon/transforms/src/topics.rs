@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-/// Names that are kept; beyond that, all are forgotten.
+/// Maximum cached names. A full cache is cleared.
 const CAPACITY: usize = 1024;
 const MAX_NAME_BYTES: usize = 249;
 

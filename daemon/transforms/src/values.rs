@@ -1,10 +1,10 @@
-//! What transforms share in reading values: maps by name, structs by field, and the errors of the wrong type.
+//! Helpers for reading values: map entries by name, struct fields, and type errors.
 
 use super::record::{ConnectRecord, Part};
 use levada_connector_api::{ConnectorError, Field, Result, Schema, Struct, Value};
 use std::sync::Arc;
 
-/// The value of a name in a map with text keys.
+/// The value for a name in a map with string keys.
 pub(super) fn entry<'a>(map: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
     map.iter().find(|(key, _)| is_name(key, name)).map(|(_, value)| value)
 }
@@ -40,7 +40,7 @@ pub(super) fn is_name(key: &Value, name: &str) -> bool {
     matches!(key, Value::String(key) if *key == *name)
 }
 
-/// A field's value: with `replace`, a null of a field that has a default reads as that.
+/// A field's value. With `replace`, a null is replaced by the field's default.
 pub(super) fn field_value(field: &Field, value: &Value, replace: bool) -> Value {
     match (&field.schema.default, value) {
         (Some(default), Value::Null) if replace => default.clone(),
@@ -58,7 +58,7 @@ pub(super) fn into_field_value(field: &Field, value: Value, replace: bool) -> Va
 
 /// What a transform works on: the two modes of every Connect transform.
 pub(super) enum Taken {
-    /// No value at all; the record is as it was.
+    /// There is no value, and the record is unchanged.
     Null,
     /// A value with a schema that is a struct.
     Struct(Struct),
@@ -66,7 +66,7 @@ pub(super) enum Taken {
     Map(Vec<(Value, Value)>),
 }
 
-/// Takes a part of a record out, to be put back changed; the error of what is neither struct nor map names `purpose`.
+/// Takes the key or value out of a record for modification. Fails, naming `purpose`, unless it is a struct or a map.
 pub(super) fn take<R: ConnectRecord>(record: &mut R, part: Part, purpose: &str) -> Result<Taken> {
     let (schema, value) = record.part_mut(part);
     match (schema.is_some(), std::mem::take(value)) {

@@ -1,13 +1,13 @@
-//! Compatibility levels, and what stands against a schema.
+//! Compatibility levels, and the problems that make a schema incompatible.
 
 use crate::Parsed;
 use std::fmt;
 
-/// Most problems that one comparison reports (invariant 9).
+/// Maximum problems that one comparison reports (invariant 9).
 pub(crate) const MAX_PROBLEMS: usize = 100;
 const TOO_COMPLEX: &str = "SCHEMA_TOO_COMPLEX";
 
-/// What a new schema must be able to do.
+/// The compatibility that a new schema must have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     /// Anything goes.
@@ -21,9 +21,9 @@ pub enum Level {
     Forward,
     /// All versions read its data.
     ForwardTransitive,
-    /// Both, with the latest version.
+    /// Backward and forward compatible with the latest version.
     Full,
-    /// Both, with all versions.
+    /// Backward and forward compatible with all versions.
     FullTransitive,
 }
 
@@ -48,7 +48,7 @@ impl Level {
         Self::ALL.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(level, _)| *level)
     }
 
-    /// Whether all versions count and not the latest alone.
+    /// Whether all versions are compared, rather than only the latest.
     pub(crate) fn is_transitive(self) -> bool {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
@@ -61,7 +61,7 @@ impl Level {
         matches!(self, Self::Forward | Self::ForwardTransitive | Self::Full | Self::FullTransitive)
     }
 
-    /// What stands against `new` beside `old`; nothing where it is compatible.
+    /// The incompatibilities between `new` and `old`; empty if there are none.
     pub fn problems(self, new: &Parsed, old: &Parsed) -> Vec<Problem> {
         let mut problems = Vec::new();
         if self.reads_old() {
@@ -85,11 +85,11 @@ impl fmt::Display for Level {
 pub struct Problem {
     /// Confluent's name of the kind.
     pub kind: &'static str,
-    /// Where in the schema that reads.
+    /// The location in the reader's schema.
     pub path: String,
-    /// What is wrong there, for people.
+    /// A description for users.
     pub text: String,
-    /// Whether it is the old schema that reads the new one's data; `text` calls the one that reads the new one.
+    /// Whether the old schema is the reader. `text` always calls the reader the new schema.
     pub by_old: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What makes a schema: its text and all that belongs to it, without the subjects that it stands in.
+//! The content of a schema: its text, references, metadata and rules, independent of any subject.
 
 use crate::{hash, state::text_field};
 use serde_json::{Map, Value as Json, json};
@@ -25,7 +25,7 @@ impl SchemaType {
         }
     }
 
-    /// The type of that name; none means Avro.
+    /// Parses a type name. A missing name means Avro.
     pub fn parse(name: Option<&str>) -> Option<Self> {
         let Some(name) = name.filter(|name| !name.is_empty()) else { return Some(Self::Avro) };
         [Self::Avro, Self::Json, Self::Protobuf].into_iter().find(|kind| kind.name() == name)
@@ -43,18 +43,18 @@ pub struct Reference {
     pub version: i32,
 }
 
-/// See the module's documentation.
+/// The content of a schema.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Content {
     /// Language.
     pub schema_type: SchemaType,
     /// Text.
     pub schema: String,
-    /// Schemas that it uses.
+    /// The schemas that it refers to.
     pub references: Vec<Reference>,
-    /// `metadata`, as it came.
+    /// `metadata`, as received.
     pub metadata: Option<Json>,
-    /// `ruleSet`, as it came.
+    /// `ruleSet`, as received.
     pub rule_set: Option<Json>,
 }
 
@@ -64,7 +64,7 @@ impl Content {
         Self { schema_type, schema: schema.into(), ..Self::default() }
     }
 
-    /// The fields of a request, an answer or a record; `None` for a type that nobody knows.
+    /// Reads the fields of a request, response or record. Returns `None` for an unknown schema type.
     pub fn from_json(object: &Map<String, Json>) -> Option<Self> {
         let present = |key: &str| object.get(key).filter(|value| !value.is_null()).cloned();
         let references = object.get("references").and_then(Json::as_array).into_iter().flatten();
@@ -83,7 +83,7 @@ impl Content {
         })
     }
 
-    /// Adds the fields that are not empty, in the order of Confluent's records. Avro goes without saying.
+    /// Adds the non-empty fields, in the order of Confluent's records. The type is omitted for Avro, the default.
     pub fn write(&self, out: &mut Map<String, Json>) {
         if self.schema_type != SchemaType::Avro {
             out.insert("schemaType".into(), json!(self.schema_type.name()));

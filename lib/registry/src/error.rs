@@ -1,4 +1,4 @@
-//! Refusals, with the codes that clients know.
+//! Registry errors, with Confluent's error codes.
 
 use crate::Level;
 
@@ -16,7 +16,7 @@ pub enum SchemaError {
     TooLarge(String),
 }
 
-/// Why a request is refused.
+/// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
     /// There is no such subject.
@@ -25,13 +25,13 @@ pub enum RegistryError {
     /// The subject has no such version.
     #[error("Version {0} not found.")]
     NoVersion(i32),
-    /// There is no such schema; the text names an id, where one was asked for.
+    /// The schema does not exist. The string has the id, if one was requested.
     #[error("Schema{0} not found")]
     NoSchema(String),
-    /// The subject was deleted before; `permanent=true` removes it for good.
+    /// The subject is already soft-deleted. `permanent=true` deletes it permanently.
     #[error("Subject '{0}' was soft deleted. Set permanent=true to delete permanently")]
     SubjectDeleted(String),
-    /// A permanent deletion comes after an ordinary one.
+    /// A permanent deletion requires a soft deletion first.
     #[error("Subject '{0}' was not deleted first before being permanently deleted")]
     SubjectNotDeleted(String),
     /// As [`RegistryError::SubjectDeleted`], of one version.
@@ -46,25 +46,25 @@ pub enum RegistryError {
     /// The subject has no mode of its own.
     #[error("Subject '{0}' does not have subject-level mode configured")]
     NoMode(String),
-    /// The schema can't take the place of an earlier one.
+    /// The schema is incompatible with an earlier version.
     #[error("Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]", .details.join(", "))]
     Incompatible {
         /// Subject.
         subject: String,
-        /// Level that was asked for.
+        /// The required compatibility level.
         level: Level,
-        /// What is wrong, with the earlier version.
+        /// The problems, and the earlier version that they concern.
         details: Vec<String>,
     },
-    /// The schema, its type or a reference can't be read.
+    /// The schema, its type or a reference is invalid.
     #[error("{0}")]
     InvalidSchema(String),
-    /// No version number.
+    /// The version is invalid.
     #[error(
         "The specified version '{0}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string \"latest\""
     )]
     InvalidVersion(String),
-    /// No compatibility level.
+    /// The compatibility level is invalid.
     #[error("{0}")]
     InvalidLevel(String),
     /// No mode.
@@ -76,16 +76,16 @@ pub enum RegistryError {
     /// Another schema uses this version.
     #[error("One or more references exist to the schema {{subject={0},version={1}}}.")]
     Referenced(String, i32),
-    /// No name of a subject.
+    /// The subject name is invalid.
     #[error("The specified subject '{0}' is not a valid subject.")]
     InvalidSubject(String),
-    /// Larger than a registry takes.
+    /// The schema exceeds the registry's size limit.
     #[error("{0}")]
     TooLarge(String),
 }
 
 impl RegistryError {
-    /// The code in the answer; a hundredth of it is the HTTP status.
+    /// The error code of the response. Dividing it by 100 gives the HTTP status.
     pub fn code(&self) -> u32 {
         match self {
             Self::NoSubject(_) => 40401,

@@ -1,10 +1,10 @@
-//! The hash over a schema by which registries know it again.
+//! The hash by which registries identify a schema.
 
 use crate::Content;
 use md5::{Digest, Md5};
 use serde_json::Value as Json;
 
-/// MD5 over the text and all that belongs to it, in the order of Confluent's registry.
+/// The MD5 of a schema's whole content, in the field order of Confluent's registry.
 pub(crate) fn md5(content: &Content) -> [u8; 16] {
     let mut hash = Md5::new();
     hash.update(content.schema.as_bytes());
@@ -51,7 +51,7 @@ fn text(value: Option<&Json>, hash: &mut Md5) {
     }
 }
 
-/// Texts of a list or an object by their names, whatever order they came in.
+/// Hashes the strings of an array or object in sorted order.
 fn sorted(value: Option<&Json>, hash: &mut Md5) {
     match value {
         Some(Json::Array(items)) => {
@@ -76,7 +76,7 @@ fn sorted(value: Option<&Json>, hash: &mut Md5) {
     }
 }
 
-/// The bytes as a UUID's text.
+/// Formats the bytes as a UUID.
 pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
     [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::encode(&bytes[group])).join("-")
 }

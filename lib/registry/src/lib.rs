@@ -1,12 +1,12 @@
 //! A schema registry without I/O.
 //!
 //! - [`State`] is a replay of the records that Confluent's registry keeps in the topic `_schemas`.
-//! - Decisions are pure: [`State`] and a request in; an answer and the records that make it true out, as a [`Change`]. Whoever
-//!   owns the topic appends them and replays them with [`State::apply`].
+//! - Decisions are pure. They take a [`State`] and a request, and return a [`Change`]: the response and the records to
+//!   append. The owner of the topic appends them and replays them with [`State::apply`].
 //! - A [`Proposal`] orders the changes of several nodes.
-//! - [`Parsed`] is a schema that was read; it knows its canonical text and whether it reads the data of another one.
+//! - [`Parsed`] is a parsed schema. It provides the canonical text and the compatibility check.
 //!
-//! The daemon owns the topic, answers the REST interface and gives its converters the same state.
+//! The daemon owns the topic, serves the REST API, and shares the state with its converters.
 
 pub mod avro;
 mod compatible;

@@ -1,8 +1,8 @@
-//! A schema that was read, whatever its language.
+//! A parsed schema of any language.
 
 use crate::{Content, JsonSchema, Problem, ProtobufSchema, Reference, SchemaError, SchemaType, avro, json, protobuf};
 
-/// See the module's documentation.
+/// A parsed Avro, JSON or Protobuf schema.
 #[derive(Clone, Debug)]
 pub struct Parsed(Language);
 
@@ -14,7 +14,7 @@ enum Language {
 }
 
 impl Parsed {
-    /// Reads a schema; `references` has the schemas that it uses, those first that others use. The error says what is wrong.
+    /// Parses a schema. `references` has the referenced schemas, each before those that refer to it.
     pub fn parse(content: &Content, references: &[(Reference, &Content)]) -> Result<Self, String> {
         if let Some((other, _)) = references.iter().find(|(_, other)| other.schema_type != content.schema_type) {
             return Err(format!("the reference {} is a schema of another type", other.name));
@@ -41,7 +41,7 @@ impl Parsed {
         }
     }
 
-    /// The text that is kept: two texts that say the same in other words, such as with other blanks, have one.
+    /// The text that is stored. Schemas that differ only in formatting have the same one.
     pub fn canonical(&self) -> &str {
         match &self.0 {
             Language::Avro(schema) => &schema.text,
@@ -50,7 +50,7 @@ impl Parsed {
         }
     }
 
-    /// The same without regard to any order that has no meaning.
+    /// The canonical text, with everything sorted whose order is insignificant.
     pub(crate) fn normalized(&self) -> &str {
         match &self.0 {
             Language::Avro(schema) => &schema.normalized,
@@ -59,7 +59,7 @@ impl Parsed {
         }
     }
 
-    /// The name of the type that values have: what subject name strategies use.
+    /// The name of the top-level type, which subject name strategies use.
     pub fn name(&self) -> Option<&str> {
         match &self.0 {
             Language::Avro(schema) => schema.name(),

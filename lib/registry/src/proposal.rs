@@ -1,9 +1,10 @@
 //! Orders the changes of several nodes through the topic itself, so that no id and no version is given out twice.
 //!
-//! A node reads the topic to its end, decides, and appends a proposal: the records of the change, and the offset at which the
-//! node expects the proposal to land. The proposal is accepted if it lands there, because then the node has seen every earlier
-//! record. Otherwise the node decides again. After an accepted proposal the node appends the records themselves and a mark
-//! that they are complete. Nobody proposes before that mark; if the node dies, another node appends records and mark.
+//! A node reads the topic to its end, decides, and appends a proposal: the records of the change, and the offset at
+//! which the node expects the proposal to land. The proposal is accepted if it lands there, because then the node has
+//! seen every earlier record. Otherwise the node decides again. After an accepted proposal the node appends the records
+//! themselves and a completion mark. No node proposes before that mark. If the node dies, another node appends the
+//! records and the mark.
 //!
 //! Proposals and marks have the key `NOOP`, whose records Confluent's registry skips and compaction removes.
 
@@ -34,7 +35,7 @@ impl Proposal {
         self.records.iter().cloned().chain([noop(&json!({ "completed": self.offset }))]).collect()
     }
 
-    /// Takes the next record of the topic. `open` is the accepted proposal that is not complete yet.
+    /// Applies the next record of the topic. `open` is the accepted proposal that is not yet complete.
     pub fn follow(open: &mut Option<Self>, offset: i64, key: &[u8], value: Option<&[u8]>) {
         let Some(Ok(value)) = value.filter(|_| key == KEY).map(serde_json::from_slice::<Json>) else { return };
         if value["proposed"] == offset {

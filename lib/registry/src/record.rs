@@ -1,11 +1,11 @@
-//! Records of the topic `_schemas`, in Confluent's format. Compaction compares the bytes of keys: the order of their fields
-//! stays as it is.
+//! Records of the topic `_schemas`, in Confluent's format. Compaction compares keys as bytes, so the order of their
+//! fields must not change.
 
 use crate::{Content, hash};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value as Json, json};
 
-/// A record to append; without a value it removes what its key had.
+/// A record to append. Without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Key, as JSON.
@@ -31,7 +31,7 @@ impl Record {
         Self::new(schema_key(subject, version), Some(Json::Object(value)))
     }
 
-    /// A version that is gone for good.
+    /// The tombstone of a permanently deleted version.
     pub(crate) fn no_schema(subject: &str, version: i32) -> Self {
         Self::new(schema_key(subject, version), None)
     }
@@ -42,13 +42,13 @@ impl Record {
         Self::new(key, Some(json!({ "context": context, "lastId": id })))
     }
 
-    /// All versions up to `version` are deleted.
+    /// Soft-deletes all versions up to `version`.
     pub(crate) fn delete_subject(subject: &str, version: i32) -> Self {
         let key = json!({ "keytype": "DELETE_SUBJECT", "subject": subject, "magic": 0 });
         Self::new(key, Some(json!({ "subject": subject, "version": version })))
     }
 
-    /// Settings of a subject, or of all without one.
+    /// The settings of a subject, or the global ones for `None`.
     pub(crate) fn config(subject: Option<&str>, value: Option<&Map<String, Json>>) -> Self {
         let key = json!({ "keytype": "CONFIG", "subject": subject, "magic": 0 });
         let with_subject = |value: &Map<String, Json>| {
@@ -58,7 +58,7 @@ impl Record {
         Self::new(key, value.map(with_subject))
     }
 
-    /// The mode of a subject, or of all without one.
+    /// The mode of a subject, or the global one for `None`.
     pub(crate) fn mode(subject: Option<&str>, mode: Option<&str>) -> Self {
         let key = json!({ "keytype": "MODE", "subject": subject, "magic": 0 });
         let value = |mode: &str| match subject {

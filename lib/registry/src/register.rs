@@ -1,4 +1,4 @@
-//! Registering a schema, looking one up, and the check before it.
+//! Registers schemas, looks them up, and checks their compatibility.
 
 use crate::{
     Change, Content, Level, Mode, Parsed, Problem, Record, Reference, RegistryError, Result, SchemaType, SchemaVersion,
@@ -12,17 +12,17 @@ const LARGEST: usize = 1 << 20;
 /// A schema to register.
 #[derive(Clone, Debug, Default)]
 pub struct Registration {
-    /// The schema; without a text, that of the latest version with other metadata or rules.
+    /// The schema. Without a text, the latest version's text is reused with new metadata or rules.
     pub content: Content,
-    /// Its id elsewhere, for mode IMPORT.
+    /// The id to keep, in mode IMPORT.
     pub id: Option<i32>,
-    /// The version that it shall have.
+    /// The requested version.
     pub version: Option<i32>,
-    /// Whether order without meaning is ignored; `None` for what the settings say.
+    /// Whether the schema is normalized; `None` uses the settings.
     pub normalize: Option<bool>,
 }
 
-/// What a check of compatibility has found.
+/// The result of a compatibility check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// Whether the schema may be registered.
@@ -32,7 +32,7 @@ pub struct Checked {
 }
 
 impl State {
-    /// Makes a schema a version of a subject, unless it is one.
+    /// Registers a schema under a subject, unless the subject already has it.
     pub fn register(&self, subject: &Subject, new: Registration) -> Result<Change<SchemaVersion>> {
         let allowed = self.check_mode(subject, &new);
         let mut content = new.content;
@@ -49,9 +49,9 @@ impl State {
         if let Some(known) = self.find(subject, &content, normalize, false)
             && new.id.is_none_or(|id| id == known.id)
         {
-            return Ok(Change { records: Vec::new(), answer: known });
+            return Ok(Change { records: Vec::new(), response: known });
         }
-        // Producers register their schema at each start, so a known schema is answered in every mode.
+        // Producers register their schema at every start, so registering a known schema succeeds in every mode.
         let importing = allowed?;
         if !importing {
             self.complete_new(subject, &mut content, &parsed)?;
@@ -80,12 +80,12 @@ impl State {
             )));
         }
         let mut records = vec![Record::schema(subject.as_str(), version, id, &content, false)];
-        // The same schema as a deleted version comes back under a new one; the old one is gone.
+        // A soft-deleted version with the same schema is deleted permanently, and the schema gets a new version.
         let former = self.entries(subject.as_str()).filter(|(at, old)| old.deleted && old.id == id && *at != version);
         records.extend(former.map(|(at, _)| Record::no_schema(subject.as_str(), at)));
-        let answer =
+        let response =
             SchemaVersion { subject: subject.to_string(), version, id, content: Arc::new(content), deleted: false };
-        Ok(Change { records, answer })
+        Ok(Change { records, response })
     }
 
     fn next_version(&self, subject: &Subject) -> i32 {
@@ -117,7 +117,7 @@ impl State {
         self.find(subject, &content, normalize, with_deleted).ok_or_else(|| RegistryError::NoSchema(String::new()))
     }
 
-    /// Whether a schema could be registered: beside one version, or beside those that the subject's level asks for.
+    /// Checks a schema's compatibility with one version, or with those that the subject's level requires.
     pub fn check(
         &self,
         subject: &Subject,
@@ -131,7 +131,7 @@ impl State {
             None => None,
             Some(which) => match (self.version(subject, which, false), which) {
                 (Ok(version), _) => Some(version.version),
-                // Nothing stands against the first version.
+                // The first version is always compatible.
                 (Err(_), Which::Latest) => return Ok(Checked { is_compatible: true, messages: Vec::new() }),
                 (Err(error), Which::Number(_)) => return Err(error),
             },
@@ -185,7 +185,7 @@ impl State {
             ));
             return ControlFlow::Continue(());
         }
-        // A schema that is kept was read once; one of another registry may be beyond this one.
+        // A stored schema normally parses, but one written by another registry may not.
         let problems = match self.parse(&old.content) {
             Ok(old) => level.problems(parsed, &old),
             Err(cause) => {
@@ -206,7 +206,7 @@ impl State {
         asked == Some(true) || self.setting(Some(subject), crate::Settings::normalizes).unwrap_or(false)
     }
 
-    /// Reads a schema that came from outside, and gives it with its canonical text.
+    /// Parses a submitted schema, and returns it with its canonical text.
     pub fn prepare(&self, mut content: Content, normalize: bool) -> Result<(Content, Parsed)> {
         if content.schema.len() > LARGEST {
             return Err(RegistryError::TooLarge(format!("the schema has more than {LARGEST} bytes")));
@@ -220,7 +220,7 @@ impl State {
         Ok((content, parsed))
     }
 
-    /// Reads a schema with those that it uses.
+    /// Parses a schema together with its references.
     pub fn parse(&self, content: &Content) -> Result<Parsed, String> {
         let resolved = self.resolve(&content.references).map_err(|error| error.to_string())?;
         let references: Vec<(Reference, &Content)> =
@@ -245,7 +245,7 @@ impl State {
         Some(entry.version(subject.as_str(), version))
     }
 
-    /// Whether ids are imported; refuses what the mode does not allow.
+    /// Returns whether ids are being imported, and rejects what the mode does not allow.
     fn check_mode(&self, subject: &Subject, new: &Registration) -> Result<bool> {
         self.check_writable(subject)?;
         match (self.mode(Some(subject)), new.id.filter(|id| *id >= 0)) {
@@ -261,7 +261,7 @@ impl State {
         }
     }
 
-    /// Refuses changes of what may only be read.
+    /// Rejects changes in a read-only mode.
     pub(crate) fn check_writable(&self, subject: &Subject) -> Result<()> {
         if let Mode::ReadOnly | Mode::ReadOnlyOverride = self.mode(Some(subject)) {
             return Err(RegistryError::NotPermitted(format!("Subject {subject} is in read-only mode")));
@@ -269,7 +269,7 @@ impl State {
         Ok(())
     }
 
-    /// An id from elsewhere, which no other schema may have.
+    /// Checks that no other schema has an imported id.
     fn imported(&self, subject: &Subject, id: i32, content: &Content) -> Result<i32> {
         let taken = self.by_id(id, Some(subject.as_str())).ok().filter(|known| **known != *content);
         match taken {

@@ -1,9 +1,9 @@
-//! Deleting: first so that it can come back, then for good.
+//! Soft and permanent deletion of subjects and versions.
 
 use crate::{Change, Record, RegistryError, Result, State, Subject, Which};
 
 impl State {
-    /// Deletes all versions of a subject, with its settings and mode; answers their numbers.
+    /// Deletes all versions of a subject, with its settings and mode, and returns their numbers.
     pub fn delete_subject(&self, subject: &Subject, permanent: bool) -> Result<Change<Vec<i32>>> {
         self.check_writable(subject)?;
         let all: Vec<(i32, bool)> = self.entries(subject.as_str()).map(|(at, entry)| (at, entry.deleted)).collect();
@@ -25,13 +25,13 @@ impl State {
             self.without_settings(subject, &mut records);
             records
         };
-        Ok(Change { records, answer: versions })
+        Ok(Change { records, response: versions })
     }
 
-    /// Deletes one version; answers its number.
+    /// Deletes one version, and returns its number.
     pub fn delete_version(&self, subject: &Subject, which: Which, permanent: bool) -> Result<Change<i32>> {
         self.check_writable(subject)?;
-        // `latest` is the version that a reader gets under that name. Only a permanent deletion reaches a deleted one.
+        // `latest` resolves as it does for readers. Only a permanent deletion can select a soft-deleted version.
         let found = self.version(subject, which, permanent || which != Which::Latest)?;
         let name = subject.as_str();
         match (found.deleted, permanent) {
@@ -49,10 +49,11 @@ impl State {
         if !permanent && !others {
             self.without_settings(subject, &mut records);
         }
-        Ok(Change { records, answer: found.version })
+        Ok(Change { records, response: found.version })
     }
 
-    /// The records that delete versions for good. Their ids stay taken, since topics and caches may still hold them.
+    /// The records that delete versions permanently. Their ids stay reserved, because topics and caches may still hold
+    /// them.
     fn erased(&self, subject: &Subject, versions: &[i32]) -> Vec<Record> {
         let mut records = vec![Record::last_id(subject.context(), self.last_id(subject.context()))];
         records.extend(versions.iter().map(|version| Record::no_schema(subject.as_str(), *version)));
@@ -66,7 +67,7 @@ impl State {
         Err(RegistryError::Referenced(subject.to_string(), version))
     }
 
-    /// With the last version go the subject's settings and mode.
+    /// Deleting the last version also deletes the subject's settings and mode.
     fn without_settings(&self, subject: &Subject, records: &mut Vec<Record>) {
         let name = subject.as_str();
         if self.modes.contains_key(name) {

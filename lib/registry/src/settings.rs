@@ -1,12 +1,12 @@
-//! Compatibility levels and modes, of a subject or of all.
+//! Compatibility levels and modes, per subject and global.
 
 use crate::{Change, Level, Record, RegistryError, Result, State, Subject};
 use serde_json::{Map, Value as Json};
 
-/// Settings that this registry acts on; a request with others is refused rather than half obeyed.
+/// The settings that this registry implements. A request with others is rejected rather than partly applied.
 const KNOWN: [&str; 4] = ["compatibilityLevel", "normalize", "compatibilityGroup", "validateFields"];
 
-/// What may be done.
+/// Which changes are allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// All.
@@ -16,7 +16,7 @@ pub enum Mode {
     ReadOnly,
     /// The same.
     ReadOnlyOverride,
-    /// Schemas come with the ids that they have elsewhere.
+    /// Schemas keep the ids that they have in another registry.
     Import,
 }
 
@@ -39,17 +39,17 @@ impl Mode {
     }
 }
 
-/// `CONFIG` of a subject or of all: the fields as they are kept.
+/// The stored `CONFIG` fields of a subject, or the global ones.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings(pub Map<String, Json>);
 
 impl Settings {
-    /// The compatibility level, where it is said.
+    /// The compatibility level, if set.
     pub fn level(&self) -> Option<Level> {
         self.0.get("compatibilityLevel").and_then(Json::as_str).and_then(Level::parse)
     }
 
-    /// Whether schemas are compared without regard to order.
+    /// Whether schemas are normalized.
     pub(crate) fn normalizes(&self) -> Option<bool> {
         self.0.get("normalize").and_then(Json::as_bool)
     }
@@ -61,7 +61,7 @@ impl Settings {
 }
 
 impl State {
-    /// Settings of a subject, or of all without one. With `or_global`, those of all where the subject has none.
+    /// The settings of a subject, or the global ones for `None`. With `or_global`, falls back to the global ones.
     pub fn settings(&self, subject: Option<&Subject>, or_global: bool) -> Result<Settings> {
         let own = self.configs.get(subject.map_or("", Subject::as_str));
         match (own, subject) {
@@ -76,22 +76,22 @@ impl State {
         }
     }
 
-    /// The first that the subject, its context or the global settings say.
+    /// The first value found in the settings of the subject, its context, or the registry.
     pub(crate) fn setting<T>(&self, subject: Option<&Subject>, get: impl Fn(&Settings) -> Option<T>) -> Option<T> {
         scopes(subject).iter().find_map(|scope| self.configs.get(scope).and_then(&get))
     }
 
-    /// The level that holds for a subject.
+    /// The effective compatibility level of a subject.
     pub fn level(&self, subject: Option<&Subject>) -> Level {
         self.setting(subject, Settings::level).unwrap_or_default()
     }
 
-    /// The mode that holds for a subject.
+    /// The effective mode of a subject.
     pub fn mode(&self, subject: Option<&Subject>) -> Mode {
         scopes(subject).iter().find_map(|scope| self.modes.get(scope).copied()).unwrap_or_default()
     }
 
-    /// The mode that a subject itself has; that of all without a subject or with `or_global`.
+    /// The subject's own mode. Returns the global mode without a subject, or as a fallback with `or_global`.
     pub fn own_mode(&self, subject: Option<&Subject>, or_global: bool) -> Result<Mode> {
         match subject {
             Some(subject) if !or_global => {
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    /// Changes settings: what the request does not name stays, a null removes it. Requests call the level `compatibility`.
+    /// Updates settings. Omitted ones are kept, and null removes one. Requests call the level `compatibility`.
     pub fn put_settings(&self, subject: Option<&Subject>, request: &Map<String, Json>) -> Result<Change<Settings>> {
         let scope = subject.map_or("", Subject::as_str);
         let mut settings = self.configs.get(scope).cloned().unwrap_or_default();
@@ -130,10 +130,10 @@ impl State {
             settings.0.insert(key.to_owned(), value);
         }
         let record = Record::config(subject.map(Subject::as_str), Some(&settings.0));
-        Ok(Change { records: vec![record], answer: settings })
+        Ok(Change { records: vec![record], response: settings })
     }
 
-    /// Removes settings; answers what they were.
+    /// Removes settings, and returns their previous values.
     pub fn delete_settings(&self, subject: Option<&Subject>) -> Result<Change<Settings>> {
         let scope = subject.map_or("", Subject::as_str);
         let former = match (self.configs.get(scope), subject) {
@@ -142,24 +142,24 @@ impl State {
             (None, None) => self.settings(None, true)?,
         };
         let record = Record::config(subject.map(Subject::as_str), None);
-        Ok(Change { records: vec![record], answer: former })
+        Ok(Change { records: vec![record], response: former })
     }
 
-    /// Sets a mode. Ids from elsewhere may come only where there are none, unless `force` says that it is fine.
+    /// Sets a mode. IMPORT requires that no schemas exist yet, unless `force` is set.
     pub fn put_mode(&self, subject: Option<&Subject>, name: &str, force: bool) -> Result<Change<Mode>> {
         let mode = Mode::parse(name).ok_or_else(|| RegistryError::InvalidMode(name.to_owned()))?;
         if mode == Mode::Import && !force && self.mode(subject) != Mode::Import && self.has_versions(subject) {
             let text = "Cannot import since found existing subjects; force=true overrides this";
             return Err(RegistryError::NotPermitted(text.to_owned()));
         }
-        Ok(Change { records: vec![Record::mode(subject.map(Subject::as_str), Some(mode.name()))], answer: mode })
+        Ok(Change { records: vec![Record::mode(subject.map(Subject::as_str), Some(mode.name()))], response: mode })
     }
 
-    /// Removes a subject's mode; answers what it was.
+    /// Removes a subject's mode, and returns its previous value.
     pub fn delete_mode(&self, subject: &Subject) -> Result<Change<Mode>> {
         let former = self.modes.get(subject.as_str()).copied();
         let former = former.ok_or_else(|| RegistryError::NoSubject(subject.to_string()))?;
-        Ok(Change { records: vec![Record::mode(Some(subject.as_str()), None)], answer: former })
+        Ok(Change { records: vec![Record::mode(Some(subject.as_str()), None)], response: former })
     }
 }
 

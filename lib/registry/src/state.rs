@@ -1,4 +1,4 @@
-//! What the topic says: subjects with their versions, ids, settings and modes.
+//! The state that the topic describes: subjects with their versions, ids, settings and modes.
 
 use crate::{Content, Mode, Record, Reference, RegistryError, Result, Settings, Subject, subject::context_of};
 use serde_json::{Map, Value as Json};
@@ -7,16 +7,16 @@ use std::{
     sync::Arc,
 };
 
-/// Schemas that one schema may use, those that they use included (invariant 9).
-const MOST_REFERENCES: usize = 1000;
+/// Maximum number of schemas that one schema may refer to, directly or not (invariant 9).
+const MAX_REFERENCES: usize = 1000;
 
-/// A decision: what to append, and what to answer once that is done.
+/// A decision: the records to append, and the response to return afterwards.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change<T> {
-    /// Records in order; none where nothing changes.
+    /// The records in order; empty if nothing changes.
     pub records: Vec<Record>,
-    /// Answer.
-    pub answer: T,
+    /// The response to the request.
+    pub response: T,
 }
 
 /// A schema as a version of a subject.
@@ -26,11 +26,11 @@ pub struct SchemaVersion {
     pub subject: String,
     /// Version, from 1.
     pub version: i32,
-    /// Id, the same wherever this schema stands.
+    /// The schema's id, which is the same under every subject.
     pub id: i32,
     /// The schema.
     pub content: Arc<Content>,
-    /// Whether it was deleted, and not for good.
+    /// Whether it is soft-deleted.
     pub deleted: bool,
 }
 
@@ -39,7 +39,7 @@ pub struct SchemaVersion {
 pub enum Which {
     /// The newest.
     Latest,
-    /// The one of this number.
+    /// The version with this number.
     Number(i32),
 }
 
@@ -67,22 +67,22 @@ pub(crate) struct Entry {
 struct Ids {
     last: i32,
     schemas: BTreeMap<i32, Arc<Content>>,
-    /// Ids by what is the same of the same schemas.
+    /// Ids by the schema's GUID.
     by_guid: HashMap<String, i32>,
 }
 
-/// See the module's documentation.
+/// The registry's state, replayed from its topic.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     pub(crate) subjects: BTreeMap<String, BTreeMap<i32, Entry>>,
-    /// By subject; those of all under the empty name.
+    /// Keyed by subject. The global settings have the empty name.
     pub(crate) configs: HashMap<String, Settings>,
     pub(crate) modes: HashMap<String, Mode>,
     contexts: BTreeMap<String, Ids>,
 }
 
 impl State {
-    /// Takes a record of the topic, in the order of offsets. What is not known is passed over.
+    /// Applies the next record of the topic. Unknown records are skipped.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         let object = |bytes: &[u8]| match serde_json::from_slice(bytes) {
             Ok(Json::Object(object)) => Some(object),
@@ -151,7 +151,7 @@ impl State {
         self.subjects.entry(subject).or_default().insert(version, Entry { id, content, deleted });
     }
 
-    /// Forgets a version, and its id with the last version that has it.
+    /// Removes a version, and its id if no other version has it.
     fn remove(&mut self, subject: &str, version: i32) {
         let Some(versions) = self.subjects.get_mut(subject) else { return };
         let Some(removed) = versions.remove(&version) else { return };
@@ -180,7 +180,7 @@ impl State {
         }
     }
 
-    /// Names of all subjects that have a version; deleted ones too where that is asked for.
+    /// The names of all subjects that have a version, optionally including soft-deleted ones.
     pub fn subjects(&self, with_deleted: bool) -> impl Iterator<Item = &str> {
         let shown = move |(_, versions): &(&String, &BTreeMap<i32, Entry>)| {
             versions.values().any(|entry| with_deleted || !entry.deleted)
@@ -211,20 +211,20 @@ impl State {
         Ok(entry.version(subject.as_str(), version))
     }
 
-    /// The schema of an id. A subject says the context only: schemas of other subjects are found too.
+    /// The schema with an id. `subject` only selects the context, so schemas of other subjects are found too.
     pub fn by_id(&self, id: i32, subject: Option<&str>) -> Result<Arc<Content>> {
         let find = |context: &str| self.contexts.get(context)?.schemas.get(&id).cloned();
         let found = find(subject.map_or(".", context_of)).or_else(|| find("."));
         found.ok_or_else(|| RegistryError::NoSchema(format!(" {id}")))
     }
 
-    /// The schema that has this id in every registry.
+    /// The schema with a GUID.
     pub fn by_guid(&self, guid: &str) -> Result<Arc<Content>> {
         let find = |ids: &Ids| ids.schemas.get(ids.by_guid.get(guid)?).cloned();
         self.contexts.values().find_map(find).ok_or_else(|| RegistryError::NoSchema(format!(" {guid}")))
     }
 
-    /// The id that a schema has already in a context.
+    /// The id that a schema already has in a context.
     pub(crate) fn id_of(&self, context: &str, content: &Content) -> Option<i32> {
         let ids = self.contexts.get(context)?;
         let id = *ids.by_guid.get(&content.guid())?;
@@ -250,7 +250,7 @@ impl State {
         self.contexts.get(context).map_or(0, |ids| ids.last)
     }
 
-    /// Where the schema of an id stands.
+    /// The subjects and versions that have the schema with an id.
     pub fn uses(&self, context: &str, id: i32, with_deleted: bool) -> Vec<(&str, i32)> {
         let of_context = self.subjects.iter().filter(|(subject, _)| context_of(subject) == context);
         let versions = of_context.flat_map(|(subject, versions)| versions.iter().map(move |it| (subject, it)));
@@ -258,7 +258,7 @@ impl State {
         same.map(|(subject, (version, _))| (subject.as_str(), *version)).collect()
     }
 
-    /// Ids of the schemas that use a version.
+    /// The ids of the schemas that refer to a version.
     pub fn referenced_by(&self, subject: &str, version: i32) -> Vec<i32> {
         let refers = |entry: &&Entry| {
             let references = &entry.content.references;
@@ -277,7 +277,7 @@ impl State {
         std::iter::once(".").chain(others).collect()
     }
 
-    /// The schemas that a schema uses, each once and behind those that it uses itself.
+    /// Each referenced schema once, after its own references.
     pub fn resolve(&self, references: &[Reference]) -> Result<Vec<(Reference, Arc<Content>)>> {
         let mut found = Vec::new();
         let mut open: Vec<(Reference, bool)> = references.iter().rev().map(|it| (it.clone(), false)).collect();
@@ -296,8 +296,8 @@ impl State {
                 found.push((reference, version.content));
                 continue;
             }
-            if open.len() + found.len() > MOST_REFERENCES {
-                let text = format!("the schema uses more than {MOST_REFERENCES} others");
+            if open.len() + found.len() > MAX_REFERENCES {
+                let text = format!("the schema uses more than {MAX_REFERENCES} others");
                 return Err(RegistryError::InvalidSchema(text));
             }
             open.push((reference, true));

@@ -31,7 +31,7 @@ impl Subject {
         context_of(&self.0)
     }
 
-    /// Whether it is a context and no subject in it, as `:.context:`.
+    /// Whether it names only a context, as in `:.context:`.
     pub(crate) fn is_context(&self) -> bool {
         self.0.starts_with(":.") && self.0.ends_with(':')
     }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contexts_are_told_from_names() {
+    fn contexts_are_distinguished_from_names() {
         let context = |name: &str| Subject::parse(name).unwrap().context().to_owned();
         assert_eq!(
             (context("t-value"), context(":.eu:t-value"), context(":.:t")),

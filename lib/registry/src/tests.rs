@@ -1,4 +1,4 @@
-//! The registry as a client sees it, without a topic: each change is replayed as it would be.
+//! Tests the registry from a client's view. Each change is replayed directly, without a topic.
 
 use super::*;
 use serde_json::{Map, Value as Json, json};
@@ -12,12 +12,12 @@ struct Registry {
 
 impl Registry {
     fn made<T>(&mut self, change: Result<Change<T>>) -> Result<T> {
-        let Change { records, answer } = change?;
+        let Change { records, response } = change?;
         for record in &records {
             self.state.apply(&record.key, record.value.as_deref());
         }
         self.log.extend(records);
-        Ok(answer)
+        Ok(response)
     }
 
     fn register(&mut self, name: &str, schema: &str) -> Result<(i32, i32)> {
@@ -195,7 +195,7 @@ fn records_are_those_of_confluent_and_a_replay_gives_the_same() {
 }
 
 #[test]
-fn order_without_meaning_is_ignored_where_that_is_wanted() {
+fn normalization_ignores_insignificant_order() {
     let mut registry = Registry::default();
     registry.register("s", r#"{"type":"int","a":1,"b":2}"#).unwrap();
     let other = Content::new(SchemaType::Avro, r#"{"type":"int","b":2,"a":1}"#);
@@ -212,7 +212,7 @@ fn a_protobuf_schema_that_another_registry_printed_keeps_its_id() {
     let mut state = State::default();
     state.apply(&copied.key, copied.value.as_deref());
     let change = state.register(&subject("t-value"), Registration { content, ..Registration::default() }).unwrap();
-    assert_eq!((change.answer.id, change.records.len()), (17, 0));
+    assert_eq!((change.response.id, change.records.len()), (17, 0));
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn a_schema_that_is_invalid_today_can_be_imported_found_and_succeeded() {
         (SchemaType::Avro, json!({"namespace": space, "type": "record", "name": "R", "fields": fields}))
     };
     let bounded = |length: i32| (SchemaType::Json, json!({"maxLength": length}));
-    for (old, fixed, said) in [
+    for (old, fixed, expected_text) in [
         (avro("shop", Json::Null), avro("shop", json!("")), "field shop.R.a: the default null"),
         (avro("my-shop", json!("")), avro("my_shop", json!("")), "not a valid Avro name"),
         (bounded(-1), bounded(1), "#/maxLength is not valid JSON Schema"),
@@ -290,7 +290,7 @@ fn a_schema_that_is_invalid_today_can_be_imported_found_and_succeeded() {
         let new = |content: &Content, id| Registration { content: content.clone(), id, ..Registration::default() };
         let mut registry = Registry::default();
         let error = registry.state.register(&subject("s"), new(&old, None)).unwrap_err().to_string();
-        assert!(error.contains(said), "{error}");
+        assert!(error.contains(expected_text), "{error}");
         registry.made(registry.state.put_mode(Some(&subject("imported")), "IMPORT", false)).unwrap();
         assert_eq!(registry.made(registry.state.register(&subject("imported"), new(&old, Some(7)))).unwrap().id, 7);
 

@@ -145,7 +145,7 @@ impl SchemaRegistry {
             self.settle(&mut replay).await?;
             let (state, offset) = (Arc::clone(&replay.state), replay.end_offset());
             drop(replay);
-            let Change { records, answer } = decide(state).await?;
+            let Change { records, response: answer } = decide(state).await?;
             if records.is_empty() {
                 return Ok(answer);
             }

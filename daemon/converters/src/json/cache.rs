@@ -1,4 +1,4 @@
-//! Schemas that were converted lately, both transports. Bounded by `schemas.cache.size`.
+//! Caches recently converted schemas in both directions. Bounded by `schemas.cache.size`.
 
 use super::{plan::Plan, tree::Json};
 use crate::ConvertError;
@@ -6,22 +6,23 @@ use levada_connector_api::Schema;
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Entries looked through; a topic rarely has more schemas at a time, and a longer search costs
-/// more than the conversion it saves.
-const MOST: usize = 64;
+/// Maximum entries that are searched. A topic rarely has more schemas at once, and a longer search costs more than the
+/// conversion that it saves.
+const MAX_ENTRIES: usize = 64;
 
-/// Bytes of all kept heads together. The head of a change event with 1,600 columns has about 300 KB.
+/// Maximum total bytes of cached envelope heads. The head of a change event with 1,600 columns has about 300 KB.
 const HEADS_BYTES: usize = 4 << 20;
 
-/// How often a schema comes before a plan is made for it: that costs about as much as writing so many structs.
-const SIGHTS: u32 = 8;
+/// How many times a schema is seen before it gets a plan. Building a plan costs about as much as writing this many
+/// structs.
+const USES_BEFORE_PLAN: u32 = 8;
 
-/// What is known of a schema, by its address.
+/// The cache entry for a schema's address.
 #[derive(Debug)]
-enum Sight {
-    /// It, or one that was there before, was seen so often.
+enum PlanEntry {
+    /// How many times a schema at this address has been seen.
     Times(u32),
-    /// The plan, which keeps the schema and so its address.
+    /// The plan. It keeps the schema alive, so the address cannot be reused.
     Plan(Arc<Plan>),
 }
 
@@ -35,8 +36,8 @@ type Head = (Box<[u8]>, Arc<Schema>);
 pub(super) struct SchemaCache {
     size: usize,
     written: Mutex<Vec<Written>>,
-    plans: Mutex<BTreeMap<usize, Sight>>,
-    most_plans: usize,
+    plans: Mutex<BTreeMap<usize, PlanEntry>>,
+    max_plans: usize,
     read: Mutex<Vec<(Json, Arc<Schema>)>>,
     heads: Mutex<Vec<Head>>,
 }
@@ -44,42 +45,42 @@ pub(super) struct SchemaCache {
 impl SchemaCache {
     pub(super) fn new(size: usize) -> Self {
         Self {
-            size: size.min(MOST),
+            size: size.min(MAX_ENTRIES),
             written: Mutex::default(),
             plans: Mutex::default(),
-            most_plans: size,
+            max_plans: size,
             read: Mutex::default(),
             heads: Mutex::default(),
         }
     }
 
-    /// The plan for structs of `schema`, made by `make` once the schema has come often enough to be worth it.
+    /// The plan for structs of `schema`. `make` builds it once the schema has been seen often enough.
     pub(super) fn plan(&self, schema: &Arc<Schema>, make: impl FnOnce() -> Arc<Plan>) -> Option<Arc<Plan>> {
-        if self.most_plans == 0 {
+        if self.max_plans == 0 {
             return None;
         }
         let mut plans = self.plans.lock();
         let address = Arc::as_ptr(schema) as usize;
         let known = plans.len();
-        let sight = plans.entry(address).or_insert(Sight::Times(0));
+        let sight = plans.entry(address).or_insert(PlanEntry::Times(0));
         match sight {
-            Sight::Plan(plan) => return Some(Arc::clone(plan)),
-            Sight::Times(times) if *times < SIGHTS => *times += 1,
-            Sight::Times(_) => {
+            PlanEntry::Plan(plan) => return Some(Arc::clone(plan)),
+            PlanEntry::Times(times) if *times < USES_BEFORE_PLAN => *times += 1,
+            PlanEntry::Times(_) => {
                 let plan = make();
-                *sight = Sight::Plan(Arc::clone(&plan));
-                // Libraries give each batch schemas of its own.
-                plans.retain(|_, sight| !matches!(sight, Sight::Plan(plan) if plan.is_left_over()));
+                *sight = PlanEntry::Plan(Arc::clone(&plan));
+                // Plugin libraries create new schema instances for each batch.
+                plans.retain(|_, sight| !matches!(sight, PlanEntry::Plan(plan) if plan.is_orphaned()));
                 return Some(plan);
             }
         }
-        if known > self.most_plans {
+        if known > self.max_plans {
             plans.clear();
         }
         None
     }
 
-    /// Appends the JSON of `schema`, made by `write` when it isn't known.
+    /// Appends the JSON of `schema`. `write` produces it on a cache miss.
     pub(super) fn write(
         &self,
         schema: &Arc<Schema>,
@@ -100,7 +101,7 @@ impl SchemaCache {
         Ok(())
     }
 
-    /// The schema behind its JSON, made by `read` when it isn't known.
+    /// The schema for its JSON. `read` parses it on a cache miss.
     pub(super) fn read(
         &self,
         json: &Json,
@@ -114,13 +115,13 @@ impl SchemaCache {
         }
         let schema = read(json)?;
         if let Some(schema) = &schema {
-            // A copy of the JSON would hold the whole record it is a slice of.
+            // A clone of the JSON would keep alive the whole record that it is a slice of.
             put(&mut self.read.lock(), self.size, (json.detached(), schema.clone()));
         }
         Ok(schema)
     }
 
-    /// The length of the head that `input` begins with, and the schema in it, when that is known.
+    /// If `input` begins with a cached head, returns the head's length and schema.
     pub(super) fn head(&self, input: &[u8]) -> Option<(usize, Arc<Schema>)> {
         let mut heads = self.heads.lock();
         let found = heads.iter().rposition(|(head, _)| input.starts_with(head))?;
@@ -167,15 +168,15 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_comes_often_has_one_plan() {
+    fn a_frequent_schema_gets_one_plan() {
         let (cache, schema) = (SchemaCache::new(10), schema());
-        assert!(sights(&cache, &schema, SIGHTS).is_none());
+        assert!(sights(&cache, &schema, USES_BEFORE_PLAN).is_none());
         let plan = sights(&cache, &schema, 1).unwrap();
         assert!(Arc::ptr_eq(&plan, &sights(&cache, &schema, 1).unwrap()));
     }
 
     #[test]
-    fn the_least_recently_used_heads_make_room() {
+    fn evicts_the_least_recently_used_heads() {
         let cache = SchemaCache::new(10);
         let [one, two, three] = [1, 2, 3].map(|byte| vec![byte; HEADS_BYTES / 2]);
         cache.keep_head(&one, &schema());
@@ -187,16 +188,16 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_of_schemas_that_are_gone_or_too_many() {
+    fn dropped_and_excess_schemas_are_not_cached() {
         assert!(sights(&SchemaCache::new(0), &schema(), 100).is_none());
         let cache = SchemaCache::new(10);
         for _ in 0..1000 {
-            sights(&cache, &schema(), SIGHTS + 1);
+            sights(&cache, &schema(), USES_BEFORE_PLAN + 1);
             assert!(cache.plans.lock().len() <= 12);
         }
         let many: Vec<_> = (0..100).map(|_| schema()).collect();
         for schema in &many {
-            sights(&cache, schema, SIGHTS + 1);
+            sights(&cache, schema, USES_BEFORE_PLAN + 1);
         }
         assert!(cache.plans.lock().len() <= 12);
     }

@@ -17,7 +17,7 @@ use std::{collections::HashSet, sync::Arc};
 
 /// Deeper values are left to the tree, which bounds the depth (invariant 9).
 const MAX_DEPTH: usize = 64;
-/// Members that an object without a schema has room for at first.
+/// The initial capacity of an object without a schema.
 const USUAL_MEMBERS: usize = 8;
 
 /// Runs `read` at the first value of a document.
@@ -168,7 +168,7 @@ impl Parser<'_> {
         self.number()?.parse().ok().filter(|number: &f64| number.is_finite())
     }
 
-    /// Takes a 64-bit integer that has neither fraction nor exponent. Otherwise the position stays.
+    /// Consumes a 64-bit integer without fraction or exponent. Otherwise the position is unchanged.
     #[inline]
     fn integer(&mut self) -> Option<i64> {
         let rest = self.input.get(self.at..)?;
@@ -187,7 +187,7 @@ impl Parser<'_> {
         Some(if sign == 0 { number } else { -number })
     }
 
-    /// Takes the brace that ends an envelope.
+    /// Consumes the closing brace of an envelope.
     pub(super) fn end_object(&mut self) -> Option<()> {
         self.white_space();
         self.take(b'}')

@@ -1,5 +1,5 @@
-//! The envelope `{"schema":S,"payload":P}` as converters write it. All records of a schema begin with the same bytes, its
-//! head: what they say is known once one of them was read, and only P is read of the others.
+//! The envelope `{"schema":S,"payload":P}` as converters write it. All records of a schema begin with the same bytes,
+//! called the head. Once one record has been parsed, only P is parsed in the others.
 
 use super::tree::Json;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 const BEFORE_SCHEMA: &[u8] = b"{\"schema\":";
 const BEFORE_PAYLOAD: &[u8] = b",\"payload\":";
 
-/// The bytes before the payload, when the envelope is written so.
+/// The bytes before the payload, if the envelope has this layout.
 pub(super) fn head(envelope: &Bytes) -> Option<&[u8]> {
     envelope.strip_prefix(BEFORE_SCHEMA)?;
     let (_, rest) = Json::parse_first(&envelope.slice(BEFORE_SCHEMA.len()..))?;
@@ -15,7 +15,7 @@ pub(super) fn head(envelope: &Bytes) -> Option<&[u8]> {
     envelope.get(..envelope.len() - rest.len() + BEFORE_PAYLOAD.len())
 }
 
-/// The payload behind a head of that length, when it is the last entry of its envelope.
+/// The payload after a head of the given length, if it is the envelope's last member.
 pub(super) fn payload(envelope: &Bytes, head: usize) -> Option<Json> {
     let (payload, rest) = Json::parse_first(&envelope.slice(head..))?;
     rest.trim_ascii_start().starts_with(b"}").then_some(payload)

@@ -1,8 +1,7 @@
 //! `org.apache.kafka.connect.json.JsonConverter`.
 //!
-//! With schemas every record is an envelope `{"schema":S,"payload":P}`; the bytes of S are kept per
-//! schema, and on the way back the schema is kept per bytes of S, so that a stream of one schema
-//! pays for it once.
+//! With schemas enabled, every record is an envelope `{"schema":S,"payload":P}`. The mapping between a schema and the
+//! bytes of S is cached in both directions, so a stream with one schema converts it once.
 
 mod cache;
 pub(super) mod direct;
@@ -13,7 +12,10 @@ mod schema;
 pub(super) mod tree;
 pub(super) mod write;
 
-use super::{ConvertError, Converter, HeaderConverter, SchemaAndValue, schema::looks_like};
+use super::{
+    ConvertError, Converter, HeaderConverter, SchemaAndValue,
+    schema::{looks_like, looks_like_json},
+};
 use bytes::Bytes;
 use cache::SchemaCache;
 use levada_connector_api::{Config, Header, Schema, SchemaType, Value};
@@ -51,7 +53,7 @@ pub struct JsonConverterOptions {
     pub schemas_enable: bool,
     /// `schemas.cache.size`.
     pub schemas_cache_size: usize,
-    /// `decimal.format`; reading takes both.
+    /// `decimal.format`. Reading accepts both formats.
     pub decimal_format: DecimalFormat,
     /// `replace.null.with.default`.
     pub replace_null_with_default: bool,
@@ -71,7 +73,7 @@ impl Default for JsonConverterOptions {
     }
 }
 
-/// See the module's documentation.
+/// Converts between Connect values and JSON, with or without the schema envelope.
 #[derive(Debug)]
 pub struct JsonConverter {
     options: JsonConverterOptions,
@@ -213,11 +215,10 @@ impl JsonConverter {
     }
 }
 
-/// What is no JSON is named with the converter that reads it.
+/// Adds the matching converter to an error about bytes that are not JSON.
 fn other_format(mut error: ConvertError, bytes: &[u8]) -> ConvertError {
-    let looks = looks_like(bytes);
-    if !looks.starts_with("plain JSON") {
-        error.message = format!("{}; the record's bytes look like {looks}", error.message);
+    if !looks_like_json(bytes) {
+        error.message = format!("{}; the record's bytes look like {}", error.message, looks_like(bytes));
     }
     error
 }
@@ -276,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_by_a_known_head_is_what_is_read_without_one() {
+    fn a_cached_head_does_not_change_the_result() {
         let texts = [
             r#"{"schema":{"type":"string","optional":true},"payload":"a\"}"}"#,
             r#"{"schema":{"type":"string","optional":true},"payload":null}"#,

@@ -1,5 +1,5 @@
-//! What is written of structs of one schema, made ready once: the names of the fields as they stand in JSON, and how a value
-//! is found to fit. Without a plan most of the time goes into escaping the same names and asking the same schemas.
+//! A precomputed plan for writing structs of one schema: the escaped field names, and how to check each value's type.
+//! Without it, most of the time is spent escaping the same names and inspecting the same schemas.
 
 use super::write::{Style, fits, text};
 use crate::{ConvertError, DecimalFormat};
@@ -7,26 +7,26 @@ use levada_connector_api::{Schema, SchemaType, Struct, Value, schema::logical};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// Fields of a plan with those within them; what is nested beyond is looked at as it comes.
-const MOST_FIELDS: usize = 4096;
-/// Structs within structs of a plan.
-const DEEPEST: usize = 32;
+/// Maximum fields of a plan, including nested ones. Further fields are written without a plan.
+const MAX_FIELDS: usize = 4096;
+/// Maximum nesting depth of a plan.
+const MAX_DEPTH: usize = 32;
 
-/// Longest JSON of a shared struct that is kept, bytes.
-const LONGEST_SHARED: usize = 4096;
+/// Maximum bytes of cached JSON for a shared struct.
+const MAX_SHARED_BYTES: usize = 4096;
 
 /// A struct that several records share, such as the `source` block of a snapshot's rows.
 #[derive(Debug, Default)]
 enum Shared {
     #[default]
     None,
-    /// It came once. The reference keeps nothing but its address from being another's.
+    /// Seen once. The weak reference only prevents its address from being reused.
     Seen(Weak<Struct>),
-    /// It came again, and this is its JSON. The reference keeps it from being changed.
+    /// Seen again, with its JSON cached. The reference prevents it from being mutated.
     Written(Arc<Struct>, Box<[u8]>),
 }
 
-/// See the module's documentation.
+/// The plan for one struct schema.
 #[derive(Debug)]
 pub(super) struct Plan {
     schema: Arc<Schema>,
@@ -38,7 +38,7 @@ pub(super) struct Plan {
 
 #[derive(Debug)]
 struct Field {
-    /// The comma before it, its name in quotes, the colon.
+    /// The preceding comma, the quoted name and the colon.
     name: Box<[u8]>,
     schema: Arc<Schema>,
     /// Whether a null is written as null.
@@ -51,14 +51,14 @@ enum Form {
     /// A value of this type is written as it is.
     Plain(SchemaType),
     Struct(Arc<Plan>),
-    /// It is looked at as it comes.
+    /// The value is written without a plan.
     Other,
 }
 
 impl Plan {
-    /// Of a struct schema.
+    /// Builds the plan for a struct schema.
     pub(super) fn of(schema: &Arc<Schema>, style: Style) -> Arc<Self> {
-        Self::new(schema, style, 0, &mut MOST_FIELDS.saturating_sub(schema.fields.len()))
+        Self::new(schema, style, 0, &mut MAX_FIELDS.saturating_sub(schema.fields.len()))
     }
 
     fn new(schema: &Arc<Schema>, style: Style, depth: usize, room: &mut usize) -> Arc<Self> {
@@ -84,12 +84,12 @@ impl Plan {
         })
     }
 
-    /// Whether nobody else has its schema any more.
-    pub(super) fn is_left_over(&self) -> bool {
+    /// Whether the plan holds the only reference to its schema.
+    pub(super) fn is_orphaned(&self) -> bool {
         Arc::strong_count(&self.schema) == 1
     }
 
-    /// The schema as an envelope has it.
+    /// The schema's JSON for the envelope.
     pub(super) fn schema_json(&self) -> Result<&[u8], ConvertError> {
         let json = self.schema_json.get_or_init(|| {
             let mut json = Vec::new();
@@ -129,7 +129,7 @@ impl Plan {
         if Arc::strong_count(value) == 1 {
             return self.write(value, out);
         }
-        // Another thread that writes the same block at this moment is not waited for.
+        // Do not wait for another thread that is writing the same struct.
         let Some(mut shared) = self.shared.try_lock() else { return self.write(value, out) };
         let again = match &*shared {
             Shared::Written(known, bytes) if Arc::ptr_eq(known, value) => {
@@ -141,7 +141,7 @@ impl Plan {
         };
         let start = out.len();
         self.write(value, out)?;
-        let written = out.get(start..).filter(|written| again && written.len() <= LONGEST_SHARED);
+        let written = out.get(start..).filter(|written| again && written.len() <= MAX_SHARED_BYTES);
         *shared = match written {
             Some(written) => Shared::Written(Arc::clone(value), written.into()),
             None => Shared::Seen(Arc::downgrade(value)),
@@ -153,7 +153,7 @@ impl Plan {
 impl Form {
     fn of(schema: &Arc<Schema>, style: Style, depth: usize, room: &mut usize) -> Self {
         match schema.kind {
-            SchemaType::Struct => match room.checked_sub(schema.fields.len() + 1).filter(|_| depth < DEEPEST) {
+            SchemaType::Struct => match room.checked_sub(schema.fields.len() + 1).filter(|_| depth < MAX_DEPTH) {
                 Some(left) => {
                     *room = left;
                     Self::Struct(Plan::new(schema, style, depth, room))
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_writes_what_is_written_without() {
+    fn a_plan_does_not_change_the_output() {
         let schema = schema();
         let plan = Plan::of(&schema, STYLE);
         let block = |text: &str| {
@@ -223,14 +223,14 @@ mod tests {
         assert!(both(&plan, &value(&schema, Value::Null, Value::Null)).is_err());
         assert!(both(&plan, &value(&schema, Value::Null, Value::Int8(1))).is_err());
         assert!(both(&plan, &value(&schema, Value::Int8(1), Value::string("t"))).is_err());
-        // A block that is equal but of a schema of its own.
+        // An equal struct with a different schema instance.
         let other = Arc::new((*schema.fields[4].schema).clone());
         let strange = Value::structure(other, vec![Value::string("y")]);
         both(&plan, &value(&schema, strange, Value::string("t"))).unwrap();
     }
 
     #[test]
-    fn a_shared_block_is_written_anew_when_it_is_another() {
+    fn a_different_shared_struct_is_not_served_from_the_cache() {
         let schema = schema();
         let plan = Plan::of(&schema, STYLE);
         let Form::Struct(nested) = &plan.fields[4].form else { panic!() };
@@ -243,18 +243,18 @@ mod tests {
             assert!(written.contains("\"one\""));
         }
         assert!(matches!(&*nested.shared.lock(), Shared::Written(..)));
-        // Who changes it gets a copy, as the plan holds it too.
+        // Mutation copies the struct, because the plan holds a reference too.
         Arc::make_mut(&mut shared).values[0] = Value::string("two");
         let written = both(&plan, &value(&schema, Value::Struct(Arc::clone(&shared)), Value::string("t"))).unwrap();
         assert!(written.contains("\"two\""));
     }
 
     #[test]
-    fn what_is_large_or_comes_once_is_not_kept() {
+    fn large_or_unrepeated_structs_are_not_cached() {
         let schema = schema();
         let plan = Plan::of(&schema, STYLE);
         let Form::Struct(nested) = &plan.fields[4].form else { panic!() };
-        let text = "x".repeat(LONGEST_SHARED);
+        let text = "x".repeat(MAX_SHARED_BYTES);
         let large = Struct { schema: Arc::clone(&schema.fields[4].schema), values: vec![Value::string(text)] };
         let large = Arc::new(large);
         for _ in 0..3 {
@@ -279,7 +279,7 @@ mod tests {
             plan.fields.iter().map(nested).sum()
         }
         let plan = Plan::of(&schema, STYLE);
-        assert!(fields(&plan) <= MOST_FIELDS);
+        assert!(fields(&plan) <= MAX_FIELDS);
         let value = Struct { schema: Arc::clone(&schema), values: vec![Value::Null, Value::Null] };
         assert_eq!(both(&plan, &value).unwrap(), r#"{"a":null,"b":null}"#);
     }

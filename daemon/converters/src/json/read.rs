@@ -1,4 +1,4 @@
-//! JSON as values, by a schema or without one.
+//! Converts JSON to Connect values, with or without a schema.
 
 use super::{tree::Json, write::type_name};
 use crate::ConvertError;
@@ -9,7 +9,7 @@ use levada_formats::limits::ValueCount;
 use levada_java::decimal;
 use std::sync::Arc;
 
-/// Reads `json` as `schema` says.
+/// Reads `json` according to `schema`.
 pub(crate) fn with_schema(
     json: &Json,
     schema: &Arc<Schema>,
@@ -18,7 +18,8 @@ pub(crate) fn with_schema(
     counted(json, schema, replace_null_with_default, &ValueCount::default())
 }
 
-/// As [`with_schema`], for a part of a record. Missing fields and defaults make many values of few bytes (invariant 9).
+/// As [`with_schema`], for a part of a record. Values are counted, because missing fields and defaults expand few bytes
+/// into many values (invariant 9).
 pub(crate) fn counted(
     json: &Json,
     schema: &Arc<Schema>,
@@ -72,7 +73,7 @@ pub(crate) fn counted(
     })
 }
 
-/// What stands in the payload; never the value itself (invariant 12).
+/// The JSON type for an error message, which must not show the value (invariant 12).
 pub(crate) fn kind_of(json: &Json) -> &'static str {
     match json {
         Json::Null => "a null",
@@ -123,7 +124,7 @@ fn incomplete(kind: &str) -> ConvertError {
     ConvertError::new(format!("the {kind} schema does not say what it holds"))
 }
 
-/// A Decimal comes as base64 of its unscaled bytes, or as a number.
+/// Reads a Decimal from the Base64 of its unscaled bytes, or from a number.
 fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     let bytes = match json {
         Json::Text(text) => base64(text),
@@ -141,7 +142,8 @@ fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     })
 }
 
-/// An integer, also when it is written as `1.0` or `1e3`. Where Java would cut a fraction or wrap around, there is none.
+/// Parses an integer, including forms such as `1.0` and `1e3`. Returns `None` where Java would truncate a fraction or
+/// overflow.
 fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
     let number: i64 = text.parse().ok().or_else(|| {
         let (unscaled, scale) = decimal::parse(text).filter(|(_, scale)| *scale > -20)?;

@@ -1,4 +1,4 @@
-//! Schemas as JSON and back.
+//! Converts Connect schemas to and from JSON.
 
 use super::{
     read,

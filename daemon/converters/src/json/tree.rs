@@ -1,4 +1,4 @@
-//! A JSON parser whose texts are slices of the input, with numbers kept as written.
+//! A JSON parser whose strings are slices of the input, and whose numbers are kept as written.
 //!
 //! Numbers stay text because a Decimal must not pass through a double, and because `1.0` and `1`
 //! mean different types to Connect. Depth and size are bounded (invariant 9).
@@ -9,7 +9,7 @@ use levada_connector_api::Str;
 use levada_formats::json_value::unescaped_len;
 use std::collections::HashMap;
 
-/// Nesting beyond which a document is refused, as in the Java parser.
+/// Maximum nesting depth, as in the Java parser.
 const MAX_DEPTH: usize = 1000;
 
 /// Objects with more members are indexed before their names are looked up.
@@ -24,7 +24,7 @@ pub(crate) enum Json {
     Number(Str),
     Text(Str),
     Array(Vec<Json>),
-    /// In order; of a name that comes twice the last value counts.
+    /// The members in order. If a name repeats, the last value wins.
     Object(Vec<(Str, Json)>),
 }
 
@@ -46,7 +46,7 @@ impl Json {
             .ok_or_else(|| ConvertError::new(format!("the bytes are not valid JSON: error at byte {}", parser.at)))
     }
 
-    /// Parses the value at the start of `input`, and gives what is behind it.
+    /// Parses the value at the start of `input`, and also returns the remaining bytes.
     pub(super) fn parse_first(input: &Bytes) -> Option<(Self, Bytes)> {
         let text = Str::from_utf8(input.clone()).ok()?;
         let mut parser = Parser::new(&text);
@@ -74,7 +74,7 @@ impl Json {
         move |name| index.as_ref().map_or_else(|| self.get(name), |index| index.get(name).copied())
     }
 
-    /// The same value with texts of its own.
+    /// A copy whose strings do not reference the input.
     pub(super) fn detached(&self) -> Self {
         let own = |text: &Str| Str::from(text.as_str());
         match self {
@@ -89,7 +89,7 @@ impl Json {
         }
     }
 
-    /// Text, if it is one.
+    /// The string, if the value is one.
     pub(super) fn as_text(&self) -> Option<&Str> {
         match self {
             Self::Text(text) => Some(text),
@@ -237,7 +237,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes the bytes before the next quote, backslash or control character.
+    /// Consumes the bytes before the next quote, backslash or control character.
     #[inline]
     pub(super) fn unescaped(&mut self) -> Option<&'a [u8]> {
         let rest = self.input.get(self.at..)?;
@@ -287,7 +287,7 @@ impl<'a> Parser<'a> {
                     }
                     unit => unit,
                 };
-                // Half a pair says nothing in UTF-8.
+                // An unpaired surrogate cannot be encoded in UTF-8.
                 char::from_u32(code).unwrap_or('\u{fffd}')
             }
             _ => return None,
@@ -326,13 +326,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_comes_twice_has_its_last_value() {
+    fn a_duplicate_name_keeps_its_last_value() {
         let json = parse(r#"{"a":1,"a":2}"#).unwrap().unwrap();
         assert_eq!(json.get("a"), Some(&Json::Number("2".into())));
     }
 
     #[test]
-    fn broken_documents_are_refused() {
+    fn rejects_malformed_documents() {
         for text in ["{", "[1,]", "\"a", "tru", "{\"a\" 1}", "-", "1.", "\"\\x\"", "\"\\u12g4\"", "\"\u{1}\"", "nul"] {
             assert!(parse(text).is_err(), "{text}");
         }

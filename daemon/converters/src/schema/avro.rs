@@ -7,7 +7,7 @@ use levada_connector_api::{Config, Schema, Value};
 use levada_formats::avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema};
 use levada_registry::{Content, SchemaType};
 
-/// Avro by Confluent's AvroData.
+/// Avro, mapped as Confluent's `AvroData` maps it.
 pub(crate) struct AvroFormat {
     mapping: AvroMapping,
 }
@@ -66,7 +66,7 @@ impl WriteValue for AvroPlan {
 
 impl ReadValue for AvroSchema {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
-        // A value that is bytes alone comes without its length.
+        // A top-level bytes value has no length prefix.
         let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::read(self, bytes)? };
         Ok(SchemaAndValue { schema: self.connect(), value })
     }

@@ -1,11 +1,11 @@
-//! What was made of schemas, by topic.
+//! Caches the readers and writers that are built from schemas, by topic.
 
 use levada_connector_api::Schema;
 use levada_env::Instant;
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Things by a key and a topic. When there are too many, all are made anew: that costs a question to the registry each.
+/// Entries by key and topic. A full cache is cleared, and each entry then costs one registry request to rebuild.
 pub(super) struct Cache<K, V> {
     entries: Mutex<BTreeMap<K, Vec<Entry<V>>>>,
     size: usize,
@@ -14,7 +14,7 @@ pub(super) struct Cache<K, V> {
 struct Entry<V> {
     topic: Box<str>,
     thing: Arc<V>,
-    /// What the key is the address of.
+    /// Keeps alive the schema whose address is the key.
     _kept: Option<Arc<Schema>>,
     until: Option<Instant>,
 }
@@ -36,14 +36,15 @@ impl<K: Ord, V> Cache<K, V> {
         entry.is_fresh().then(|| Arc::clone(&entry.thing))
     }
 
-    /// One of a topic that `wanted` takes, whatever its key.
+    /// Finds any entry of a topic that matches `wanted`.
     pub(super) fn find(&self, topic: &str, wanted: impl Fn(&Arc<V>) -> bool) -> Option<Arc<V>> {
         let entries = self.entries.lock();
         let mut of_topic = entries.values().flatten().filter(|entry| *entry.topic == *topic && entry.is_fresh());
         of_topic.find(|entry| wanted(&entry.thing)).map(|entry| Arc::clone(&entry.thing))
     }
 
-    /// Keeps a thing, for `life` where that is said. A thing that another key holds keeps its first deadline.
+    /// Inserts an entry, which expires after `life` if given. A value that is already cached under another key keeps
+    /// its deadline.
     pub(super) fn put(&self, key: K, topic: &str, thing: Arc<V>, kept: Option<Arc<Schema>>, life: Option<Duration>) {
         let mut entries = self.entries.lock();
         let until = life.map(|life| {
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn things_are_found_by_topic_until_they_are_too_old_or_too_many() {
+    fn entries_are_found_by_topic_until_they_expire_or_are_evicted() {
         let cache: Cache<usize, u8> = Cache::new(3);
         cache.put(1, "a", Arc::new(5), None, None);
         cache.put(1, "b", Arc::new(6), None, Some(Duration::ZERO));

@@ -16,7 +16,7 @@ pub fn create_dry_run(
     builtin: &BuiltinRegistry,
 ) -> Result<Arc<dyn Converter>, ConvertError> {
     let converter = create_with(class, is_key, config, Some(builtin))?;
-    // Only converters that use a registry wait.
+    // Only converters that use a registry can block.
     if !converter.may_wait() {
         return Ok(converter);
     }

@@ -1,4 +1,5 @@
-//! Where a record says its schema: before the value, or in a header. And what other bytes look like.
+//! Where a record carries its schema id: in a prefix or in a header. Also guesses the format of other bytes, for error
+//! messages.
 
 use super::registry::Known;
 use crate::ConvertError;
@@ -12,16 +13,16 @@ const GUID: u8 = 1;
 const KEY_HEADER: &str = "__key_schema_id";
 const VALUE_HEADER: &str = "__value_schema_id";
 
-/// What names a schema.
+/// The identifier of a schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Id {
     /// By its id in the registry.
     Number(i32),
-    /// By the id that it has in every registry.
+    /// Its GUID, which is the same in every registry.
     Guid([u8; 16]),
 }
 
-/// Where records written here say it.
+/// Where the converter writes the schema id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Placement {
     #[default]
@@ -29,15 +30,15 @@ pub(super) enum Placement {
     Header,
 }
 
-/// What stands before a value.
+/// The prefix of a value.
 pub(super) fn prefix(id: i32) -> Vec<u8> {
     let mut prefix = vec![NUMBER];
     prefix.extend_from_slice(&id.to_be_bytes());
     prefix
 }
 
-/// The header that says the schema instead.
-pub(super) fn header(is_key: bool, known: &Known, behind_id: &[u8]) -> Result<RawHeader, ConvertError> {
+/// The header that carries the schema's GUID instead of a prefix.
+pub(super) fn header(is_key: bool, known: &Known, after_id: &[u8]) -> Result<RawHeader, ConvertError> {
     let digits: String = known.guid.chars().filter(|digit| *digit != '-').collect();
     let guid = digits.get(..32).and_then(|digits| hex::decode(digits).ok());
     let guid = guid.ok_or_else(|| {
@@ -45,17 +46,17 @@ pub(super) fn header(is_key: bool, known: &Known, behind_id: &[u8]) -> Result<Ra
             "the registry gives schemas no guid, which HeaderSchemaIdSerializer needs; use the prefix form",
         )
     })?;
-    let value: Vec<u8> = std::iter::once(GUID).chain(guid).chain(behind_id.iter().copied()).collect();
+    let value: Vec<u8> = std::iter::once(GUID).chain(guid).chain(after_id.iter().copied()).collect();
     let key = if is_key { KEY_HEADER } else { VALUE_HEADER };
     Ok(RawHeader { key: key.into(), value: Some(value.into()) })
 }
 
-/// The schema of a record and the value's own bytes.
+/// Splits a record into its schema id and the value's bytes.
 pub(super) fn split(is_key: bool, headers: &[RawHeader], mut bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
     let name = if is_key { KEY_HEADER } else { VALUE_HEADER };
     let header = headers.iter().rev().find(|header| header.key.as_str() == name).and_then(|it| it.value.clone());
     if let Some((id, rest)) = header.and_then(read) {
-        // Indexes of a Protobuf message stand behind the guid.
+        // The indexes of a Protobuf message follow the GUID.
         let body = if rest.is_empty() { bytes } else { [&rest[..], &bytes[..]].concat().into() };
         return Ok((id, body));
     }
@@ -83,23 +84,22 @@ fn read(bytes: Bytes) -> Option<(Id, Bytes)> {
     }
 }
 
-/// A guid as a UUID's text.
+/// Formats a GUID as a UUID.
 pub(super) fn guid_text(guid: &[u8; 16]) -> String {
     uuid::Uuid::from_bytes(*guid).to_string()
 }
 
-/// What bytes look like, and which converter reads them: for people who have named another one.
+/// Describes the apparent format of the bytes and the converter that reads it, for users who configured a different
+/// one.
 pub(crate) fn looks_like(bytes: &[u8]) -> String {
     let number = |at: usize| bytes.get(at..at + 4).and_then(|id| id.try_into().ok()).map(i32::from_be_bytes);
-    let text =
-        std::str::from_utf8(bytes).ok().filter(|text| !text.chars().any(|c| c.is_control() && !c.is_whitespace()));
-    match (bytes.first(), text.map(str::trim_start)) {
+    match (bytes.first(), printable(bytes)) {
         (None, _) => "nothing".to_owned(),
         (Some(&NUMBER), _) if number(1).is_some_and(|id| id > 0) => {
             let id = number(1).unwrap_or_default();
             format!("a record with schema id {id}, which AvroConverter, JsonSchemaConverter or ProtobufConverter reads")
         }
-        (_, Some(text)) if text.starts_with('{') || text.starts_with('[') => {
+        (_, Some(text)) if is_json_container(text) => {
             let envelope = text.starts_with("{\"schema\":") && text.contains("\"payload\":");
             let enable = if envelope { "true" } else { "false" };
             format!("plain JSON, which org.apache.kafka.connect.json.JsonConverter reads with schemas.enable={enable}")
@@ -107,6 +107,21 @@ pub(crate) fn looks_like(bytes: &[u8]) -> String {
         (_, Some(_)) => "text, which org.apache.kafka.connect.storage.StringConverter reads".to_owned(),
         _ => "binary data, which org.apache.kafka.connect.converters.ByteArrayConverter takes as it is".to_owned(),
     }
+}
+
+/// Whether [`looks_like`] describes the bytes as plain JSON.
+pub(crate) fn looks_like_json(bytes: &[u8]) -> bool {
+    printable(bytes).is_some_and(is_json_container)
+}
+
+/// The bytes as a string without leading whitespace, if they are printable UTF-8.
+fn printable(bytes: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    (!text.chars().any(|c| c.is_control() && !c.is_whitespace())).then(|| text.trim_start())
+}
+
+fn is_json_container(text: &str) -> bool {
+    text.starts_with(['{', '['])
 }
 
 #[cfg(test)]
@@ -127,14 +142,14 @@ mod tests {
 
     #[test]
     fn other_bytes_are_named_with_the_converter_that_reads_them() {
-        for (bytes, said) in [
+        for (bytes, expected_text) in [
             (&b"{\"a\":1}"[..], "schemas.enable=false"),
             (b"{\"schema\":{},\"payload\":1}", "schemas.enable=true"),
             (b"\0\0\0\0\x11x", "schema id 17"),
             (b"hello", "StringConverter"),
             (b"\xff\xfe\x01", "ByteArrayConverter"),
         ] {
-            assert!(looks_like(bytes).contains(said), "{}", looks_like(bytes));
+            assert!(looks_like(bytes).contains(expected_text), "{}", looks_like(bytes));
         }
         let error = split(false, &[], Bytes::from_static(b"{\"a\":1}")).unwrap_err();
         assert!(error.message.contains("magic byte") && error.message.contains("JsonConverter"), "{error}");

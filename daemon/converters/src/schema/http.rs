@@ -1,4 +1,4 @@
-//! A registry that answers over HTTP: Confluent's, Apicurio's, or that of another Levada.
+//! An external registry over HTTP: Confluent's, Apicurio's, or that of another Levada cluster.
 
 use super::registry::{Known, Registry};
 use crate::ConvertError;
@@ -22,16 +22,16 @@ use std::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// See the module's documentation.
+/// A registry at one or more URLs.
 pub(super) struct HttpRegistry {
     servers: Vec<(Url, HttpClient)>,
-    /// The server that answered last.
+    /// The index of the server that responded last.
     last: AtomicUsize,
     runtime: Option<tokio::runtime::Handle>,
 }
 
 impl HttpRegistry {
-    /// For one or more addresses, which are tried in turn.
+    /// `urls` is a comma-separated list of servers, which are tried in turn.
     pub(super) fn new(
         urls: &str,
         config: &Config,
@@ -45,7 +45,7 @@ impl HttpRegistry {
                 return Err(wrong("it must be a list of addresses as http://HOST:PORT".to_owned()));
             }
             let auth = auth_of(&url, config)?;
-            // The login goes into a header; nobody shall see it in a text.
+            // The credentials go into a header. Remove them from the URL, so that no message shows them.
             let _ = (url.set_username(""), url.set_password(None));
             let settings = ClientSettings {
                 connect_timeout: CONNECT_TIMEOUT,
@@ -60,7 +60,7 @@ impl HttpRegistry {
         Ok(Self { servers, last: AtomicUsize::new(0), runtime })
     }
 
-    /// The answer of the first server that gives one. Whatever is no refusal of the question itself may pass.
+    /// Returns the first final response of any server. If there is none, the error is retriable.
     fn send(&self, route: Route<'_>, query: &[(&str, &str)]) -> Result<Json, ConvertError> {
         let Some(runtime) = &self.runtime else {
             return Err(ConvertError::new("no async runtime for registry requests"));
@@ -86,8 +86,8 @@ impl HttpRegistry {
         Err(ConvertError::retriable(format!("the schema registry does not respond: {}", failures.join("; "))))
     }
 
-    fn known(&self, answer: &Json, id: Option<i32>, version: Option<i32>) -> Result<Known, ConvertError> {
-        let object = answer.as_object().ok_or_else(|| unexpected("an object"))?;
+    fn known(&self, json: &Json, id: Option<i32>, version: Option<i32>) -> Result<Known, ConvertError> {
+        let object = json.as_object().ok_or_else(|| unexpected("an object"))?;
         let number = |key: &str| object.get(key).and_then(Json::as_i64).and_then(|number| i32::try_from(number).ok());
         let content = Content::from_json(object).ok_or_else(|| unexpected("a schema of a known type"))?;
         let id = id.or_else(|| number("id")).ok_or_else(|| unexpected("an id"))?;
@@ -96,7 +96,7 @@ impl HttpRegistry {
         Ok(Known { id, guid, version: version.or_else(|| number("version")), content, references })
     }
 
-    /// The schemas that a schema uses, each once and behind those that it uses itself.
+    /// Fetches each referenced schema once, and orders it after its own references.
     fn resolve(&self, references: &[Reference]) -> Result<Vec<(Reference, Content)>, ConvertError> {
         let fetch = |reference: &Reference| {
             let version = reference.version.to_string();
@@ -133,7 +133,7 @@ fn unexpected(wanted: &str) -> ConvertError {
     ConvertError::new(format!("the schema registry's response is not {wanted}"))
 }
 
-/// A key of the converter's own, or with the prefix that Confluent's clients take too.
+/// Reads a key with or without the prefix `schema.registry.`, as Confluent's clients do.
 fn own<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
     let value = config.get(key).or_else(|| config.get(&format!("schema.registry.{key}")))?;
     Some(value.trim()).filter(|value| !value.is_empty())
@@ -182,7 +182,7 @@ fn tls_of(config: &Config) -> TlsSettings {
     }
 }
 
-/// A schema in a request.
+/// The request body for a schema.
 fn request(content: &Content) -> Json {
     let mut object = Map::new();
     content.write(&mut object);
@@ -191,12 +191,11 @@ fn request(content: &Content) -> Json {
 
 impl Registry for HttpRegistry {
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let answer =
-            self.send(Route::Register(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
-        // Older registries answer with the id alone.
-        let mut known = json!({ "id": answer.get("id"), "guid": answer.get("guid"), "version": answer.get("version") });
+        let json = self.send(Route::Register(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
+        // Older registries return only the id.
+        let mut known = json!({ "id": json.get("id"), "guid": json.get("guid"), "version": json.get("version") });
         // A new version inherits the rules of the one before it.
-        known["ruleSet"] = answer.get("ruleSet").cloned().unwrap_or_default();
+        known["ruleSet"] = json.get("ruleSet").cloned().unwrap_or_default();
         if let (Some(known), Json::Object(schema)) = (known.as_object_mut(), request(content)) {
             known.extend(schema);
         }
@@ -204,18 +203,18 @@ impl Registry for HttpRegistry {
     }
 
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let answer = self.send(Route::LookUp(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
-        self.known(&answer, None, None)
+        let json = self.send(Route::LookUp(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
+        self.known(&json, None, None)
     }
 
     fn latest(&self, subject: &str) -> Result<Known, ConvertError> {
-        let answer = self.send(Route::Version(subject, "latest"), &[])?;
-        self.known(&answer, None, None)
+        let json = self.send(Route::Version(subject, "latest"), &[])?;
+        self.known(&json, None, None)
     }
 
     fn by_id(&self, id: i32, subject: &str) -> Result<Known, ConvertError> {
-        let answer = self.send(Route::ById(id.into()), &[("subject", subject)])?;
-        // Its version is good to have; some registries do not tell it.
+        let json = self.send(Route::ById(id.into()), &[("subject", subject)])?;
+        // The version is optional, because some registries do not report it.
         let versions = match self.send(Route::VersionsOfId(id.into()), &[]) {
             Err(error) if error.retriable => return Err(error),
             versions => versions.unwrap_or_default(),
@@ -228,11 +227,11 @@ impl Registry for HttpRegistry {
             .filter(of_subject)
             .filter_map(|it| it.get("version")?.as_i64())
             .max();
-        self.known(&answer, Some(id), version.and_then(|version| i32::try_from(version).ok()))
+        self.known(&json, Some(id), version.and_then(|version| i32::try_from(version).ok()))
     }
 
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {
-        let answer = self.send(Route::ByGuid(guid), &[])?;
-        self.known(&answer, Some(answer.get("id").and_then(Json::as_i64).unwrap_or(0) as i32), None)
+        let json = self.send(Route::ByGuid(guid), &[])?;
+        self.known(&json, Some(json.get("id").and_then(Json::as_i64).unwrap_or(0) as i32), None)
     }
 }

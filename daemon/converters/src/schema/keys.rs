@@ -1,4 +1,4 @@
-//! The keys of these converters, for validation and for those who list them.
+//! The configuration keys of these converters, for validation and listing.
 
 use crate::ConvertError;
 use levada_connector_api::{

@@ -1,7 +1,7 @@
-//! Confluent's converters: the schema of each record is in a registry, and the record begins with its id.
+//! Confluent's converters, whose records begin with the id of their schema in a registry.
 //!
-//! What the formats have in common is here: subjects, ids, caches and the registry, which is that of this process or one that
-//! answers over HTTP. A [`Format`] says how values become bytes.
+//! This module holds what the formats share: subjects, ids, caches, and the built-in or external registry. A [`Format`]
+//! defines how values are serialized.
 
 mod avro;
 mod cache;
@@ -20,7 +20,7 @@ mod tests;
 
 pub(crate) use avro::AvroFormat;
 pub use dry_run::create_dry_run;
-pub(crate) use framing::looks_like;
+pub(crate) use framing::{looks_like, looks_like_json};
 pub(crate) use json::JsonSchemaFormat;
 pub use keys::definition;
 pub(crate) use protobuf::ProtobufFormat;
@@ -36,7 +36,7 @@ use options::{Choice, Options};
 use rules::Direction;
 use std::sync::Arc;
 
-/// How values of one language of schemas become bytes.
+/// The serialization of values in one schema language.
 pub(crate) trait Format: Send + Sync + Sized + 'static {
     /// Full class name of the converter.
     const CLASS: &'static str;
@@ -49,7 +49,7 @@ pub(crate) trait Format: Send + Sync + Sized + 'static {
     /// The schema to register for values of `schema`, and the name of its type.
     fn schema(&self, schema: Option<&Schema>) -> Result<(Content, Option<String>), ConvertError>;
 
-    /// Writes values of `schema` as a registered schema wants them.
+    /// Creates a writer that encodes values of `schema` with a registered schema.
     fn writer(&self, known: &Known, schema: Option<&Schema>) -> Result<Box<dyn WriteValue>, ConvertError>;
 
     /// Reads values of a registered schema.
@@ -59,26 +59,26 @@ pub(crate) trait Format: Send + Sync + Sized + 'static {
 /// Writes values of one schema.
 pub(crate) trait WriteValue: Send + Sync {
     /// The bytes that follow the schema's id, in the prefix or in the header.
-    fn behind_id(&self) -> &[u8] {
+    fn after_id(&self) -> &[u8] {
         &[]
     }
 
-    /// Appends a value to what says the schema.
+    /// Appends a value after the schema id.
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError>;
 }
 
 /// Reads values of one schema.
 pub(crate) trait ReadValue: Send + Sync {
-    /// The value behind what says the schema.
+    /// Reads the value that follows the schema id.
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError>;
 }
 
-/// A converter of this kind.
+/// A converter that uses a schema registry.
 pub(crate) struct SchemaConverter<F> {
     format: F,
     options: Options,
     registry: Arc<dyn Registry>,
-    /// By the address of Connect's schema, which the entry keeps.
+    /// Keyed by the address of the Connect schema, which the entry keeps alive.
     writers: Cache<usize, Writer>,
     readers: Cache<Id, Box<dyn ReadValue>>,
 }
@@ -86,15 +86,15 @@ pub(crate) struct SchemaConverter<F> {
 struct Writer {
     /// Connect's schema.
     schema: Option<Arc<Schema>>,
-    /// What stands before each value.
+    /// The prefix of each value.
     prefix: Vec<u8>,
-    /// The header that says the schema instead.
+    /// The header that identifies the schema instead of a prefix.
     header: Option<RawHeader>,
     value: Box<dyn WriteValue>,
 }
 
 impl<F: Format> SchemaConverter<F> {
-    /// Reads the keys, and takes the registry of this process unless they name another.
+    /// Reads the keys. Uses the built-in registry unless they name another.
     pub(crate) fn create(
         is_key: bool,
         config: &Config,
@@ -107,13 +107,13 @@ impl<F: Format> SchemaConverter<F> {
         Ok(Arc::new(Self { format, options, registry, writers, readers }))
     }
 
-    /// How values of a schema are written to a topic. Asks the registry the first time.
+    /// The writer for a schema and a topic. The first call queries the registry.
     fn writer(&self, topic: &str, schema: Option<&Arc<Schema>>) -> Result<Arc<Writer>, ConvertError> {
         let address = schema.map_or(0, |schema| Arc::as_ptr(schema) as usize);
         if let Some(writer) = self.writers.get(&address, topic) {
             return Ok(writer);
         }
-        // Libraries give each batch schemas of its own, which are equal.
+        // Plugin libraries create new, equal schema instances for each batch.
         let same = |writer: &Arc<Writer>| writer.schema.as_deref() == schema.map(AsRef::as_ref);
         let writer = match self.writers.find(topic, same) {
             Some(known) => known,
@@ -126,7 +126,7 @@ impl<F: Format> SchemaConverter<F> {
     fn new_writer(&self, topic: &str, schema: Option<&Arc<Schema>>) -> Result<Writer, ConvertError> {
         let plain = schema.map(AsRef::as_ref);
         let (content, name) = match (self.format.schema(plain), self.options.choice) {
-            // These choices write with a registered schema, so the format need not be able to make one.
+            // These choices write with a registered schema, so it does not matter if the format cannot generate one.
             (Err(_), Choice::Latest | Choice::Id(_) | Choice::Guid(_)) => {
                 (Content::default(), plain.and_then(|schema| schema.name.clone()))
             }
@@ -153,26 +153,26 @@ impl<F: Format> SchemaConverter<F> {
             error
         })?;
         let (prefix, header) = match self.options.placement {
-            Placement::Prefix => ([framing::prefix(known.id).as_slice(), value.behind_id()].concat(), None),
-            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known, value.behind_id())?)),
+            Placement::Prefix => ([framing::prefix(known.id).as_slice(), value.after_id()].concat(), None),
+            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known, value.after_id())?)),
         };
         Ok(Writer { schema: schema.cloned(), prefix, header, value })
     }
 
-    /// What to do about a refusal.
+    /// Adds the subject and a suggested fix to a rejection.
     fn explained(&self, mut error: ConvertError, subject: &str) -> ConvertError {
         if !error.retriable {
-            let mend = match self.options.choice {
+            let fix = match self.options.choice {
                 Choice::LookUp => {
                     "; with auto.register.schemas=false the schema must be registered before, or set use.latest.version=true"
                 }
                 Choice::Latest => "; register a schema first, or set auto.register.schemas=true",
-                Choice::Register if error.message.contains("ADDED_TO_OPEN_CONTENT_MODEL") => {
+                Choice::Register if registry::rejects_open_content_model(&error) => {
                     "; set the subject's compatibility to FORWARD, or start a new subject with object.additional.properties=false"
                 }
                 Choice::Register | Choice::Id(_) | Choice::Guid(_) => "",
             };
-            error.message = format!("subject {subject}: {}{mend}", error.message);
+            error.message = format!("subject {subject}: {}{fix}", error.message);
         }
         error
     }
@@ -181,7 +181,7 @@ impl<F: Format> SchemaConverter<F> {
         if let Some(reader) = self.readers.get(&id, topic) {
             return Ok(reader);
         }
-        // The name of the type is not known yet: any subject of the right context will do.
+        // The type's name is not known yet, but any subject in the right context works.
         let subject = self.options.strategy.subject(topic, self.options.is_key, None).unwrap_or_default();
         let known = match &id {
             Id::Number(id) => self.registry.by_id(*id, &subject)?,

@@ -5,7 +5,7 @@ use crate::ConvertError;
 use levada_connector_api::Config;
 use std::time::Duration;
 
-/// See the module's documentation.
+/// The values of the common keys.
 #[derive(Clone, Debug)]
 pub(super) struct Options {
     pub is_key: bool,
@@ -15,24 +15,24 @@ pub(super) struct Options {
     pub normalize: bool,
     pub placement: Placement,
     pub rules: Rules,
-    /// Schemas that are kept.
+    /// Maximum number of cached schemas.
     pub cache_size: usize,
     /// `latest.cache.ttl.sec`.
     latest_life: Option<Duration>,
 }
 
-/// Which schema values are written with.
+/// Selects the schema with which values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
-    /// Their own, which is registered.
+    /// The value's own schema, which the converter registers.
     Register,
-    /// Their own, which must be registered.
+    /// The value's own schema, which must already be registered.
     LookUp,
     /// The latest version of the subject.
     Latest,
-    /// That of an id.
+    /// The schema with this id.
     Id(i32),
-    /// That of a guid.
+    /// The schema with this GUID.
     Guid([u8; 16]),
 }
 
@@ -122,13 +122,13 @@ impl Options {
         })
     }
 
-    /// How long a schema that may be replaced by a newer one is used.
+    /// How long the latest version of a subject is cached.
     pub(super) fn latest_life(&self) -> Option<Duration> {
         self.latest_life
     }
 }
 
-/// A truth value.
+/// Reads a boolean key.
 pub(super) fn flag(config: &Config, key: &str, default: bool) -> Result<bool, ConvertError> {
     match config.get(key).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
         None => Ok(default),

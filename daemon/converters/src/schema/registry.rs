@@ -1,32 +1,32 @@
-//! The registry that a converter asks: that of this process, or one that answers over HTTP.
+//! The registry that a converter queries: the built-in one, or an external one over HTTP.
 
 use crate::ConvertError;
 use levada_connector_api::Config;
 use levada_registry::{Content, Reference, SchemaType};
 use std::sync::Arc;
 
-/// A schema that a registry has.
+/// A registered schema.
 #[derive(Clone, Debug)]
 pub struct Known {
-    /// Its id there.
+    /// Its id in the registry.
     pub id: i32,
-    /// Its id everywhere; empty where the registry gives none.
+    /// Its GUID; empty if the registry provides none.
     pub guid: String,
-    /// The version of the subject that was asked about, where it is one.
+    /// Its version in the requested subject, if it has one.
     pub version: Option<i32>,
     /// The schema.
     pub content: Content,
-    /// The schemas that it uses, those first that others use.
+    /// The referenced schemas, each before those that refer to it.
     pub references: Vec<(Reference, Content)>,
 }
 
 impl Known {
-    /// The texts of the schemas that it uses.
+    /// The texts of the referenced schemas.
     pub fn used(&self) -> Vec<&str> {
         self.references.iter().map(|(_, content)| content.schema.as_str()).collect()
     }
 
-    /// The name and the text of each schema that it uses.
+    /// The name and text of each referenced schema.
     pub fn named(&self) -> Vec<(&str, &str)> {
         self.references.iter().map(|(reference, content)| (reference.name.as_str(), content.schema.as_str())).collect()
     }
@@ -36,7 +36,7 @@ impl Known {
         ConvertError::new(format!("the schema with id {} can't be used: {cause}", self.id))
     }
 
-    /// Refuses a schema of another language than the converter's.
+    /// Rejects a schema whose language is not the converter's.
     pub fn expect(&self, wanted: SchemaType, class: &str) -> Result<(), ConvertError> {
         let found = self.content.schema_type;
         if found == wanted {
@@ -52,11 +52,18 @@ impl Known {
     }
 }
 
+/// Whether a registry rejected a JSON Schema because it adds a property to an open content model. All incompatibilities share one
+/// error code in Confluent's API, so only the message names the rule.
+pub(super) fn rejects_open_content_model(error: &ConvertError) -> bool {
+    error.message.contains("ADDED_TO_OPEN_CONTENT_MODEL")
+}
+
 type Lookup = Result<Known, ConvertError>;
 
-/// Questions of a converter. They wait, on the task's thread, and their errors say whether they may pass.
+/// The registry operations of a converter. They block the task's thread, and their errors indicate whether they are
+/// retriable.
 pub trait Registry: Send + Sync {
-    /// Makes a schema a version of a subject, unless it is one.
+    /// Registers a schema under a subject, unless the subject already has it.
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Lookup;
     /// The version of a subject that has this schema.
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Lookup;
@@ -64,18 +71,18 @@ pub trait Registry: Send + Sync {
     fn latest(&self, subject: &str) -> Lookup;
     /// The schema of an id, with its version in the subject.
     fn by_id(&self, id: i32, subject: &str) -> Lookup;
-    /// The schema of an id that is the same everywhere.
+    /// The schema with a GUID.
     fn by_guid(&self, guid: &str) -> Lookup;
 }
 
-/// The registry that the converter's keys name, or that of this process.
+/// The registry that the converter's keys name, or else the built-in one.
 pub(super) fn of_config(config: &Config, builtin: Option<&BuiltinRegistry>) -> Result<Arc<dyn Registry>, ConvertError> {
     let urls = config.get("schema.registry.url").map(|urls| urls.trim()).filter(|urls| !urls.is_empty());
     match (urls, builtin) {
         (Some(urls), builtin) => external(urls, config, builtin),
         (None, Some(builtin)) => Ok(Arc::clone(&builtin.registry)),
-        // Where a configuration is only checked.
-        (None, None) => Ok(Arc::new(Nobody)),
+        // The configuration is only being validated.
+        (None, None) => Ok(Arc::new(NoRegistry)),
     }
 }
 
@@ -84,33 +91,33 @@ fn external(urls: &str, config: &Config, builtin: Option<&BuiltinRegistry>) -> R
     Ok(Arc::new(super::http::HttpRegistry::new(urls, config, runtime)?))
 }
 
-struct Nobody;
+struct NoRegistry;
 
-impl Nobody {
-    fn answer() -> Lookup {
+impl NoRegistry {
+    fn unavailable() -> Lookup {
         Err(ConvertError::new("no schema registry is available"))
     }
 }
 
-impl Registry for Nobody {
+impl Registry for NoRegistry {
     fn register(&self, _: &str, _: &Content, _: bool) -> Lookup {
-        Self::answer()
+        Self::unavailable()
     }
     fn look_up(&self, _: &str, _: &Content, _: bool) -> Lookup {
-        Self::answer()
+        Self::unavailable()
     }
     fn latest(&self, _: &str) -> Lookup {
-        Self::answer()
+        Self::unavailable()
     }
     fn by_id(&self, _: i32, _: &str) -> Lookup {
-        Self::answer()
+        Self::unavailable()
     }
     fn by_guid(&self, _: &str) -> Lookup {
-        Self::answer()
+        Self::unavailable()
     }
 }
 
-/// The registry of this process, which converters use unless `schema.registry.url` names another.
+/// The built-in registry, which converters use unless `schema.registry.url` names another.
 #[derive(Clone)]
 pub struct BuiltinRegistry {
     /// Serves the lookups, without a socket.

@@ -26,7 +26,7 @@ fn payload(read: &SchemaAndValue) -> Json {
 
 fn write<F: Format>(format: &F, registered: &str, given: &SchemaAndValue) -> Result<Vec<u8>, ConvertError> {
     let writer = format.writer(&known::<F>(registered), given.schema.as_deref())?;
-    let mut bytes = writer.behind_id().to_vec();
+    let mut bytes = writer.after_id().to_vec();
     writer.write(&given.value, &mut bytes).map(|()| bytes)
 }
 
@@ -40,9 +40,9 @@ fn round_trip<F: Format>(format: &F, given: &SchemaAndValue) -> SchemaAndValue {
 }
 
 #[track_caller]
-fn assert_rejected<T: std::fmt::Debug>(result: Result<T, ConvertError>, said: &str) {
+fn assert_rejected<T: std::fmt::Debug>(result: Result<T, ConvertError>, expected_text: &str) {
     let error = result.unwrap_err().to_string();
-    assert!(error.contains(said), "{error}");
+    assert!(error.contains(expected_text), "{error}");
 }
 
 fn row() -> SchemaAndValue {
@@ -79,7 +79,7 @@ fn json_schema_merges_all_of_and_chooses_the_branch_that_keeps_most() {
 }
 
 #[test]
-fn json_that_does_not_fit_is_refused_with_its_field() {
+fn mismatched_json_is_rejected_with_its_field() {
     let json = format::<JsonSchemaFormat>(&[]);
     let schema = r#"{"properties": {"a": {"type": "integer", "connect.type": "int8"}}}"#;
     for bytes in [r#"{"a": 300}"#, r#"{"a": 1.5}"#, r#"{"a": "1"}"#, r#"{"a": null}"#] {
@@ -135,7 +135,7 @@ fn protobuf_keeps_field_numbers_enums_and_oneofs() {
 }
 
 #[test]
-fn protobuf_refuses_what_does_not_fit() {
+fn protobuf_rejects_mismatched_values() {
     let protobuf = format::<ProtobufFormat>(&[]);
     assert_rejected(read(&protobuf, EVENT, &[0, 0x1a, 0x7f]), "message Event");
     assert_rejected(read(&protobuf, EVENT, &[2, 8]), "indexes [4]");
@@ -148,7 +148,7 @@ fn protobuf_refuses_what_does_not_fit() {
 }
 
 #[test]
-fn avro_refuses_a_registered_type_that_would_change_the_amount() {
+fn avro_rejects_a_registered_type_that_would_change_the_amount() {
     let avro = format::<AvroFormat>(&[]);
     let write_as = |name: &str, kind: Json| {
         let record = json!({"type": "record", "name": "Row", "fields": [{"name": name, "type": ["null", kind]}]});
@@ -188,9 +188,9 @@ fn json_schema_validates_in_both_directions_when_asked() {
         (format::<JsonSchemaFormat>(&[]), format::<JsonSchemaFormat>(&["json.fail.invalid.schema"]));
     let bytes = write(&lenient, schema, &row()).unwrap();
     assert_eq!(payload(&read(&lenient, schema, &bytes).unwrap()), json!({"small": -3}));
-    let said = r#""/small" violates the keyword "minimum""#;
-    assert_rejected(write(&strict, schema, &row()), said);
-    assert_rejected(read(&strict, schema, &bytes), said);
+    let expected_text = r#""/small" violates the keyword "minimum""#;
+    assert_rejected(write(&strict, schema, &row()), expected_text);
+    assert_rejected(read(&strict, schema, &bytes), expected_text);
     let valid = read(&strict, schema, br#"{"small":3}"#).unwrap();
     assert_eq!(write(&strict, schema, &valid).unwrap(), br#"{"small":3}"#);
 }

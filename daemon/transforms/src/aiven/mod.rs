@@ -12,7 +12,7 @@ use extract_timestamp::ExtractTimestamp;
 use extract_topic::ExtractTopic;
 use filter_by_field_value::FilterByFieldValue;
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::of::<ExtractTimestamp>("io.aiven.kafka.connect.transforms.ExtractTimestamp$Key", Part::Key),

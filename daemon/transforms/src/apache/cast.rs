@@ -22,7 +22,7 @@ pub(super) struct Config {
     replace_null: bool,
 }
 
-/// What is cast to what.
+/// The target types of the cast.
 enum Spec {
     Whole(SchemaType),
     Fields(Vec<(String, SchemaType)>),
@@ -127,7 +127,7 @@ fn whole<R: ConnectRecord>(record: &mut R, part: Part, kind: SchemaType, schemas
         None => None,
         Some(schema) => Some(schemas.get(schema, (), |schema| {
             let mut updated = Schema { kind, optional: schema.optional, ..basics(schema) };
-            // Java keeps the name of a date on the text or number that it becomes; nobody could read that back.
+            // Java keeps a date's schema name on the resulting string or number, which no converter could read.
             if schema.name.as_deref().is_some_and(logical::is_logical) {
                 (updated.name, updated.version) = (None, None);
                 updated.parameters.clear();

@@ -21,7 +21,7 @@ impl Plugin for DropHeaders {
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let dropped = |name: &str| self.0.headers.iter().any(|header| header == name);
-        // What is shared is copied for a change, so only where there is one.
+        // Mutation copies shared headers, so check first whether any is dropped.
         if record.headers().iter().any(|header| dropped(&header.key)) {
             record.headers_mut().to_mut().retain(|header| !dropped(&header.key));
         }

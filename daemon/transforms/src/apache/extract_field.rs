@@ -1,4 +1,4 @@
-//! `ExtractField`: the whole key or value gives way to one of its fields.
+//! `ExtractField`: replaces the key or value with one of its fields.
 
 use crate::{
     ConnectRecord, Part, Plugin,

@@ -1,4 +1,4 @@
-//! `Filter`: drops every record, so it is of use with a predicate only.
+//! `Filter`: drops every record, so it is useful only with a predicate.
 
 use crate::{ConnectRecord, Part, Plugin};
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};

@@ -1,4 +1,4 @@
-//! `InsertField`: adds fields that hold the record's place, its time, or a text.
+//! `InsertField`: adds fields with the record's topic, partition, offset or timestamp, or with a static value.
 
 use crate::{
     ConnectRecord, Part, Plugin,

@@ -1,4 +1,4 @@
-//! `MaskField`: fields lose their values, to nothings of their types or to a replacement.
+//! `MaskField`: replaces fields with the zero value of their type, or with a replacement.
 
 use crate::{
     ConnectRecord, Part, Plugin,
@@ -84,7 +84,7 @@ fn cannot(value: &Value, with: &str) -> ConnectorError {
     ConnectorError::data(format!("Cannot mask value of type {}{with}.", java_class(value)))
 }
 
-/// The value of its type that says nothing.
+/// The zero value of the type.
 fn nothing(schema: Option<&Schema>, value: &Value) -> Result<Value> {
     Ok(match value {
         Value::Boolean(_) => Value::Boolean(false),
@@ -102,7 +102,7 @@ fn nothing(schema: Option<&Schema>, value: &Value) -> Result<Value> {
     })
 }
 
-/// The replacement as a value of the type: numbers and texts only, no logical types but decimals.
+/// Parses the replacement for the type. Only numbers and strings are supported, and Decimal is the only logical type.
 fn replaced(schema: Option<&Schema>, value: &Value, replacement: &str) -> Result<Value> {
     let unfit = || ConnectorError::data(format!("Unable to convert {replacement} (class java.lang.String) to number"));
     let name = logical_name(schema);
@@ -141,7 +141,7 @@ pub(super) fn truncated(unscaled: &[u8], scale: i32) -> i64 {
     let kept = digits.len().saturating_sub(usize::try_from(scale).unwrap_or(0));
     let push = |number: i64, digit: i64| number.wrapping_mul(10).wrapping_add(digit);
     let number = digits.bytes().take(kept).fold(0, |number, digit| push(number, i64::from(digit - b'0')));
-    // Past 64 zeros the lowest 64 bits are all 0.
+    // With 64 or more trailing zeros, the lowest 64 bits are all 0.
     let zeros = scale.min(0).unsigned_abs().min(64);
     let number = (0..zeros).fold(number, |number, _| push(number, 0));
     if negative { number.wrapping_neg() } else { number }
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn decimals_are_cut_as_java_cuts_them() {
+    fn decimals_are_truncated_as_in_java() {
         for (text, expected) in [
             ("3.9", 3),
             ("-3.9", -3),

@@ -31,7 +31,7 @@ macro_rules! halves {
     };
 }
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     let mut all = vec![
         Class::whole::<drop_headers::DropHeaders>("org.apache.kafka.connect.transforms.DropHeaders"),

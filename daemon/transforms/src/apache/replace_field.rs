@@ -1,4 +1,4 @@
-//! `ReplaceField`: leaves fields out and renames others.
+//! `ReplaceField`: removes and renames fields.
 
 use crate::{
     ConnectRecord, Part, Plugin,
@@ -49,7 +49,7 @@ pub(crate) struct ReplaceField {
 }
 
 impl ReplaceField {
-    /// One that leaves these fields out.
+    /// A transform that removes these fields.
     pub(crate) fn without(part: Part, exclude: Vec<String>) -> Self {
         let (include, renames) = (Vec::new(), Vec::new());
         Self { part, exclude, include, renames, replace_null: true, schemas: SchemaCache::default() }

@@ -1,4 +1,4 @@
-//! `TimestampConverter`: times as texts, as numbers since the epoch, or as Connect's logical types.
+//! `TimestampConverter`: converts between strings, Unix times and Connect's logical types.
 
 use crate::{
     ConnectRecord, Part, Plugin,
@@ -65,7 +65,7 @@ pub(super) struct TimestampConverter {
 }
 
 impl TimestampConverter {
-    /// Milliseconds since the epoch of a time; `kind` is what its schema says it is, if it has one.
+    /// Converts a time to milliseconds since the epoch. `kind` is its type according to its schema, if it has one.
     fn millis(&self, value: &Value, kind: Option<Kind>) -> Result<i64> {
         let found = || {
             ConnectorError::data(format!(
@@ -78,7 +78,7 @@ impl TimestampConverter {
                 let format = self.format.as_ref().ok_or_else(|| {
                     ConnectorError::data("TimestampConverter needs the key format to read a text; set it")
                 })?;
-                // The text itself is not told: it is data (invariant 12).
+                // The message omits the string, which is record data (invariant 12).
                 format.parse(text, self.created_ms).ok_or_else(|| {
                     ConnectorError::data(format!(
                         "Could not parse timestamp: value is not of the form {}",

@@ -13,7 +13,7 @@ pub(crate) use shared::{NullHandling, compile, record_error};
 
 use super::Class;
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::whole::<CelFilter>("CelFilter"),

@@ -12,7 +12,7 @@ pub(crate) use tombstone_handler::{OnTombstone, handle_tombstone};
 
 use super::{Class, Part};
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::of::<drop::DropPart>("io.confluent.connect.transforms.Drop$Key", Part::Key),

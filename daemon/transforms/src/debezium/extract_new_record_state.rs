@@ -1,4 +1,4 @@
-//! `ExtractNewRecordState`: change events become rows.
+//! `ExtractNewRecordState`: flattens change events into rows.
 
 use super::{envelope::ENVELOPE, field_reference::FieldReference};
 use crate::{
@@ -81,7 +81,7 @@ fn check_references(text: &str) -> Result<(), String> {
     items.try_for_each(|item| FieldReference::parse("", item).map(drop))
 }
 
-/// What becomes of a delete event.
+/// What happens to a delete event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delete {
     Drop,
@@ -99,7 +99,7 @@ impl Delete {
 }
 
 impl Config {
-    /// What becomes of deletes, and whether tombstones stay.
+    /// What happens to deletes, and whether tombstones are kept.
     fn handling(&self) -> (Delete, bool) {
         match (self.mode, self.old_delete, self.old_drop_tombstones) {
             (Some(DeleteTombstone::Drop), ..) => (Delete::Drop, false),
@@ -258,7 +258,7 @@ impl ExtractNewRecordState {
             values.push(Value::string(if state == State::Before { "true" } else { "false" }));
         }
         for reference in &self.fields {
-            // Those that the envelope has no field for are not in the schema either.
+            // A field that the envelope lacks is not in the schema either.
             if reference.schema(&envelope.schema).is_some() {
                 values.push(reference.value(envelope));
             }
@@ -320,7 +320,7 @@ impl ExtractNewRecordState {
         Ok(())
     }
 
-    /// Leaves out the fields that a header of the record names.
+    /// Removes the fields that a header of the record names.
     fn drop_fields<R: ConnectRecord>(&self, record: R) -> Result<Option<R>> {
         let Some(name) = self.config.drop_header.as_deref().filter(|name| !name.trim().is_empty()) else {
             return Ok(Some(record));
@@ -363,7 +363,7 @@ fn dropped(op: Option<&Value>) -> bool {
     dropped
 }
 
-/// A text field's value; another type is an error, as in Java.
+/// The value of a string field. Another type is an error, as in Java.
 fn text_field(row: &Struct, name: &str) -> Result<Option<String>> {
     if name.is_empty() {
         return Ok(None);
@@ -403,9 +403,9 @@ mod tests {
         Config::parse(&config).unwrap().handling()
     }
 
-    // Debezium 3.6 has forgotten them, and configurations in the field have not.
+    // Debezium 3.6 removed these keys, but deployed configurations still use them.
     #[test]
-    fn the_old_names_mean_what_they_meant() {
+    fn debezium_2_keys_keep_their_meaning() {
         assert_eq!(handling(&[("drop.tombstones", "false")]), (Delete::Drop, true));
         assert_eq!(handling(&[("delete.handling.mode", "rewrite")]), (Delete::Rewrite, false));
         assert_eq!(handling(&[("drop.tombstones", "false"), ("delete.handling.mode", "none")]), (Delete::Null, true));

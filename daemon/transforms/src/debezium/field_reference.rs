@@ -1,4 +1,4 @@
-//! Items of `add.fields` and `add.headers`: a field of an envelope and the name it gets outside of it.
+//! Items of `add.fields` and `add.headers`: a field of the envelope and its name in the flattened record.
 
 use crate::values::entry;
 use levada_connector_api::{Schema, Struct, Value};
@@ -10,12 +10,12 @@ pub(super) struct FieldReference {
     /// The part of the envelope that holds the field; `None` for the envelope itself.
     parent: Option<String>,
     field: String,
-    /// What it is called in the flat record.
+    /// Its name in the flattened record.
     pub(super) name: String,
 }
 
 impl FieldReference {
-    /// Reads an item: `op`, `source.ts_ms`, `lsn:position`. The error says what is wrong with it.
+    /// Parses an item such as `op`, `source.ts_ms` or `lsn:position`.
     pub(super) fn parse(prefix: &str, item: &str) -> Result<Self, String> {
         let (path, alias) = match item.split_once(':') {
             Some((_, alias)) if alias.contains(':') || alias.is_empty() => {
@@ -56,7 +56,7 @@ impl FieldReference {
         Some(Arc::new(Schema { optional: true, default: None, ..(**schema).clone() }))
     }
 
-    /// Its value; null where it is not there, as a transaction often is not.
+    /// Its value, or null if it is absent, as a transaction often is.
     pub(super) fn value(&self, envelope: &Struct) -> Value {
         let of = |holder: &Struct| {
             let (index, _) = holder.schema.field(&self.field)?;
@@ -83,7 +83,7 @@ impl FieldReference {
     }
 }
 
-/// Where a name without a path lives.
+/// The part of the envelope that holds a field named without a path.
 fn home(field: &str) -> Option<&'static str> {
     match field {
         "id" | "data_collection_order" | "total_order" => Some("transaction"),

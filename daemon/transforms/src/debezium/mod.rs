@@ -14,7 +14,7 @@ mod timezone_converter;
 
 use super::Class;
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::whole::<by_logical_table_router::ByLogicalTableRouter>("io.debezium.transforms.ByLogicalTableRouter"),

@@ -45,7 +45,7 @@ pub(super) fn compile(source: &str, dialect: Dialect) -> Compiled {
 }
 
 fn parse(source: &str, dialect: Dialect) -> Compiled {
-    // The default environment expands no macros, so `exists` and its kin arrive as calls.
+    // The default environment expands no macros, so `exists` and the other macros arrive as calls.
     let parser = cel::Env::default()
         .parser()
         .enable_optional_syntax(false)

@@ -59,8 +59,8 @@ pub(super) enum Fault {
     FieldOfNull(String),
     #[error("no such key or index; test for it with `in` or size()")]
     NoEntry,
-    #[error("{operation} does not apply to ({types}); {}", remedy(.types))]
-    Types { operation: String, types: String },
+    #[error("{operation} does not apply to ({types}); {}", remedy(*.has_null))]
+    Types { operation: String, types: String, has_null: bool },
     #[error("the result must be {expected}, but it is {found}")]
     Result { expected: &'static str, found: &'static str },
     #[error("the value is not a valid {0}")]
@@ -81,8 +81,8 @@ pub(super) enum Fault {
     ValueTooDeep,
 }
 
-fn remedy(types: &str) -> &'static str {
-    if types.contains("null") {
+fn remedy(has_null: bool) -> &'static str {
+    if has_null {
         "test for null first, with has() or != null"
     } else {
         "convert with int(), double(), decimal(), string() or timestamp()"
@@ -97,6 +97,7 @@ impl Fault {
 
     #[cold]
     pub(super) fn types<'a>(operation: &str, types: impl IntoIterator<Item = &'a str>) -> Self {
-        Self::Types { operation: operation.to_owned(), types: Vec::from_iter(types).join(", ") }
+        let types = Vec::from_iter(types);
+        Self::Types { operation: operation.to_owned(), has_null: types.contains(&"null"), types: types.join(", ") }
     }
 }

@@ -272,7 +272,7 @@ impl<'a> Evaluator<'a> {
         let is_script = self.context.dialect != Dialect::Cel;
         match self.eval(node)? {
             Val::Bool(flag) => Ok(flag),
-            // The truth values that Groovy and JavaScript agree on.
+            // The truthiness rules that Groovy and JavaScript share.
             Val::Null if is_script => Ok(false),
             Val::Map(Map::Struct(_)) if is_script => Ok(true),
             Val::String(text) if is_script => Ok(!text.is_empty()),

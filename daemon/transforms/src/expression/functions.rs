@@ -140,7 +140,7 @@ fn strings<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outc
         ("substring", [Val::Int(start)]) => substring(text, *start, None)?,
         ("substring", [Val::Int(start), Val::Int(end)]) => substring(text, *start, Some(*end))?,
         ("replace", [Val::String(old), Val::String(new)]) => {
-            // Paid before it is built: the result can be far larger than the arguments.
+            // Charge before building the result, which can be far larger than the arguments.
             context.charge(text.matches(&**old).count().saturating_mul(1 + new.len() / BYTES_PER_STEP))?;
             Val::string(text.replace(&**old, new))
         }

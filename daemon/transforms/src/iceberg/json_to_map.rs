@@ -13,7 +13,7 @@ use num_bigint::BigInt;
 use serde_json::{Map, Value as Json};
 use std::{collections::HashMap, sync::Arc};
 
-/// Schemas that are kept; beyond that, all are forgotten.
+/// Maximum cached schemas. A full cache is cleared.
 const CAPACITY: usize = 256;
 /// The digits of an integer, as in Java's parser. Converting them takes quadratic time.
 const MAX_DIGITS: usize = 1000;
@@ -37,7 +37,7 @@ enum Kind {
 const STRING: Kind = Kind::Scalar(SchemaType::String);
 
 impl Kind {
-    /// `None` for a value that tells no type, and is left out. The JSON parser bounds the depth.
+    /// `None` for a value that implies no type, and is omitted. The JSON parser bounds the depth.
     fn of(json: &Json) -> Option<Self> {
         Some(match json {
             Json::Null => return None,

@@ -13,7 +13,7 @@ use super::Class;
 /// The field with the metadata of a change.
 const CDC_FIELD: &str = "_cdc";
 
-/// All of them.
+/// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::whole::<copy_value::CopyValue>("org.apache.iceberg.connect.transforms.CopyValue"),

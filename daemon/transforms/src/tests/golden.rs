@@ -1,7 +1,7 @@
 //! Our transforms against the results of the Java classes for the same records: cases in `tests/data/*-cases.json`, results
 //! recorded by `tests/data/TransformGoldens.java`.
 
-use super::{Part, build::Chained, find};
+use crate::{Part, build::Chained, find};
 use bytes::Bytes;
 use levada_connector_api::{Config, Header, Headers, Result, Schema, SinkRecord, SourceRecord, TimestampType, Value};
 use levada_converters::{Converter, JsonConverter, SchemaAndValue};
@@ -101,7 +101,7 @@ impl Cases {
     }
 }
 
-/// Dates that have no schema are numbers here: days, milliseconds of the day, milliseconds.
+/// Schemaless dates are numbers here: days, milliseconds of the day, or milliseconds since the epoch.
 fn without_dates(value: &mut Json, target: &str) {
     if let Some(millis) = value.get("$date").and_then(Json::as_i64) {
         *value = json!(if target == "Date" { millis.div_euclid(86_400_000) } else { millis });
@@ -110,7 +110,7 @@ fn without_dates(value: &mut Json, target: &str) {
     }
 }
 
-/// Java's results by the names of the cases. Large schemas stand on lines of their own.
+/// Java's results by case name. Large schemas are on separate lines.
 fn goldens(lines: &str) -> BTreeMap<String, Json> {
     let (mut schemas, mut goldens) = (Map::new(), BTreeMap::new());
     for line in lines.lines() {
@@ -134,7 +134,7 @@ fn goldens(lines: &str) -> BTreeMap<String, Json> {
     goldens
 }
 
-/// Where ours differs from Java's on purpose: the name of the case, or its beginning with a `*`, and why.
+/// The cases that intentionally differ from Java: the name, or a prefix followed by `*`, and the reason.
 const DIFFERENT: [(&str, &str); 14] = [
     ("ts-bad-type", "Java wants a value of a fixed set in its own case"),
     ("parse-14", "Java takes the fraction .7 for 7 milliseconds"),
@@ -204,15 +204,17 @@ fn compare(cases: &str, recorded: &str, different: &[(&str, &str)]) -> usize {
 
 #[test]
 fn transforms_do_what_javas_do() {
-    let (cases, recorded) =
-        (include_str!("../tests/data/transform-cases.json"), include_str!("../tests/data/transform-goldens.jsonl"));
+    let (cases, recorded) = (
+        include_str!("../../tests/data/transform-cases.json"),
+        include_str!("../../tests/data/transform-goldens.jsonl"),
+    );
     assert!(compare(cases, recorded, &DIFFERENT) > 900);
 }
 
 #[test]
 fn transforms_do_what_debeziums_do() {
     let (cases, recorded) =
-        (include_str!("../tests/data/debezium-cases.json"), include_str!("../tests/data/debezium-goldens.jsonl"));
+        (include_str!("../../tests/data/debezium-cases.json"), include_str!("../../tests/data/debezium-goldens.jsonl"));
     let different = [
         ("outbox-truncate", "Debezium fails; ours drops it, as it does a delete"),
         ("outbox-timestamp-zoned", "Debezium fails on a timestamptz column"),
@@ -233,7 +235,7 @@ fn transforms_do_what_debeziums_do() {
 #[test]
 fn transforms_do_what_aivens_do() {
     let (cases, recorded) =
-        (include_str!("../tests/data/aiven-cases.json"), include_str!("../tests/data/aiven-goldens.jsonl"));
+        (include_str!("../../tests/data/aiven-cases.json"), include_str!("../../tests/data/aiven-goldens.jsonl"));
     let different = [
         ("hash-map", "Aiven's needs a schema"),
         ("timestamp-micros", "Aiven's reads Debezium's microseconds as milliseconds"),

@@ -8,7 +8,7 @@ use std::{
     rc::Rc,
 };
 
-/// Limits of one comparison: names can make a small schema deep and wide (invariant 9).
+/// Limits of one comparison. Named types can make a small schema expand deeply and widely (invariant 9).
 const MAX_DEPTH: usize = 400;
 const MAX_STEPS: usize = 5_000_000;
 const MAX_KEPT_STEPS: usize = 32;
@@ -42,7 +42,8 @@ enum Step<'a> {
 }
 
 impl Mismatch<'_> {
-    /// The same with the innermost steps of its path only. Paths that are remembered and extended could grow without bound.
+    /// Keeps only the innermost steps of the path. Memoized paths that keep being extended could otherwise grow without
+    /// bound.
     fn shortened(&self) -> Self {
         let parts = std::iter::successors(Some(self), |part| match part {
             Self::Inside(_, inner) => Some(&**inner),
@@ -94,11 +95,12 @@ fn add<'a>(found: &mut Found<'a>, more: Found<'a>) {
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// Pairs that fit, or that are being compared: a type may contain itself.
+    /// Pairs that are compatible or still being compared, because a type may be recursive.
     fitting: HashSet<Pair>,
-    /// The same pairs in order. A pair that fails takes back those after it, which may have assumed that it fits.
+    /// The same pairs in insertion order. A failed pair removes the later ones, which may have assumed that it is
+    /// compatible.
     added: Vec<Pair>,
-    /// The first problem of each pair that does not fit. It holds whatever was assumed.
+    /// The first problem of each incompatible pair. It is valid regardless of assumptions.
     failed: HashMap<Pair, Mismatch<'a>>,
     depth: usize,
     steps: usize,
@@ -110,7 +112,7 @@ impl<'a> Comparison<'a> {
         if self.depth > MAX_DEPTH || self.steps > MAX_STEPS { Err(TooComplex) } else { Ok(()) }
     }
 
-    /// A mismatch, which costs steps by its memory.
+    /// Creates a mismatch, and charges steps in proportion to its memory.
     fn report(&mut self, kind: &'static str, text: String) -> Found<'a> {
         self.steps += text.len() / 8;
         vec![Mismatch::Here(kind, text.into())]

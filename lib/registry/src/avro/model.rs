@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value as Json};
 
-/// The attributes of a type that the specification leaves to others, such as `logicalType` and `connect.name`.
+/// The attributes of a type that the specification does not define, such as `logicalType` and `connect.name`.
 pub type Attributes = Map<String, Json>;
 
 /// A schema with all types that it uses. Named types form a graph: a walk must bound its depth and its steps (invariant 9).

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 
 /// Longest full name. Each type inside a namespace keeps a copy of it (invariant 9).
 const MAX_NAME_BYTES: usize = 1024;
-/// Attributes of a type that mean something to Avro itself.
+/// The attributes of a type that Avro itself defines.
 const OF_TYPES: [&str; 10] =
     ["type", "name", "namespace", "doc", "fields", "items", "values", "symbols", "size", "aliases"];
 const OF_FIELDS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
@@ -28,9 +28,9 @@ impl Schema {
 #[derive(Clone, Debug)]
 pub(crate) struct Printed {
     pub schema: Schema,
-    /// Without blanks, in Java's order of attributes.
+    /// The text without whitespace, with attributes in Java's order.
     pub text: String,
-    /// The same, without regard to the order of what has no order.
+    /// The same text, with attributes sorted.
     pub normalized: String,
     /// The first violation of the specification that the parser tolerated.
     pub defect: Option<String>,
@@ -52,7 +52,7 @@ impl Printed {
     }
 }
 
-/// Reads schemas one after the other; later ones may use the types of earlier ones. It recurses along the JSON only, whose
+/// Parses schemas in sequence, and later ones may use the types of earlier ones. It recurses only along the JSON, whose
 /// parser has limited the depth.
 #[derive(Default)]
 struct Parser {
@@ -299,7 +299,7 @@ impl Parser {
         Ok((Field { name: name.to_owned(), aliases, doc, schema, default: default.cloned() }, Json::Object(out)))
     }
 
-    /// Attributes that mean nothing to Avro itself.
+    /// The attributes that Avro itself does not define.
     fn attributes(&self, from: &Map<String, Json>, known: &[&str]) -> Attributes {
         let mut others: Vec<_> = from.iter().filter(|(key, _)| !known.contains(&key.as_str())).collect();
         if self.sorts {
@@ -351,7 +351,7 @@ fn is_name(name: &str) -> bool {
         && letters.all(|other| other.is_alphanumeric() || other == '_')
 }
 
-/// The start of a value, to find it by.
+/// The start of a value, to identify it in an error message.
 fn shown(json: &Json) -> String {
     json.to_string().chars().take(120).collect()
 }

@@ -33,13 +33,13 @@ fn rows_of_the_contract() {
 }
 
 #[test]
-fn the_default_of_an_enum_is_no_default_of_a_new_field() {
+fn the_default_of_an_enum_is_not_the_default_of_a_new_field() {
     let field = r#"{"name":"e","type":{"type":"enum","name":"E","symbols":["A"],"default":"A"}}"#;
     assert_eq!(reads(&record(field), &record("")), ["READER_FIELD_MISSING_DEFAULT_VALUE"]);
 }
 
 #[test]
-fn a_type_that_is_part_of_itself_ends() {
+fn comparing_a_recursive_type_terminates() {
     let list = record(r#"{"name":"next","type":["null","r"],"default":null}"#);
     assert_eq!(reads(&list, &list), [""; 0]);
 }
@@ -57,8 +57,8 @@ fn a_schema_is_printed_as_java_prints_it() {
 }
 
 #[test]
-fn what_is_wrong_with_a_schema_is_said_with_its_place() {
-    for (text, said) in [
+fn a_schema_error_names_its_location() {
+    for (text, expected_text) in [
         ("{", "not valid JSON"),
         (r#"{"type":"record","name":"r","fields":[{"name":"a-b","type":"int"}]}"#, "\"a-b\""),
         (r#"{"type":"record","name":"r","fields":[{"name":"a","type":"whole"}]}"#, "field r.a: the type whole"),
@@ -67,13 +67,14 @@ fn what_is_wrong_with_a_schema_is_said_with_its_place() {
         (r#"{"type":"enum","name":"e","symbols":["A","A"]}"#, "twice"),
     ] {
         let error = Printed::parse(text, &[]).map_or_else(|error| error.to_string(), |parsed| parsed.defect.unwrap());
-        assert!(error.contains(said), "{text}: {error}");
+        assert!(error.contains(expected_text), "{text}: {error}");
     }
     let deep = format!("{}\"int\"{}", r#"{"type":"array","items":"#.repeat(100_000), "}".repeat(100_000));
     assert!(Printed::parse(&deep, &[]).is_err());
 }
 
-/// `count` records, each with the fields that `fields` makes of the name of the record before it, and a use of the last.
+/// `count` records, each with the fields that `fields` builds from the previous record's name, followed by a use of the
+/// last.
 fn layers(count: usize, leaf: &str, fields: impl Fn(&str) -> Json) -> String {
     let first = json!({"type": "record", "name": "T0", "fields": [{"name": "leaf", "type": leaf}]});
     let layer = |at| json!({"type": "record", "name": format!("T{at}"), "fields": fields(&format!("T{}", at - 1))});

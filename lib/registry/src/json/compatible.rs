@@ -9,7 +9,7 @@ use regex::Regex;
 use serde_json::Value as Json;
 use std::collections::{HashMap, HashSet};
 
-/// Limits of one comparison: `$ref` can make a small schema deep and wide (invariant 9).
+/// Limits of one comparison. `$ref` can make a small schema expand deeply and widely (invariant 9).
 const MAX_DEPTH: usize = 150;
 const MAX_STEPS: usize = 500_000;
 const MAX_KEPT_FAILURES: usize = 10_000;
@@ -18,7 +18,7 @@ static ANYTHING: Json = Json::Bool(true);
 
 type Outcome = Result<(), Problem>;
 
-/// The first reason why `reader` refuses values of `writer`; empty if there is none.
+/// The first reason why `reader` rejects values of `writer`; empty if there is none.
 pub(crate) fn problems(reader: &JsonSchema, writer: &JsonSchema) -> Vec<Problem> {
     Comparison::default().schemas(reader.root(), writer.root(), "#").err().into_iter().collect()
 }
@@ -93,11 +93,11 @@ type Pair<'a> = [(*const Json, Scope<'a>); 2];
 
 #[derive(Default)]
 struct Comparison<'a> {
-    /// Pairs that fit, or that are being compared: a schema may contain itself.
+    /// Pairs that are compatible or still being compared, because a schema may be recursive.
     fitting: HashSet<Pair<'a>>,
-    /// The same pairs in order. A pair that fails takes back all pairs that were added after it.
+    /// The same pairs in insertion order. A failed pair removes all later ones.
     added: Vec<Pair<'a>>,
-    /// The problem of pairs that do not fit. It holds whatever was assumed.
+    /// The problem of each incompatible pair. It is valid regardless of assumptions.
     failed: HashMap<Pair<'a>, Problem>,
     patterns: HashMap<&'a str, Option<Regex>>,
     depth: usize,
@@ -163,7 +163,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
-        // One candidate that fits is enough. Otherwise the candidate that came furthest explains the most.
+        // One compatible candidate is enough. Otherwise report the one that matched furthest.
         let mut best = Problem::new("SUM_TYPE_NARROWED", path, "the schema no longer allows all earlier types");
         for (reader, writer) in candidates {
             let Err(problem) = self.parts(reader, writer, path) else { return Ok(()) };

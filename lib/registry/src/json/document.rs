@@ -13,7 +13,7 @@ pub struct JsonSchema {
     root: Document,
     references: Vec<Document>,
     targets: resolve::Targets,
-    /// The schema without blanks.
+    /// The schema without whitespace.
     pub(crate) text: String,
     /// The same with sorted keys.
     pub(crate) normalized: String,

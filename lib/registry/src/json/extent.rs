@@ -6,9 +6,9 @@ use serde_json::Value as Json;
 use std::collections::HashMap;
 
 const MAX_DEPTH: usize = 256;
-/// Schemas, when references are written out. A reference to an enclosing schema counts as one.
+/// Maximum number of schemas once references are expanded. A reference to an enclosing schema counts as one.
 const MAX_SCHEMAS: usize = 1_000_000;
-/// Schemas that apply to one value inside each other.
+/// Maximum number of nested schemas that apply to the same value.
 const MAX_CHAIN: usize = 64;
 /// Steps to find out why a value is invalid. A step stands for at most one error with a short pointer.
 const MAX_EXPLANATION_STEPS: usize = 200_000;

@@ -28,14 +28,14 @@ pub(super) fn applies(wanted: &str, written: Option<&str>) -> bool {
 
 /// Fails with the first limit of `reader` that a value of `writer` may break.
 pub(super) fn compare(reader: JsonNode, writer: JsonNode, written: Option<&str>, path: &str) -> Result<(), Problem> {
-    let refuse = |kind, text: String| Err(Problem::new(kind, path, text));
+    let reject = |kind, text: String| Err(Problem::new(kind, path, text));
     let numbers = |keyword: &str| (number(reader, keyword), number(writer, keyword));
     for (_, keyword, added, tightened) in LIMITS.into_iter().filter(|limit| applies(limit.0, written)) {
         let is_upper = added.contains("MAX");
         match numbers(keyword) {
-            (Some(new), None) => return refuse(added, format!("{keyword} is {new} and was not set")),
+            (Some(new), None) => return reject(added, format!("{keyword} is {new} and was not set")),
             (Some(new), Some(old)) if (is_upper && new < old) || (!is_upper && new > old) => {
-                return refuse(tightened, format!("{keyword} is {new} and was {old}"));
+                return reject(tightened, format!("{keyword} is {new} and was {old}"));
             }
             _ => {}
         }
@@ -44,23 +44,23 @@ pub(super) fn compare(reader: JsonNode, writer: JsonNode, written: Option<&str>,
         && let (Some(new), old) = numbers("multipleOf")
         && !old.is_some_and(|old| old >= new && (old / new - (old / new).round()).abs() < 1e-9)
     {
-        return refuse("MULTIPLE_OF_CHANGED", format!("multipleOf is {new}, which does not divide all earlier values"));
+        return reject("MULTIPLE_OF_CHANGED", format!("multipleOf is {new}, which does not divide all earlier values"));
     }
     for (kind, keyword, name) in
         [("string", "pattern", "PATTERN_CHANGED"), ("array", "uniqueItems", "UNIQUE_ITEMS_ADDED")]
     {
         let new = reader.json.get(keyword).filter(|value| value.as_bool() != Some(false));
         if applies(kind, written) && new.is_some() && new != writer.json.get(keyword) {
-            return refuse(name, format!("{keyword} was added or changed"));
+            return reject(name, format!("{keyword} was added or changed"));
         }
     }
     let Some(allowed) = reader.allowed_values() else { return Ok(()) };
     let Some(earlier) = writer.allowed_values() else {
-        return refuse("ENUM_ARRAY_NARROWED", "enum or const was added".to_owned());
+        return reject("ENUM_ARRAY_NARROWED", "enum or const was added".to_owned());
     };
     let allowed: HashSet<&Json> = allowed.iter().collect();
     match earlier.iter().find(|value| !allowed.contains(value)) {
-        Some(value) => refuse("ENUM_ARRAY_NARROWED", format!("the enum lacks the value {value}")),
+        Some(value) => reject("ENUM_ARRAY_NARROWED", format!("the enum lacks the value {value}")),
         None => Ok(()),
     }
 }

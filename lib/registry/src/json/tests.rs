@@ -64,8 +64,8 @@ fn a_ref_leads_into_a_reference() {
 }
 
 #[test]
-fn an_invalid_schema_is_refused_with_the_place() {
-    for (text, said) in [
+fn an_invalid_schema_is_rejected_with_the_location() {
+    for (text, expected_text) in [
         ("{", "not JSON"),
         ("7", "must be a schema"),
         (r#"{"properties":{"a":{"type":"record"}}}"#, "#/properties/a/type must be"),
@@ -73,7 +73,7 @@ fn an_invalid_schema_is_refused_with_the_place() {
         (r##"{"$ref":"#/$defs/a"}"##, "does not exist"),
     ] {
         let error = JsonSchema::parse(text, &[]).unwrap_err();
-        assert!(error.contains(said), "{text}: {error}");
+        assert!(error.contains(expected_text), "{text}: {error}");
     }
 }
 

@@ -29,7 +29,7 @@ pub enum Violation {
         pointer: String,
         /// Which keyword.
         keyword: String,
-        /// What the keyword asks for.
+        /// What the keyword requires.
         detail: String,
     },
     /// The value has more than this many levels.

@@ -79,7 +79,8 @@ impl Comparison {
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             (new, old) if encoding(&new) != encoding(&old) => "FIELD_SCALAR_KIND_CHANGED",
-            // Repeated numbers are packed into one value, which is no number. An optional number may be missing.
+            // Repeated numbers are packed into one length-delimited value, which cannot be read as a number. An
+            // optional number may be missing.
             (new, _) if encoding(&new) != Kind::Bytes && label(reader) != label(writer) => {
                 "FIELD_NUMERIC_LABEL_CHANGED"
             }
@@ -104,7 +105,7 @@ impl Comparison {
         let names: HashSet<String> = reader.oneofs().map(|oneof| oneof.name().to_owned()).collect();
         let is_kept = |old: &FieldDescriptor| reader.get_field(old.number()).is_some();
         for former in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
-            // A oneof may go as a whole, with its name and all its fields.
+            // A oneof may be removed as a whole, with its name and all its fields.
             let remains = former.fields().any(|old| is_kept(&old)) || names.contains(former.name());
             if remains && let Some(old) = former.fields().find(|old| !is_kept(old)) {
                 self.report("ONEOF_FIELD_REMOVED", old.full_name(), "the field was removed from its oneof");

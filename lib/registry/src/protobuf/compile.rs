@@ -1,4 +1,4 @@
-//! Compiles a schema with its imports, and refuses what the libraries can't process safely (invariant 9).
+//! Compiles a schema with its imports, and rejects what the libraries cannot process safely (invariant 9).
 
 use super::builtin;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 /// The file name of a registered schema, as in Confluent's registry.
 const ROOT: &str = "default";
-/// Most messages in one option. The parser of options is recursive and has no limit of its own.
+/// Maximum messages in one option. The option parser is recursive and has no limit of its own.
 const MAX_OPTION_MESSAGES: usize = 48;
 /// Longest full name. The library keeps a copy of the outer names with each inner name.
 const MAX_NAME_BYTES: usize = 1024;
@@ -34,7 +34,7 @@ pub(super) fn serialized(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text.trim()).ok()
 }
 
-/// Compiles `text`. `references` has names and texts, each file behind the files that it imports.
+/// Compiles `text`. `references` has names and texts, each file after the files that it imports.
 pub(super) fn compile(text: &str, references: &[(&str, &str)]) -> Result<FileDescriptor, String> {
     let all = || references.iter().copied().chain([(ROOT, text)]);
     let files = all().map(|(name, text)| Ok((name.to_owned(), parse(name, text)?))).collect::<Result<_, String>>()?;
@@ -47,7 +47,7 @@ pub(super) fn compile(text: &str, references: &[(&str, &str)]) -> Result<FileDes
         }
     }
     let file = pool.get_file_by_name(ROOT).ok_or("the schema is empty")?;
-    // The library panics when it is asked for options that it can't decode.
+    // The library panics when it returns options that it cannot decode.
     if let Some(descriptor) = pool.get_message_by_name("google.protobuf.FileDescriptorProto") {
         for file in all().filter_map(|(name, _)| pool.get_file_by_name(name)) {
             DynamicMessage::decode(descriptor.clone(), file.encode_to_vec().as_slice())
@@ -93,7 +93,7 @@ fn check_sizes(part: &DynamicMessage, mut name_bytes: usize) -> Result<(), Strin
 }
 
 fn explain(error: protox::Error) -> String {
-    let mend = if error.is_file_not_found() { "; register the file and add it to references" } else { "" };
+    let fix = if error.is_file_not_found() { "; register the file and add it to references" } else { "" };
     // Only the debug form has the line and the column.
-    format!("{error:?}{mend}")
+    format!("{error:?}{fix}")
 }

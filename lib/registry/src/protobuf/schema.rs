@@ -20,8 +20,8 @@ pub struct ProtobufSchema {
 }
 
 impl ProtobufSchema {
-    /// Parses `.proto` text, or a `FileDescriptorProto` in base64. `references` has the name and the text of each imported
-    /// file, behind the files that it imports itself.
+    /// Parses `.proto` text, or a `FileDescriptorProto` in Base64. `references` has the name and text of each imported
+    /// file, after the files that it imports.
     pub fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, String> {
         // The libraries trust descriptors to come from a compiler, and may panic on others (invariant 9).
         std::panic::catch_unwind(|| Self::compile(text, references))
@@ -75,7 +75,7 @@ pub fn declared_fields(message: &MessageDescriptor) -> Vec<FieldDescriptor> {
     fields
 }
 
-/// The `oneof` around a Protobuf field, unless the compiler made it for the label `optional`.
+/// The `oneof` that contains a field, unless the compiler generated it for the label `optional`.
 pub fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
 }

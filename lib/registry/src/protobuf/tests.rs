@@ -108,14 +108,14 @@ fn long_comments_and_strings_do_not_fill_the_stack() {
 }
 
 #[test]
-fn an_invalid_schema_is_refused_with_the_reason() {
+fn an_invalid_schema_is_rejected_with_the_reason() {
     let nested_option = |depth: usize| {
         let head = "import 'google/protobuf/descriptor.proto'; message M { optional M m = 1; }";
         let value = format!("{}{}", "m {".repeat(depth), "}".repeat(depth));
         format!("{head} extend google.protobuf.FileOptions {{ optional M o = 5000; }} option (o) = {{ {value} }};")
     };
     ProtobufSchema::parse(&nested_option(47), &[]).unwrap();
-    for (text, said) in [
+    for (text, expected_text) in [
         ("message M {\n optional Missing a = 1; }", ":2:"),
         ("import 'user.proto';", "add it to references"),
         ("message M { optional group G = 1 {} }", "group"),
@@ -126,6 +126,6 @@ fn an_invalid_schema_is_refused_with_the_reason() {
         (&nested_option(10_000), "more than 48"),
     ] {
         let error = ProtobufSchema::parse(text, &[]).unwrap_err();
-        assert!(error.contains(said), "{said}: {error}");
+        assert!(error.contains(expected_text), "{expected_text}: {error}");
     }
 }

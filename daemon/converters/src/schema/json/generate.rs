@@ -1,4 +1,5 @@
-//! Makes the JSON Schema of a Connect schema. Keywords that begin with `connect.` keep what JSON Schema can't express.
+//! Generates the JSON Schema for a Connect schema. Keywords that begin with `connect.` preserve what JSON Schema cannot
+//! express.
 
 use crate::{ConvertError, json::write::Style};
 use levada_connector_api::{Schema, SchemaType, logical};

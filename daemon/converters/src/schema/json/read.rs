@@ -15,7 +15,7 @@ use levada_formats::{
 };
 use std::{cmp::Reverse, sync::Arc};
 
-/// The reading of one record.
+/// The state of reading one record.
 pub(super) struct Reading {
     /// Whether a null becomes the schema's default. A missing property always does.
     use_defaults: bool,
@@ -104,7 +104,7 @@ impl Reading {
         let entries = if let Json::Object(entries) = json { entries.as_slice() } else { &[] };
         let mut ranked: Vec<_> = branches.iter().enumerate().collect();
         ranked.sort_by_cached_key(|(_, branch)| {
-            // A number takes the text "NaN" too, but a string has the better claim.
+            // A number branch also accepts the string "NaN", but a string branch takes precedence.
             let is_string = branch.schema.kind == SchemaType::String;
             Reverse((branch.score(entries.iter().map(|(name, _)| name.as_str())), is_string))
         });

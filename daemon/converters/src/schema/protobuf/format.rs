@@ -18,7 +18,7 @@ use levada_registry::{Content, ProtobufSchema, SchemaType};
 use prost_reflect::{DynamicMessage, MessageDescriptor, Value as Proto, prost::Message};
 use std::sync::{Arc, OnceLock};
 
-/// Messages of one file whose plans are kept.
+/// Maximum number of cached message plans for one file.
 const KEPT_PLANS: usize = 100;
 
 /// Protobuf as Confluent's converter maps it.
@@ -91,7 +91,7 @@ struct Writer {
 }
 
 impl WriteValue for Writer {
-    fn behind_id(&self) -> &[u8] {
+    fn after_id(&self) -> &[u8] {
         &self.indexes
     }
 

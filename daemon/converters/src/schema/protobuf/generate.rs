@@ -1,4 +1,4 @@
-//! Makes the proto3 text of a Connect schema. A struct becomes a message inside the message that uses it.
+//! Generates the proto3 text for a Connect schema. A struct becomes a message nested in the message that uses it.
 
 use super::{
     logical::Logical,
@@ -38,16 +38,16 @@ struct Generator {
     unnamed: usize,
 }
 
-/// The inside of one message.
+/// The declarations inside one message.
 #[derive(Default)]
 struct Scope {
     /// Nested messages and enums.
     types: Vec<String>,
-    /// The name of each nested type, by the name that it asked for and its body.
+    /// The name of each nested type, by its requested name and its body.
     declared: HashMap<(String, String), String>,
     /// The names of all fields and types, which must differ.
     names: HashSet<String>,
-    /// Field numbers that a parameter asks for, and whether each is still free.
+    /// Field numbers that parameters request, and whether each is still free.
     tags: HashMap<u32, bool>,
     last_number: u32,
 }
@@ -172,12 +172,12 @@ impl Generator {
         let mut symbols: Vec<(i32, &str)> = parameters
             .filter_map(|(key, number)| Some((number.parse().ok()?, key.strip_prefix(ENUM)?.strip_prefix('.')?)))
             .collect();
-        // proto3 wants the symbol with the number zero first.
+        // proto3 requires the symbol with number zero to come first.
         symbols.sort_by_key(|(number, _)| (*number != 0, *number));
         symbols.iter().map(|(number, symbol)| Ok(format!("{} = {number};", self.mapping.identifier(symbol)?))).collect()
     }
 
-    /// The option that keeps what Protobuf's type does not say; empty for most types.
+    /// The option that preserves what the Protobuf type cannot express; empty for most types.
     fn options(&mut self, schema: &Schema) -> String {
         let number = |key: &str| schema.parameters.get(key)?.parse::<i32>().ok().map(|number| number.to_string());
         let parameters = match (schema.kind, Logical::of_schema(schema)) {

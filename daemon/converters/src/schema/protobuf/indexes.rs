@@ -1,5 +1,5 @@
-//! The indexes behind the schema id, which name a record's message in its file: a count and the indexes, as zigzag varints.
-//! A count of zero is short for the first message.
+//! The indexes after the schema id, which identify a record's message in its file: a count and the indexes, as zigzag
+//! varints. A count of zero is short for the first message.
 
 use bytes::Bytes;
 use prost_reflect::prost::{decode_length_delimiter, encoding::encode_varint};
@@ -14,7 +14,7 @@ pub(super) fn encode(index: usize) -> Vec<u8> {
     bytes
 }
 
-/// Takes the indexes from the start of `bytes`.
+/// Consumes the indexes at the start of `bytes`.
 pub(super) fn take(bytes: &mut Bytes) -> Option<Vec<usize>> {
     let mut next =
         || decode_length_delimiter(&mut *bytes).ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| zigzag / 2);

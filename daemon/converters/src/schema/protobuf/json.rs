@@ -19,7 +19,7 @@ type Result<T> = std::result::Result<T, ConvertError>;
 const VALUE: &str = "google.protobuf.Value";
 /// The integers that a double holds exactly.
 const MAX_EXACT: u64 = 1 << 53;
-/// What a member of a JSON object counts for, beside its name: it takes the memory of several Connect values.
+/// The cost of a JSON object member, besides its name. It uses the memory of several Connect values.
 const MEMBER_VALUES: usize = 4;
 
 /// Whether a message stands for arbitrary JSON.

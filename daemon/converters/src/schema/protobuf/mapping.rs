@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 /// Start of the name of a struct that stands for a `oneof`; the name of the `oneof` follows.
 pub(super) const UNION: &str = "io.confluent.connect.protobuf.Union.";
-/// Parameter with the name of an enum. With `.SYMBOL` behind it, the parameter has the symbol's number.
+/// The parameter with the name of an enum. With the suffix `.SYMBOL`, it has the symbol's number.
 pub(super) const ENUM: &str = "io.confluent.connect.protobuf.Enum";
 /// Parameter with the number of a field.
 pub(super) const TAG: &str = "io.confluent.connect.protobuf.Tag";
@@ -46,7 +46,7 @@ impl Mapping {
         })
     }
 
-    /// A name as Protobuf allows it.
+    /// Converts a name to a valid Protobuf identifier.
     pub(super) fn identifier(self, name: &str) -> Result<Cow<'_, str>, ConvertError> {
         let is_invalid = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
         let starts_well = name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');

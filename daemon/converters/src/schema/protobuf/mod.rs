@@ -1,7 +1,8 @@
 //! `io.confluent.connect.protobuf.ProtobufConverter`.
 //!
-//! [`generate`] makes the `.proto` text of a Connect schema. [`plan`] goes the other way, and [`read`] and [`mod@write`] follow
-//! its result. `prost-reflect` encodes and decodes the bytes, except where the fast path in [`direct`] applies.
+//! [`generate`] creates the `.proto` text for a Connect schema. [`plan`] does the reverse, and [`read`] and
+//! [`mod@write`] follow its result. `prost-reflect` encodes and decodes the bytes, except where the fast path in
+//! [`direct`] applies.
 
 mod direct;
 mod format;

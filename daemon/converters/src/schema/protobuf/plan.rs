@@ -18,7 +18,7 @@ pub(super) struct Node {
     pub form: Form,
 }
 
-/// How a value looks in Protobuf.
+/// How a value is represented in Protobuf.
 pub(super) enum Form {
     Scalar(Kind),
     Enum(EnumDescriptor),
@@ -27,7 +27,7 @@ pub(super) enum Form {
     Wrapper(MessageDescriptor, Box<Slot>),
     /// One member for each field of the struct.
     Message(MessageDescriptor, Vec<Member>),
-    /// A message inside itself, or one that stands for JSON, as JSON text.
+    /// A recursive message, or one that represents JSON. It is converted as a JSON string.
     Json(MessageDescriptor),
     List(Box<Node>),
     /// The message of the entries, with its key and its value.

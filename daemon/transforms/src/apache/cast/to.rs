@@ -1,4 +1,4 @@
-//! One value to another type, as Java's number classes and Connect's `Values` do it.
+//! Casts one value to another type, as Java's number classes and Connect's `Values` do.
 
 use crate::{apache::mask_field::truncated, values::java_class};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -7,7 +7,7 @@ use levada_java::calendar;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The value as one of type `kind`; null stays null.
+/// Casts a value to `kind`. Null is unchanged.
 pub(super) fn cast(schema: Option<&Schema>, value: &Value, kind: SchemaType) -> Result<Value> {
     if matches!(value, Value::Array(_) | Value::Map(_) | Value::Struct(_)) {
         let text = "Cast transformation does not support casting to/from";
@@ -34,13 +34,13 @@ fn unexpected(value: &Value) -> ConnectorError {
     ConnectorError::data(format!("Unexpected type in Cast transformation: {}", java_class(value)))
 }
 
-/// The text itself is not told: it may be a secret (invariant 12).
+/// The message omits the string, which may be a secret (invariant 12).
 fn unparsed(kind: SchemaType) -> ConnectorError {
     ConnectorError::data(format!("Value was out of range or no number for requested data type {kind:?}"))
 }
 
-/// Java's narrowing: whole numbers lose their upper bits; floats are first clamped, to `long` for `long` and to `int`
-/// for everything smaller. A text must be a number in the target's range.
+/// Java's narrowing: integers lose their upper bits, and floats are first clamped, to `long` for `long` and to `int`
+/// for smaller types. A string must be a number in the target's range.
 fn narrow(schema: Option<&Schema>, value: &Value, kind: SchemaType) -> Result<i64> {
     let wide = kind == SchemaType::Int64;
     let of_float = |float: f64| if wide { float as i64 } else { i64::from(float as i32) };
@@ -95,7 +95,7 @@ fn double(schema: Option<&Schema>, value: &Value) -> Result<f64> {
 
 fn single(schema: Option<&Schema>, value: &Value) -> Result<f32> {
     Ok(match value {
-        // Through a double the last bit could come out another way.
+        // Converting through a double could round the last bit differently.
         Value::Int64(value) => *value as f32,
         Value::String(text) => {
             float_text(text).and_then(|text| text.parse().ok()).ok_or_else(|| unparsed(SchemaType::Float32))?
@@ -109,8 +109,8 @@ fn single(schema: Option<&Schema>, value: &Value) -> Result<f32> {
     })
 }
 
-/// What Java's `parseDouble` takes, in the form that Rust's takes: white space around, a type suffix, `NaN` and
-/// `Infinity` in that spelling only.
+/// Converts the syntax of Java's `parseDouble` to Rust's. Java accepts surrounding whitespace and a type suffix, and
+/// only the spellings `NaN` and `Infinity`.
 fn float_text(text: &str) -> Option<&str> {
     let text = text.trim();
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -144,7 +144,8 @@ fn text(schema: Option<&Schema>, value: &Value) -> String {
     }
 }
 
-/// Java chooses the form by the value, not by the schema: below one day a time, at midnight a date.
+/// Java chooses the format by the value, not by the schema: a time if it is below one day, and a date if it is at
+/// midnight.
 fn date_text(millis: i64) -> String {
     if millis < DAY_MS {
         calendar::time_text(millis)

@@ -5,7 +5,7 @@ use levada_connector_api::{ConfigEnum, Schema, SchemaType, Value};
 use serde_json::Value as Json;
 use std::{collections::HashMap, sync::Arc};
 
-/// Schemas that are kept; beyond that, all are forgotten.
+/// Maximum cached schemas. A full cache is cleared.
 const CAPACITY: usize = 256;
 /// Fields of one object, or of the objects of one array together.
 const MAX_FIELDS: usize = 1000;

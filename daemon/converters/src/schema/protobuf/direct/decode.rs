@@ -125,7 +125,7 @@ impl Input<'_> {
         (!self.rest.is_empty()).then(|| decode_varint(&mut self.rest).ok())?
     }
 
-    /// Takes the next key if it is this one.
+    /// Consumes the next key if it equals `key`.
     #[inline]
     fn take_key(&mut self, key: u64) -> bool {
         let mut after = *self;
@@ -152,7 +152,7 @@ impl Input<'_> {
         Some(*array)
     }
 
-    /// Takes a length and that many bytes.
+    /// Consumes a length and that many bytes.
     #[inline]
     fn delimited(&mut self) -> Option<Self> {
         let length = usize::try_from(self.varint()?).ok()?;

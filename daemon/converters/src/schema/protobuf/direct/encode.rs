@@ -129,7 +129,7 @@ fn bytes(value: &[u8], out: &mut Vec<u8>) -> bool {
 
 /// Appends what `write` appends, after its length.
 fn delimited(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<()> {
-    // Room for a length below 128; a longer one moves the content.
+    // Reserve one byte, enough for a length below 128. A longer length shifts the content.
     out.push(0);
     let start = out.len();
     write(out)?;

@@ -125,7 +125,7 @@ fn key(number: u32, wire_type: WireType) -> u64 {
     u64::from(number) << 3 | wire_type as u64
 }
 
-/// Whether a field without presence omits the number of these bits. The library takes `-0.0` for zero too.
+/// Whether a field without presence omits the number with these bits. The library also treats `-0.0` as zero.
 #[inline]
 fn is_zero(kind: &Kind, bits: u64) -> bool {
     match kind {

@@ -1,4 +1,4 @@
-//! The fast path against the library.
+//! Compares the fast path with the library.
 
 use super::*;
 use crate::schema::{

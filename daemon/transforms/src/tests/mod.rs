@@ -1,0 +1,4 @@
+//! Tests that cover all transforms: the output of their Java originals, and the generated reference.
+
+mod golden;
+mod reference;
